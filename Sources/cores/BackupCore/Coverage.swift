@@ -24,9 +24,12 @@ public struct Coverage {
     private let cuts: [TableID: [Bytes]]
     let ownerships: Ownerships
     let drops: [TableID: [RangeEvent]]
+    let skipsGaps: Bool
 
-    public init(_ archive: Archive) {
+    /// `skipsGaps`: plans use whatever is readable, instead of stopping at the first missing change.
+    public init(_ archive: Archive, skipsGaps: Bool = false) {
         self.archive = archive
+        self.skipsGaps = skipsGaps
         let logs = LogIndexes(archive)
         self.logs = logs
         var bases: [TableID: [Base]] = [:]
@@ -79,7 +82,8 @@ public struct Coverage {
         }
     }
 
-    /// The state of a range of a table's routed keys at `moment`; nil: the newest that each part of it has.
+    /// The state of a range of a table's routed keys at `moment`; nil: the newest that each part of it has,
+    /// up to the end of its chain or to a break. `RestoreAssessment` tells which.
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at moment: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
@@ -151,6 +155,7 @@ public struct Coverage {
     func survey(
         _ table: TableID, _ range: KeyRange, at moment: Sequencer?
     ) -> (plan: RestorePlan?, gaps: [CoverageGap]) {
+        let moment = skipsGaps ? moment ?? archive.newest : moment
         var pieces: [RestorePlan.Piece] = []
         var gaps: [CoverageGap] = []
         var sets: Set<Int> = []
@@ -172,6 +177,11 @@ public struct Coverage {
                 }
             case .failure(let gap): gaps.append(gap)
             }
+        }
+        if skipsGaps, let moment, !gaps.isEmpty, !gaps.contains(where: \.isDrop),
+            let plan = planSkipping(gaps, of: table, range, at: moment)
+        {
+            return (plan, [])
         }
         guard gaps.isEmpty, let partitioning else { return (nil, gaps) }
         let plan = RestorePlan(
@@ -234,7 +244,7 @@ public struct Coverage {
                 next: [walk.next, later].compactMap { $0 }.min()))
     }
 
-    private func changes(
+    func changes(
         for pieces: [RestorePlan.Piece], of table: TableID, in range: KeyRange, _ sets: Set<Int>
     ) -> [ChangePart] {
         let floor = pieces.map(\.floor).min() ?? .zero

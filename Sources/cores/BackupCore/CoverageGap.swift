@@ -24,6 +24,12 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case expired
         /// These objects are missing or damaged.
         case unusable([String])
+        /// The group's stored log stops, although other objects show that it went on.
+        case stopsEarly(GroupID)
+        /// In a quorum table.
+        case tooFewReplicas
+        /// A restore or drill was still filling the table.
+        case unfinished
     }
 
     public var table: TableID
@@ -45,6 +51,10 @@ public struct CoverageGap: Error, Hashable, Sendable {
         self.next = next
     }
 
+    var isEnd: Bool { if case .ends = reason { true } else { false } }
+    var isDrop: Bool { if case .dropped = reason { true } else { false } }
+    var objects: [String] { if case .unusable(let names) = reason { names } else { [] } }
+
     /// What is missing, in words. Keys are not named: only whoever knows the table can show them.
     public var message: String {
         switch reason {
@@ -55,7 +65,11 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case .handover(let group):
             "part of the table moved to group \(group), whose changes since then are not backed up yet"
         case .hole(let group, let from, let to):
-            "changes of group \(group) between log entries \(from) and \(to) were never backed up"
+            "changes of group \(group) between log entries \(from) and \(to) were never backed up, or their object was deleted"
+        case .stopsEarly(let group):
+            "changes of group \(group) stop before the rest of the backup does"
+        case .tooFewReplicas: "for some keys the backup has fewer replicas than the read quorum"
+        case .unfinished: "it comes from an unfinished restore or drill, and may lack records"
         case .revived(let group):
             "group \(group) diverged after an unsafe quorum recovery, and had not been backed"
                 + " up again by that time"
@@ -99,6 +113,13 @@ extension Sequencer {
             + digits(dayOfYear - (153 * month + 2) / 5 + 1, 2) + "T"
             + digits(seconds / 3_600 % 24, 2) + ":" + digits(seconds / 60 % 60, 2) + ":"
             + digits(seconds % 60, 2) + "." + digits(time / 1_000_000 % 1_000, 3) + "Z"
+    }
+
+    /// The latest time to request from a backup that ends here: a time includes its whole millisecond.
+    public var lastWholeMillisecond: Sequencer {
+        let start = time - time % 1_000_000
+        let isEnd = time - start == 999_999 && self == Sequencer(endOf: time)
+        return isEnd || start == 0 ? self : Sequencer(endOf: start - 1)
     }
 
     /// The moment just before. `.zero` has none and stays.

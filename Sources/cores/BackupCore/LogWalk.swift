@@ -69,6 +69,8 @@ struct LogIndexes {
     private var forks: [GroupID: Forks] = [:]
     /// No two fences of a key answer the same floor.
     private var activations: [Sequencer: [Activation]] = [:]
+    /// By group, the watermark of the run that follows its last missing entries.
+    private var holeEnds: [GroupID: Sequencer] = [:]
 
     init(_ archive: Archive) {
         strangers = archive.strangers
@@ -97,10 +99,20 @@ struct LogIndexes {
             runs[group]?.sort { $0.run.before.index < $1.run.before.index }
             var reach = LogIndex.none
             for place in runs[group]!.indices {
+                let run = runs[group]![place].run
+                if run.before.index > reach {
+                    holeEnds[group] = run.mark == .zero ? .highest : run.mark
+                }
                 reach = max(reach, runs[group]![place].reach)
                 runs[group]![place].reach = reach
             }
         }
+    }
+
+    var endOfLastHole: Sequencer { holeEnds.values.max() ?? .zero }
+
+    func hasHole(in group: GroupID, endingAfter moment: Sequencer) -> Bool {
+        holeEnds[group] ?? .zero > moment
     }
 
     /// Else changes that its group has lost would be taken for later ones, and moments that had them for its own.
@@ -221,6 +233,11 @@ struct LogIndexes {
             case .run(let found): stored = found
             case .obstacle(let reason, let next):
                 (walk.obstacle, walk.next) = (heir.map { .handover($0) } ?? reason, next)
+                switch reason {
+                // The missing entries may have rolled the move back.
+                case .hole, .unusable: walk.obstacle = reason
+                default: break
+                }
                 return walk
             }
             walk.sets.append(stored.set)

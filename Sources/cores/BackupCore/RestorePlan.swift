@@ -22,6 +22,8 @@ public struct RestorePlan: Hashable, Sendable {
     /// Those with changes for some piece. Others of its keys may be in them too.
     public var changes: [ChangePart]
 
+    var objects: Set<String> { Set(pieces.compactMap(\.page?.name) + changes.map(\.name)) }
+
     /// Of the objects that are read.
     public var bytes: UInt64 {
         let pages = Dictionary(

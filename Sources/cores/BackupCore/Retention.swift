@@ -137,7 +137,7 @@ extension Coverage {
     }
 
     /// One more than is needed, for the day on which an object is damaged.
-    private static let waysMin = 2
+    static let waysMin = 2
 
     /// Whatever is known of its table, no change behind the horizon goes: its first page may be on its way.
     private func surplusSets(_ needs: Needs, before horizon: Sequencer) -> [String] {

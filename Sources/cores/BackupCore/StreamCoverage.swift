@@ -69,9 +69,14 @@ extension Coverage {
         copies(StreamKey.range(table, range), at: moment)
     }
 
-    /// The newest moment that can be had of a virtual range; nil when there is none.
-    public func newest(of table: TableID, _ range: KeyRange) -> Sequencer? {
-        newest(StreamKey.range(table, range))
+    /// The latest recovery point of a virtual range, not after `limit`; nil if there is none.
+    public func newest(of table: TableID, _ range: KeyRange, until limit: Sequencer? = nil)
+        -> Sequencer?
+    {
+        let keys = StreamKey.range(table, range)
+        let limit = skipsGaps ? limit ?? archive.newest : limit
+        if let limit, copies(keys, at: limit).isEnough { return limit }
+        return newest(keys, before: limit ?? .highest)
     }
 
     /// As `span(of:in:)`, of all of any table.
@@ -118,8 +123,8 @@ extension Coverage {
         return StoredCopies(all.sorted { $0.replica < $1.replica }, ending: ending)
     }
 
-    private func newest(_ keys: KeyRange) -> Sequencer? {
-        var moment = Sequencer.highest
+    private func newest(_ keys: KeyRange, before limit: Sequencer = .highest) -> Sequencer? {
+        var moment = limit
         for _ in 0..<Self.triesMax {
             // The next one at which another stream can be had.
             let ends = ownerships.streams(of: keys.start).compactMap {
@@ -189,11 +194,6 @@ extension Coverage {
         answers[keys] = answer
         return answer
     }
-}
-
-extension CoverageGap {
-    fileprivate var isEnd: Bool { if case .ends = reason { true } else { false } }
-    fileprivate var isDrop: Bool { if case .dropped = reason { true } else { false } }
 }
 
 extension Partitioning {

@@ -1,103 +1,101 @@
-// Reads everything that is there.
+// Finds out, by reading it, what can be restored from a backup.
 
 import BackupCore
 import KVBase
-import NodeCore
 import ObjectStore
-import Synchronization
 
 public struct DataVerification: Sendable {
-    public var objects = 0
-    public var bytes: UInt64 = 0
-    /// Objects that are missing or damaged.
-    public var findings: [(name: String, problem: String)] = []
+    /// Intact objects, and their size.
+    public var objects: Int
+    public var bytes: UInt64
+    /// Objects that are missing or damaged. A restore may not need them.
+    public var findings: [(name: String, problem: String)]
+    /// For a restore of the newest state.
+    public var assessment: RestoreAssessment
 }
 
 extension DataArchive {
-    /// `goOn` is told how many objects were read, of how many, and may end it by an error.
+    /// A listing is not atomic, so one of a backup that is being written can show a false break.
+    private static let listingsMax = 3
+
+    /// Reads every object that a restore needs, and alternatives to those that are unusable.
+    ///
+    /// `select` may add tables that are known from elsewhere. `goOn` is told the progress in objects,
+    /// and cancels by throwing.
+    public func assess(
+        at moment: Sequencer?,
+        select: (inout Archive) -> RestoreScope = { _ in .cluster(hasMetadata: false) },
+        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) -> RestoreAssessment {
+        var checks = ObjectChecks(self)
+        try checks.read(knownDamage.sorted(), goOn)
+        return try assess(at: moment, &checks, select, goOn)
+    }
+
+    /// Like `assess` for the newest state, but reads all objects.
     public func verify(
+        select: (inout Archive) -> RestoreScope = { _ in .runningCluster },
         _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> DataVerification {
-        let listed = try listing()
-        var result = DataVerification()
-        for (number, id) in listed.enumerated() {
-            try goOn(number, listed.count)
-            do throws(DatabaseError) {
-                result.bytes += try verify(id)
-                result.objects += 1
-                // It was damaged, perhaps, and somebody put it back.
-                memory.withLock { _ = $0.damaged.remove(id.name) }
-            } catch {
-                // Nobody is told of what was deleted meanwhile.
-                guard try store.list(prefix: id.name).contains(id.name) else { continue }
-                // Only what was stored can be damaged: a store that does not answer says nothing about it.
-                guard error.code == .storageFailed || error.code == .refused else { throw error }
-                result.findings.append((id.name, error.message))
-            }
+        var checks = ObjectChecks(self)
+        try checks.read(try store.list(prefix: ObjectID.prefix(of: seal.cluster)), goOn)
+        let assessment = try assess(at: nil, &checks, select, goOn)
+        var problems = checks.problems
+        for name in assessment.archive.unusable.intersection(assessment.archive.names)
+        where problems[name] == nil {
+            problems[name] = "the object \(name) of the data backup is missing"
         }
-        let known = try load()
-        for name in known.unusable.intersection(known.names).sorted()
-        where !result.findings.contains(where: { $0.name == name }) {
-            result.findings.append((name, "the object \(name) of the data backup is missing"))
-        }
-        try goOn(listed.count, listed.count)
-        return result
+        return DataVerification(
+            objects: checks.intact, bytes: checks.bytes,
+            findings: problems.sorted { $0.key < $1.key }.map { ($0.key, $0.value) },
+            assessment: assessment)
     }
 
-    /// Every bit of one object. Returns its bytes.
-    private func verify(_ id: ObjectID) throws(DatabaseError) -> UInt64 {
-        let bytes = try store.get(id.name)
-        let object = try StoredObject(id.name, seal) { (part) in
-            Bytes(bytes[part.range(in: bytes.count)])
-        }
-        return try noting(id.name) { () throws(DatabaseError) in
-            guard object.bytes == UInt64(bytes.count), object.beginsRight(bytes) else {
-                throw StoredObject.damaged(id.name, "the object's header is invalid")
-            }
-            try verifyRows(of: object)
-            return object.bytes
+    private func assess(
+        at moment: Sequencer?, _ checks: inout ObjectChecks,
+        _ select: (inout Archive) -> RestoreScope,
+        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) -> RestoreAssessment {
+        var listings = 0
+        while true {
+            var known = try load()
+            listings += 1
+            let (scope, names) = (select(&known), known.names)
+            try checks.read([known.catalogue], goOn)
+            var assessment: RestoreAssessment
+            var failures: Int
+            repeat {
+                failures = checks.unusable.count
+                known.unusable.formUnion(checks.unusable.intersection(names))
+                known.unusable.formUnion(checks.problems.keys)
+                assessment = RestoreAssessment(
+                    known, at: moment, scope: scope, listing: ListingFacts(known))
+                try checks.read(assessment.inputs, goOn)
+            } while checks.unusable.count > failures
+            if assessment.isComplete || listings == Self.listingsMax { return assessment }
         }
     }
+}
 
-    private func verifyRows(of object: StoredObject) throws(DatabaseError) {
-        var rows = RowCursor(object, fetchBytes: 4 << 20)
-        var last: RecordChange?
-        var count: UInt64 = 0
-        var digest = RecordDigest()
-        while let row = try rows.next() {
-            if let last, !last.precedes(row) {
-                throw StoredObject.damaged(object.id.name, "the object's rows are not in order")
-            }
-            row.key.withUnsafeBytes { key in
-                (row.record ?? []).withUnsafeBytes { digest.add(key, row.sequencer, $0) }
-            }
-            last = row
-            count += 1
+extension ListingFacts {
+    fileprivate init(_ archive: Archive) {
+        func written(_ id: ObjectID) -> UInt64 { min(id.time, .max / 1_000_000) * 1_000_000 }
+        self.init()
+        let names = archive.names
+        let unknown = archive.unusable.subtracting(names).sorted().compactMap { ObjectID($0) }
+        // A part means nothing without its fold.
+        unreadable = unknown.filter { $0.kind != .catalogue && $0.kind != .part }.map {
+            ($0.name, written($0))
         }
-        let expected: UInt64
-        switch object.id.kind {
-        case .page:
-            let header = try Self.page(object).header
-            guard header.digest == digest.value else {
-                throw StoredObject.damaged(
-                    object.id.name, "the digest of its records does not match")
-            }
-            expected = header.records
-        case .changes:
-            expected = try Self.changeSet(object).parts.reduce(0) { $0 + $1.changes }
-        case .fold:
-            _ = try Self.changeSet(object)
-            expected = 0
-        case .part: expected = count
-        case .catalogue:
-            _ = try object.describe { (reader) throws(DatabaseError) in
-                try Archive(from: &reader)
-            }
-            expected = 0
-        }
-        guard count == expected else {
-            throw StoredObject.damaged(
-                object.id.name, "the object has \(count) rows, expected \(expected)")
+        newestWrite = names.compactMap { ObjectID($0) }.map(written).max() ?? .max
+        if let newest = unknown.last(where: { $0.kind == .catalogue }),
+            newest.name >= archive.catalogue
+        {
+            catalogProblem =
+                "the newest catalog, \(newest.name), cannot be read: tables may be missing or have outdated names"
+        } else if archive.catalogue.isEmpty {
+            catalogProblem =
+                "the backup has no catalog: table names are unknown, and whole tables may be missing"
         }
     }
 }

@@ -25,6 +25,14 @@ public final class DataBackupDestination: Sendable {
         keys = try ArchiveKeys(file: keyFile)
     }
 
+    /// A backup to restore from or to verify. Every write to it fails.
+    public init(readOnly store: any ObjectStore, keys: ArchiveKeys) {
+        self.store = ReadOnlyStore(store)
+        self.keys = keys
+        // Only new objects need the time.
+        clock = { 0 }
+    }
+
     public var isEncrypted: Bool { !keys.isEmpty }
 
     public func archive(of cluster: UInt64) -> DataArchive {

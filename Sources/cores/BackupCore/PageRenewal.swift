@@ -1,0 +1,54 @@
+// Bounds how long deleted and overwritten records stay in a backup.
+
+import KVBase
+import ShardCore
+
+/// Finds key ranges to copy again although they changed little.
+///
+/// Retention keeps two chains per range, so an old version stays until two later pages have passed
+/// the horizon. A range is therefore copied once per retention period, until its two newest pages
+/// both hold current records only. Ranges that never change are never copied.
+public struct PageRenewal {
+    private let coverage: Coverage
+    private let horizon: Sequencer
+    /// Newest first. Deleted parts count: a page that also serves other keys can outlive them.
+    private let parts: [TableID: [ChangePart]]
+
+    public init(_ coverage: Coverage, horizon: Sequencer) {
+        self.coverage = coverage
+        self.horizon = horizon
+        parts = Dictionary(grouping: coverage.archive.sets.flatMap(\.parts), by: \.table)
+            .mapValues { $0.sorted { $0.last > $1.last } }
+    }
+
+    /// In key order. `copied`: the time of the range's newest page, or of its creation.
+    public func due(of table: TableID, in range: KeyRange = .all) -> [(
+        range: KeyRange, copied: Sequencer
+    )] {
+        var due: [(range: KeyRange, copied: Sequencer)] = []
+        for (interval, bases) in coverage.basesByInterval(of: table, in: range) {
+            let retained = bases.filter(\.isUsable).prefix(Coverage.waysMin)
+            guard let copied = retained.first?.start.floor, copied <= horizon,
+                retained.contains(where: {
+                    isOutdated($0, of: table, at: interval.start, by: copied)
+                })
+            else { continue }
+            if let last = due.last, last.range.end == interval.start {
+                due[due.count - 1].range.end = interval.end
+                due[due.count - 1].copied = min(last.copied, copied)
+            } else {
+                due.append((interval, copied))
+            }
+        }
+        return due
+    }
+
+    private func isOutdated(
+        _ base: Coverage.Base, of table: TableID, at key: Bytes, by moment: Sequencer
+    ) -> Bool {
+        let later = (parts[table] ?? []).prefix { $0.last > base.start.floor }
+        // Anything may have been deleted during a gap.
+        return later.contains { $0.range.overlaps(base.range) }
+            || coverage.logs.walk(key, of: table, from: base.start, until: moment).obstacle != nil
+    }
+}

@@ -1,0 +1,246 @@
+// Whether a restore would be complete, and if not, what is missing. Verification, dry runs and
+// restores all decide by this.
+
+import KVBase
+import ShardCore
+
+public enum RestoreScope: Hashable, Sendable {
+    /// All tables of a lost cluster. `hasMetadata`: its metadata backup has supplied their names.
+    case cluster(hasMetadata: Bool)
+    /// All tables of a running cluster, except those whose first backup is still in progress.
+    case runningCluster
+    case table(String, keys: KeyRange = .all)
+}
+
+public struct TableAssessment: Sendable {
+    public let table: Table
+    /// A restore that stops at breaks has every write up to here. Nil: it would lack whole key ranges.
+    public fileprivate(set) var recoveryPoint: Sequencer?
+    /// The latest point, not after the requested one, to which all of the table can be restored.
+    public fileprivate(set) var latestRestorable: Sequencer?
+    /// Contains all missing changes; `.zero` and `.highest` are open ends. Nil if the table is complete.
+    public fileprivate(set) var missing: ClosedRange<Sequencer>?
+    public fileprivate(set) var gaps: [CoverageGap] = []
+    /// The objects that a restore reads.
+    fileprivate var inputs: Set<String> = []
+
+    public var isComplete: Bool { gaps.isEmpty }
+
+    /// The objects at fault. One that vanished before a catalog listed it has no known name.
+    public var objects: [String] { Set(gaps.flatMap(\.objects)).sorted() }
+
+    public var problem: String? {
+        guard var cause = gaps.min(by: { $0.known ?? .zero < $1.known ?? .zero }) else {
+            return nil
+        }
+        if !objects.isEmpty { cause.reason = .unusable(objects) }
+        var text = "the backup of table \(table.name) is incomplete: \(cause.message)"
+        if let missing, missing.lowerBound != .zero {
+            text +=
+                missing.upperBound == .highest
+                ? "; writes after \(missing.lowerBound.utc) may be missing"
+                : "; writes between \(missing.lowerBound.utc) and \(missing.upperBound.utc) may be missing"
+        }
+        guard let latestRestorable else { return text + "; it has no earlier restorable time" }
+        return text + "; its latest restorable time is \(latestRestorable.lastWholeMillisecond.utc)"
+    }
+}
+
+public struct RestoreAssessment: Sendable {
+    /// What was assessed. A restore must be planned from this.
+    public let archive: Archive
+    /// In order of ID, without dropped tables.
+    public let tables: [TableAssessment]
+    /// Everything that makes the restore incomplete, by table name.
+    public let problems: [(name: String, problem: String)]
+
+    /// `moment`: nil for the newest state of each key range.
+    public init(
+        _ archive: Archive, at moment: Sequencer?,
+        scope: RestoreScope = .cluster(hasMetadata: false), listing: ListingFacts = ListingFacts()
+    ) {
+        var present = archive.tables(at: moment).sorted { $0.id < $1.id }
+        let unfinished = archive.unfinished(among: present)
+        var problems: [(name: String, problem: String)] = []
+        var keys = KeyRange.all
+        switch scope {
+        case .table(let name, let range):
+            present.removeAll { $0.name != name }
+            keys = range
+        case .runningCluster: present.removeAll { unfinished.contains($0.id) }
+        case .cluster(let hasMetadata):
+            // Catalogs are listed after the changes, so without any the listing may be cut short.
+            if let problem = listing.catalogProblem, !hasMetadata || archive.catalogue.isEmpty {
+                problems.append(("catalog", problem))
+            }
+            problems += archive.vanishedTables(besides: present, at: moment ?? .highest).map {
+                (
+                    "recovered-\($0)",
+                    "the backup has changes of table \($0), but neither its name nor its earlier records"
+                )
+            }
+        }
+        let assessor = TableAssessor(archive, listing, at: moment)
+        var tables = present.compactMap {
+            assessor.assess($0, keys, isUnfinished: unfinished.contains($0.id))
+        }
+        if scope == .runningCluster { tables.removeAll(where: assessor.awaitsFirstBackup) }
+        // With tables, an unreadable object counts against those that it may belong to.
+        if tables.isEmpty, case .cluster = scope {
+            problems += listing.unreadable.map {
+                ($0.name, "backup object \($0.name) cannot be read, and may hold tables")
+            }
+        }
+        self.archive = archive
+        self.tables = tables
+        self.problems =
+            tables.compactMap { one in one.problem.map { (one.table.name, $0) } } + problems
+    }
+
+    public var isComplete: Bool { problems.isEmpty }
+
+    /// The earliest of the tables' latest restorable times; nil if one has none.
+    public var latestRestorable: Sequencer? {
+        let times = tables.compactMap(\.latestRestorable)
+        return times.count == tables.count ? times.min() : nil
+    }
+
+    /// The objects that must be readable for the assessment to hold.
+    public var inputs: [String] { Set(tables.flatMap(\.inputs)).sorted() }
+}
+
+private struct TableAssessor {
+    private let coverage: Coverage
+    private let evidence: BreakEvidence
+    private let moment: Sequencer?
+    /// When each table got its latest name.
+    private let namedAt: [TableID: Sequencer]
+
+    init(_ archive: Archive, _ listing: ListingFacts, at moment: Sequencer?) {
+        coverage = Coverage(archive)
+        evidence = BreakEvidence(coverage, listing)
+        self.moment = moment
+        namedAt = Dictionary(archive.tables.map { ($0.table.id, $0.since) }, uniquingKeysWith: max)
+    }
+
+    /// Nil if the table was dropped: the logs have that before the catalog does.
+    func assess(_ table: Table, _ keys: KeyRange, isUnfinished: Bool) -> TableAssessment? {
+        let keys = table.partitioning == .range ? keys : .all
+        guard var result = table.quorum == nil ? chains(of: table, keys) : streams(of: table) else {
+            return nil
+        }
+        if isUnfinished {
+            result = TableAssessment(table: table)
+            result.gaps = [
+                CoverageGap(
+                    table: table.id, range: keys, reason: .unfinished, known: nil, next: nil)
+            ]
+        }
+        if let start = result.gaps.map({ $0.known ?? .zero }).min() {
+            let later = Set(result.gaps.map(\.table)).sorted().flatMap {
+                evidence.changes(of: $0, after: start)
+            }
+            let end = evidence.resumption(after: result.gaps, later) ?? .highest
+            result.missing = start...max(start, end)
+            // A restore that skips gaps reads these too.
+            let wanted = later.filter { $0.first <= moment ?? .highest }
+            result.inputs.formUnion(wanted.map(\.name).filter(coverage.archive.isUsable))
+        }
+        return result
+    }
+
+    /// Whether the table is new, and lacks nothing but its first pages or its creation.
+    func awaitsFirstBackup(_ result: TableAssessment) -> Bool {
+        let since = namedAt[result.table.id] ?? .highest
+        return !result.isComplete
+            && result.gaps.allSatisfy { $0.known == nil && $0.objects.isEmpty }
+            && !evidence.isSilent(
+                since: since == .zero ? coverage.archive.oldest ?? .highest : since)
+    }
+
+    private func chains(of table: Table, _ keys: KeyRange) -> TableAssessment? {
+        let stops = coverage.survey(table.id, keys, at: moment ?? .highest).gaps
+        // A restore that was cancelled and repeated uses the ID of a dropped table.
+        let since = namedAt[table.id] ?? .zero
+        if stops.contains(where: { $0.isDrop && $0.known ?? .zero >= since }) { return nil }
+        var result = TableAssessment(table: table)
+        result.gaps = stops.compactMap { stop in
+            if let moment { return evidence.attributed(stop, until: moment) }
+            return stop.isDrop ? stop : evidence.breakAt(stop)
+        }
+        if let plan = coverage.survey(table.id, keys, at: moment).plan {
+            result.recoveryPoint = plan.moments.lowerBound
+            result.inputs = plan.objects
+        }
+        result.latestRestorable =
+            stops.isEmpty ? moment : coverage.nearest(to: moment ?? .highest, table.id, keys).before
+        if !result.isComplete, let latest = result.latestRestorable {
+            result.inputs.formUnion(coverage.survey(table.id, keys, at: latest).plan?.objects ?? [])
+        }
+        return result
+    }
+
+    private func streams(of table: Table) -> TableAssessment {
+        var result = TableAssessment(table: table)
+        let ranges = table.partitioning.virtualRanges
+        var points: [Sequencer] = []
+        for range in ranges {
+            let keys = StreamKey.range(table.id, range)
+            func tooFew(after known: Sequencer?) -> CoverageGap {
+                let names = evidence.objectsAtFault(in: keys, at: moment ?? .highest)
+                return CoverageGap(
+                    table: table.id, range: range,
+                    reason: names.isEmpty ? .tooFewReplicas : .unusable(names), known: known,
+                    next: nil)
+            }
+            guard let point = coverage.newest(of: table.id, range, until: moment) else {
+                result.gaps.append(tooFew(after: nil))
+                continue
+            }
+            let copies = coverage.copies(of: table.id, range, at: point)
+            for copy in copies.copies { result.inputs.formUnion(copy.plan.objects) }
+            var breaks = evidence.breaks(in: keys, copies, at: point)
+            if point == moment {
+                breaks.removeAll { copies.hasEveryWrite || $0.known ?? .zero >= point }
+            } else if breaks.isEmpty, moment != nil || evidence.isSilent(since: point) {
+                breaks = [tooFew(after: point)]
+            }
+            // Otherwise a write may have been on a broken replica alone.
+            if copies.hasEveryWrite { for index in breaks.indices { breaks[index].known = point } }
+            let known = breaks.reduce(point) { min($0, $1.known ?? .zero) }
+            if known != .zero { points.append(known) }
+            result.gaps += breaks
+        }
+        guard points.count == ranges.count, var latest = points.min() else { return result }
+        if moment == nil || result.isComplete { result.recoveryPoint = latest }
+        for _ in 0..<Coverage.triesMax {
+            let ends = ranges.compactMap { coverage.newest(of: table.id, $0, until: latest) }
+            guard ends.count == ranges.count, let end = ends.min() else { break }
+            guard exchange(&latest, with: end) == end else { continue }
+            result.latestRestorable = end
+            break
+        }
+        return result
+    }
+}
+
+extension Archive {
+    /// Tables known only by their changes: their name and their creation or pages are all missing.
+    fileprivate func vanishedTables(besides present: [Table], at moment: Sequencer) -> [TableID] {
+        func source(_ table: TableID, _ range: KeyRange) -> TableID {
+            table.isStream ? StreamKey.table(of: range.start) : table
+        }
+        var changed: Set<TableID> = []
+        for part in sets.lazy.flatMap(\.parts)
+        where part.name != ChangePart.gone && part.first <= moment {
+            changed.insert(source(part.table, part.range))
+        }
+        for event in sets.lazy.flatMap(\.runs).flatMap(\.events) {
+            switch event.kind {
+            case .created, .dropped: changed.remove(source(event.table, event.range))
+            default: break
+            }
+        }
+        return changed.subtracting(present.map(\.id) + tables.map(\.table.id)).sorted()
+    }
+}
