@@ -38,6 +38,8 @@ public struct Archive: Hashable, Sendable {
     public var catalogue = ""
     /// Names of objects that are known and cannot be used: missing, or damaged.
     public var unusable: Set<String> = []
+    /// The unusable objects that are in an archive storage class. Not stored.
+    public var archived: Set<String> = []
 
     public init() {}
 
@@ -75,5 +77,6 @@ public struct Archive: Hashable, Sendable {
             }
         }
         unusable.subtract(names)
+        archived.subtract(names)
     }
 }

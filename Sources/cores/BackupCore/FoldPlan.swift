@@ -9,19 +9,28 @@ extension Archive {
     /// few: 64 sets of 64 are an hour of a node. All versions stay. `horizon`: newer sets are left alone, which restores
     /// are likely to want next.
     public func foldable(before horizon: Sequencer) -> [ChangeSet] {
+        folds(before: horizon).first ?? []
+    }
+
+    /// The sets of all folds that are due, in order. Planning sorts the whole backlog, which is too
+    /// slow to repeat for each fold.
+    public func folds(before horizon: Sequencer) -> [[ChangeSet]] {
         let superseded = superseded
         let candidates = sets.filter {
             $0.last <= horizon && !unusable.contains($0.name) && !superseded.contains($0.name)
                 && $0.parts.reduce(0) { $0 + $1.bytes } < Self.foldedBytesMax
         }
-        for level in Set(candidates.map(\.level)).sorted() {
-            let alike = candidates.filter { $0.level == level }.sorted { $0.last < $1.last }
-            if alike.count >= Self.foldedSetsMin { return Array(alike.prefix(Self.foldedSetsMax)) }
+        return Set(candidates.map(\.level)).sorted().flatMap { level in
+            let alike = candidates.filter { $0.level == level }.map { (last: $0.last, set: $0) }
+                .sorted { $0.last < $1.last }.map(\.set)
+            return stride(
+                from: 0, through: alike.count - Self.foldedSetsMin, by: Self.foldedSetsMax
+            )
+            .map { Array(alike[$0...].prefix(Self.foldedSetsMax)) }
         }
-        return []
     }
 
-    /// Whoever folds has a block of each in memory.
+    /// A fold has a block of each in memory.
     static let foldedSetsMax = 64
     static let foldedSetsMin = 32
     /// A larger set gains nothing.

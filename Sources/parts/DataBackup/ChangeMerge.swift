@@ -5,32 +5,31 @@ import KVBase
 
 /// Changes of parts that follow one another.
 struct PartCursor {
-    private let archive: DataArchive
-    private let fetchBytes: Int
+    private let opener: PartOpener
     private var names: ArraySlice<String>
     private var current = ""
     private var rows: RowCursor?
 
     /// Precondition: each part comes behind the one before, as all of a node's object do.
-    private init(_ archive: DataArchive, _ parts: [ChangePart], fetchBytes: Int) {
-        self.archive = archive
-        self.fetchBytes = fetchBytes
+    private init(_ opener: PartOpener, _ parts: [ChangePart]) {
+        self.opener = opener
         names = parts.map(\.name)[...]
     }
 
     /// As few as go through all parts in order: a fold may name old ones beside its own.
     static func all(
-        _ archive: DataArchive, _ parts: [ChangePart], fetchBytes: Int
+        _ opener: PartOpener, _ parts: [ChangePart]
     ) -> [PartCursor] {
         var rows: [[ChangePart]] = []
         for part in parts {
             let row = rows.firstIndex { $0.last.map { $0.isInFront(of: part) } ?? true }
             if let row { rows[row].append(part) } else { rows.append([part]) }
         }
-        return rows.map { PartCursor(archive, $0, fetchBytes: fetchBytes) }
+        return rows.map { PartCursor(opener, $0) }
     }
 
     mutating func next() throws(DatabaseError) -> RecordChange? {
+        let archive = opener.archive
         while true {
             if rows != nil {
                 let row = try archive.noting(current) { () throws(DatabaseError) in
@@ -42,8 +41,8 @@ struct PartCursor {
             guard let name = names.popFirst() else { return nil }
             guard name != current else { continue }
             current = name
-            rows = try archive.reading(name) { (object) in
-                RowCursor(object, fetchBytes: fetchBytes)
+            rows = try archive.noting(name) { () throws(DatabaseError) in
+                RowCursor(try opener.open(name), fetchBytes: PartOpener.fetchBytes)
             }
         }
     }

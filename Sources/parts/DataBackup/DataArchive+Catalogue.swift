@@ -13,16 +13,19 @@ extension DataArchive {
     public func load(
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> Archive {
-        let listed = try listing()
+        let (listed, archived) = try inventory()
         var (archive, damaged) = try newestCatalogue(in: listed)
         let known = archive.names
         // Parts of folds are named by their folds.
         let unknown = listed.filter { [.changes, .page, .fold].contains($0.kind) }
-            .filter { !known.contains($0.name) }
-        for (number, id) in unknown.enumerated() {
-            progress(number, unknown.count)
+            .filter { !known.contains($0.name) && !archived.contains($0.name) }
+        var done = 0
+        progress(0, unknown.count)
+        try inspect(unknown) { (id, result) throws(DatabaseError) in
+            done += 1
+            progress(done, unknown.count)
             do throws(DatabaseError) {
-                try add(id, to: &archive)
+                try result.get().add(to: &archive)
             } catch {
                 guard error.code == .storageFailed else { throw error }
                 if error.fault == .damaged {
@@ -32,35 +35,42 @@ extension DataArchive {
                 }
             }
         }
-        progress(unknown.count, unknown.count)
         damaged.formUnion(knownDamage)
         let names = Set(listed.map(\.name))
         forget(allBut: names, known)
-        archive.unusable = archive.names.subtracting(names).union(damaged.intersection(names))
+        let described = archive.names
+        archive.unusable = described.subtracting(names).union(damaged.intersection(names))
+        // Old catalogues and the parts of unfinished folds are never read.
+        archive.archived = archived.filter {
+            [.changes, .page, .fold].contains(ObjectID($0)?.kind) || described.contains($0)
+        }
+        archive.unusable.formUnion(archive.archived)
         archive.noteCreations()
         return archive
     }
 
     /// The pages of some tables, without a look at changes.
     public func pages(of tables: Set<TableID>) throws(DatabaseError) -> [StoredPage] {
-        let listed = try listing()
+        let (listed, archived) = try inventory()
         var (archive, _) = try newestCatalogue(in: listed)
         let known = archive.names
-        for id in listed where id.kind == .page && !known.contains(id.name) {
+        let readable = listed.filter { $0.kind == .page && !archived.contains($0.name) }
+        try inspect(readable.filter { !known.contains($0.name) }) {
+            (_, result) throws(DatabaseError) in
             do throws(DatabaseError) {
-                try add(id, to: &archive)
+                try result.get().add(to: &archive)
             } catch {
                 guard error.code == .storageFailed else { throw error }
             }
         }
-        let names = Set(listed.map(\.name))
+        let names = Set(readable.map(\.name))
         return archive.pages.filter { tables.contains($0.header.table) && names.contains($0.name) }
     }
 
     /// Stores what is known, so that the next look is quick. Refused when another one has stored a catalogue since `archive`
     /// was loaded, or when the newest one could not be read: names and moments that are to be kept are nowhere else.
     public func store(catalogue archive: Archive) throws(DatabaseError) {
-        let former = try listing().filter { $0.kind == .catalogue }
+        let former = try listing(.catalogue)
         if let last = former.last?.name, last > archive.catalogue,
             last != memory.withLock({ $0.catalogue })
         {
@@ -82,10 +92,19 @@ extension DataArchive {
         }
     }
 
-    /// In order of time.
-    func listing() throws(DatabaseError) -> [ObjectID] {
-        try store.list(prefix: ObjectID.prefix(of: seal.cluster)).compactMap { ObjectID($0) }
-            .sorted { ($0.time, $0.random) < ($1.time, $1.random) }
+    /// The objects of one kind or of all kinds, in order of time.
+    func listing(_ kind: ObjectID.Kind? = nil) throws(DatabaseError) -> [ObjectID] {
+        let prefix = ObjectID.prefix(of: seal.cluster) + (kind.map { "\($0.letter)-" } ?? "")
+        return Self.byTime(try store.list(prefix: prefix))
+    }
+
+    private func inventory() throws(DatabaseError) -> ([ObjectID], archived: Set<String>) {
+        let found = try store.inventory(prefix: ObjectID.prefix(of: seal.cluster))
+        return (Self.byTime(found.names), found.archived)
+    }
+
+    private static func byTime(_ names: [String]) -> [ObjectID] {
+        names.compactMap { ObjectID($0) }.sorted { ($0.time, $0.random) < ($1.time, $1.random) }
     }
 
     /// Nothing where none can be read.
@@ -114,25 +133,40 @@ extension DataArchive {
         return (archive, damaged)
     }
 
-    private func add(_ id: ObjectID, to archive: inout Archive) throws(DatabaseError) {
-        let name = id.name
-        let (page, set) = memory.withLock { ($0.pages[name], $0.sets[name]) }
-        if let page {
-            archive.pages.append(page)
-        } else if let set {
-            archive.sets.append(set)
-        } else {
-            let object = try object(name, in: store)
-            if id.kind == .page {
-                let page = try Self.page(object)
-                memory.withLock { $0.pages[name] = page }
-                archive.pages.append(page)
-            } else {
-                let set = try Self.changeSet(object)
-                memory.withLock { $0.sets[name] = set }
-                archive.sets.append(set)
+    private enum Description {
+        case page(StoredPage)
+        case set(ChangeSet)
+
+        func add(to archive: inout Archive) {
+            switch self {
+            case .page(let page): archive.pages.append(page)
+            case .set(let set): archive.sets.append(set)
             }
         }
+    }
+
+    /// Reads the objects' descriptions concurrently, and passes them on in order.
+    private func inspect(
+        _ ids: [ObjectID],
+        _ consume: (ObjectID, Result<Description, DatabaseError>) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        try store.pool.forEach(
+            ids, request: { (id) throws(DatabaseError) in try self.describe(id) }, consume: consume)
+    }
+
+    private func describe(_ id: ObjectID) throws(DatabaseError) -> Description {
+        let name = id.name
+        if let page = memory.withLock({ $0.pages[name] }) { return .page(page) }
+        if let set = memory.withLock({ $0.sets[name] }) { return .set(set) }
+        let object = try object(name, in: store)
+        if id.kind == .page {
+            let page = try Self.page(object)
+            memory.withLock { $0.pages[name] = page }
+            return .page(page)
+        }
+        let set = try Self.changeSet(object)
+        memory.withLock { $0.sets[name] = set }
+        return .set(set)
     }
 
     /// What a catalogue has need not be remembered, nor what is gone.

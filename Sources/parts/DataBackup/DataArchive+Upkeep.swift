@@ -1,31 +1,30 @@
-// Puts changes together, and deletes what nobody needs.
+// Backup maintenance: folds small change objects into large ones, and deletes obsolete objects.
 
 import BackupCore
 import KVBase
 import ObjectStore
 import ShardCore
+import Synchronization
 
 extension DataArchive {
-    /// Of a part that a fold makes, about.
+    /// The approximate size of a fold's parts.
     private static let partBytes = 32 << 20
-    /// Of one call to the store for each set that is folded: there are 64 of them.
-    private static let foldFetchBytes = 1 << 20
 
-    /// Folds some sets into one, if there are enough. False: nothing is to be done. What was folded goes with
-    /// `deleteSurplus`.
+    /// Makes up to `count` folds. False if none is due. `deleteSurplus` deletes the folded sets.
     public func foldStep(
-        _ archive: inout Archive, before horizon: Sequencer
+        _ archive: inout Archive, before horizon: Sequencer, count: Int = 1
     ) throws(DatabaseError) -> Bool {
-        let sets = archive.foldable(before: horizon)
-        guard !sets.isEmpty else { return false }
-        do throws(DatabaseError) {
-            archive.sets.append(try fold(sets, of: archive))
-        } catch {
-            // Without what is damaged it goes on.
-            guard error.fault == .damaged else { throw error }
-            archive.unusable.formUnion(knownDamage)
+        let folds = archive.folds(before: horizon).prefix(count)
+        for sets in folds {
+            do throws(DatabaseError) {
+                archive.sets.append(try fold(sets, of: archive))
+            } catch {
+                // The next plan leaves the corrupt object out.
+                guard error.fault == .damaged else { throw error }
+                archive.unusable.formUnion(knownDamage)
+            }
         }
-        return true
+        return !folds.isEmpty
     }
 
     /// Puts together all that can be: many readers then look into few objects. Where nothing can be stored, or something
@@ -33,20 +32,19 @@ extension DataArchive {
     public func foldAll() {
         guard var known = try? load() else { return }
         var isNew = false
-        while (try? foldStep(&known, before: .highest)) == true { isNew = true }
+        while (try? foldStep(&known, before: .highest, count: .max)) == true { isNew = true }
         if isNew { try? store(catalogue: known) }
     }
 
     private func fold(
         _ sets: [ChangeSet], of archive: Archive
     ) throws(DatabaseError) -> ChangeSet {
-        var stored: [String] = []
+        var uploads = PartUploads(self)
         let parts: [ChangePart]
         do throws(DatabaseError) {
-            parts = try merge(sets, of: archive, &stored)
+            parts = try merge(sets, of: archive, &uploads)
         } catch {
-            // Nobody knows of them yet, and a place that is full needs the room.
-            for name in stored { try? store.delete(name) }
+            uploads.discard()
             throw error
         }
         let id = newID(.fold)
@@ -57,33 +55,28 @@ extension DataArchive {
         return set
     }
 
-    /// `stored`: objects of the new parts.
     private func merge(
-        _ sets: [ChangeSet], of archive: Archive, _ stored: inout [String]
+        _ sets: [ChangeSet], of archive: Archive, _ uploads: inout PartUploads
     ) throws(DatabaseError) -> [ChangePart] {
         var parts = sets.flatMap(\.parts).filter { !archive.isUsable($0.name) }
-        var merge = try ChangeMerge(
-            sets.flatMap { set in
-                PartCursor.all(
-                    self, set.parts.filter { archive.isUsable($0.name) },
-                    fetchBytes: Self.foldFetchBytes)
-            })
+        let readable = sets.map { $0.parts.filter { archive.isUsable($0.name) } }
+        let opener = PartOpener(self, readable.flatMap { $0 })
+        var merge = try ChangeMerge(readable.flatMap { PartCursor.all(opener, $0) })
         var writer: ObjectWriter?
         var table = TableID.none
         func end(
-            _ writer: inout ObjectWriter?, _ stored: inout [String]
+            _ writer: inout ObjectWriter?, _ uploads: inout PartUploads
         ) throws(DatabaseError) {
             guard var ended = writer else { return }
             try ended.endRows()
             parts += ended.parts
             let id = ended.id
-            stored.append(id.name)
-            try storeSurely(id.name, try ended.finish([]))
+            try uploads.add(id.name, try ended.finish([]))
             writer = nil
         }
         while let change = try merge.next() {
             if change.table != table || writer?.byteCount ?? 0 >= Self.partBytes {
-                try end(&writer, &stored)
+                try end(&writer, &uploads)
             }
             table = change.table
             if writer == nil {
@@ -91,11 +84,12 @@ extension DataArchive {
             }
             try writer?.add(change)
         }
-        try end(&writer, &stored)
+        try end(&writer, &uploads)
+        try uploads.flush()
         return parts
     }
 
-    /// In a row, before the rest has to wait for the next call.
+    /// Consecutive refusals after which deletion stops: a bucket with object lock refuses all.
     private static let refusalsMax = 16
 
     /// Deletes what no moment from `horizon` on needs and none that is kept. Returns how many objects the store did not let
@@ -114,24 +108,40 @@ extension DataArchive {
         }
         surplus += try strays(archive)
         var gone: Set<String> = []
+        defer { archive.forget(gone) }
+        try delete(surplus, noting: &gone)
+        return surplus.count - gone.count
+    }
+
+    /// Deletions that are in progress when one fails are still added to `gone`. Otherwise the
+    /// catalogue would report their objects as missing.
+    private func delete(_ names: [String], noting gone: inout Set<String>) throws(DatabaseError) {
+        let isStopped = Atomic(false)
         var refusals = 0
-        for name in surplus {
-            // A bucket with object lock keeps them all: to ask for each of a million would help nobody.
-            guard refusals < Self.refusalsMax else { break }
-            do throws(DatabaseError) {
-                try store.delete(name)
-                gone.insert(name)
-                refusals = 0
-            } catch {
-                refusals += 1
-                guard error.code == .refused else {
-                    archive.forget(gone)
-                    throw error
+        var failure: DatabaseError?
+        // Parts go last, so that a crash leaves no fold without its parts.
+        let phases = Dictionary(grouping: names) { ObjectID($0)?.kind == .part }
+        for phase in [phases[false], phases[true]] {
+            try store.pool.forEach(phase ?? []) { (name) throws(DatabaseError) -> Bool in
+                guard !isStopped.load(ordering: .relaxed) else { return false }
+                try self.store.delete(name)
+                return true
+            } consume: { name, result in
+                switch result {
+                case .success(false): break
+                case .success(true):
+                    gone.insert(name)
+                    refusals = 0
+                case .failure(let error):
+                    refusals += 1
+                    if error.code != .refused { failure = failure ?? error }
+                    if failure != nil || refusals >= Self.refusalsMax {
+                        isStopped.store(true, ordering: .relaxed)
+                    }
                 }
             }
         }
-        archive.forget(gone)
-        return surplus.count - gone.count
+        if let failure { throw failure }
     }
 
     /// Parts of folds that were never finished.

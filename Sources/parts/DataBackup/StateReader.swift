@@ -2,6 +2,7 @@
 
 import BackupCore
 import KVBase
+import ObjectStore
 
 /// Merges pages with what changed since. Changes come first, by passes: as many keys at once as their newest versions fit in
 /// memory. Of the pages a few blocks are there.
@@ -92,11 +93,22 @@ public struct StateReader {
             return
         }
         var newest = NewestChanges(for: plan, from: start, bytesMax: bytesMax)
-        for part in plan.changes where part.range.overlaps(newest.range) {
-            try archive.reading(part.name) { (object) throws(DatabaseError) in
-                var rows = RowCursor(
-                    object, plan.table, newest.range, fetchBytes: Self.fetchBytes)
-                while let change = try rows.next() { newest.add(change) }
+        let (archive, table) = (archive, plan.table)
+        // In batches, because the range shrinks as memory fills up, and then needs fewer objects.
+        let batch = 4 * archive.store.pool.width
+        for first in stride(from: 0, to: plan.changes.count, by: batch) {
+            let parts = plan.changes[first...].prefix(batch).filter {
+                $0.range.overlaps(newest.range)
+            }
+            try archive.store.pool.forEach(parts) { (part) throws(DatabaseError) in
+                try archive.reading(part.name) { $0 }
+            } consume: { (part, object) throws(DatabaseError) in
+                guard part.range.overlaps(newest.range) else { return }
+                try archive.noting(part.name) { () throws(DatabaseError) in
+                    var rows = RowCursor(
+                        try object.get(), table, newest.range, fetchBytes: Self.fetchBytes)
+                    while let change = try rows.next() { newest.add(change) }
+                }
             }
         }
         merge = StateMerge(newest.ordered())

@@ -5,9 +5,9 @@ import Checksum
 import KVBase
 import ObjectStore
 
-struct StoredObject {
+struct StoredObject: Sendable {
     /// Where its bytes come from.
-    typealias Source = (ObjectPart) throws(DatabaseError) -> Bytes
+    typealias Source = @Sendable (ObjectPart) throws(DatabaseError) -> Bytes
 
     let id: ObjectID
     /// Of the whole object.
@@ -22,13 +22,16 @@ struct StoredObject {
     private let tail: Bytes
 
     /// Of most objects the whole description comes with the first look.
-    private static let tailBytes = 64 << 10
+    static let tailBytes = 64 << 10
 
-    init(_ name: String, _ seal: ObjectEncryption, from source: @escaping Source)
+    init(
+        _ name: String, _ seal: ObjectEncryption, tailBytes: Int = StoredObject.tailBytes,
+        from source: @escaping Source
+    )
         throws(DatabaseError)
     {
         self.source = source
-        tail = try source(.last(Self.tailBytes))
+        tail = try source(.last(tailBytes))
         let trailer = try Trailer(tail, named: name)
         guard let cipher = BlockCipher(trailer, seal.keys) else {
             throw DatabaseError(
@@ -107,10 +110,8 @@ struct StoredObject {
         guard let first = places.first, let last = places.last else { return [] }
         let range = blocks[first].range.lowerBound..<blocks[last].range.upperBound
         let start = range.lowerBound - (Int(bytes) - tail.count)
-        if start >= 0 {
-            return try rows(of: places, in: tail[start..<start + range.count])
-        }
         do throws(DatabaseError) {
+            if start >= 0 { return try rows(of: places, in: tail[start..<start + range.count]) }
             return try rows(of: places, in: try source(.bytes(range))[...])
         } catch {
             // They may have been damaged on their way only.

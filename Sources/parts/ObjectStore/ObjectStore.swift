@@ -68,7 +68,11 @@ extension ObjectStore {
         let whole = try get(name)
         return Bytes(whole[part.range(in: whole.count)])
     }
-    public func list(prefix: String, after name: String = "") throws(DatabaseError) -> [String] {
+    /// Not a default argument below: that would bypass the store's own method, and list everything.
+    public func list(prefix: String) throws(DatabaseError) -> [String] {
+        try list(prefix: prefix, after: "")
+    }
+    public func list(prefix: String, after name: String) throws(DatabaseError) -> [String] {
         try list().filter { $0.hasPrefix(prefix) && $0 > name }
     }
     public func inventory(prefix: String) throws(DatabaseError) -> ObjectInventory {

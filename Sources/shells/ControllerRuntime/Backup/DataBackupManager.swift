@@ -25,7 +25,10 @@ final class DataBackupManager {
         /// Why not everything that is too old was deleted; nil when it was, or nothing is.
         var retentionProblem: String?
         /// What nodes have stored and this machine does not find; nil when all is there.
-        var placeProblem: String?
+        var sharingProblem: String?
+        /// Set while objects are in an archive storage class.
+        var storageClassProblem: String?
+        var placeProblem: String? { sharingProblem ?? storageClassProblem }
         /// More can be put together than one round does.
         var hasMore = false
         var hadCatalogue = true
@@ -172,7 +175,7 @@ final class DataBackupManager {
             var arriving = Instant.distantFuture
             switch result {
             case .success(var found):
-                if known.isEmpty, awaited.isEmpty { found.placeProblem = summary?.placeProblem }
+                if known.isEmpty, awaited.isEmpty { found.sharingProblem = summary?.sharingProblem }
                 if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
                 for hole in found.holes where settled[hole.source] == nil && !hole.table.isStream {
                     arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)
@@ -187,7 +190,7 @@ final class DataBackupManager {
                 problem = error.message
                 // The next round does not wait for the nodes, and so succeeds.
                 if !awaited.isEmpty, error.code == .refused {
-                    summary?.placeProblem = error.message
+                    summary?.sharingProblem = error.message
                 }
                 metrics.failed(error)
                 nextAt = now + Self.retryInterval
@@ -282,7 +285,7 @@ final class DataBackupManager {
     static func keep(
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
         inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
-        stored: [GroupID: LogIndex] = [:], folds: Int = DataBackupManager.foldsMax
+        stored: [GroupID: LogIndex] = [:], folds: Int? = nil
     ) throws(DatabaseError) -> Summary {
         var known = try archive.load()
         _ = known.recordTables(present, at: Sequencer(endOf: clocks.controller))
@@ -290,13 +293,14 @@ final class DataBackupManager {
         summary.hadCatalogue = !known.catalogue.isEmpty
         // What is likely to be wanted next stays as it is.
         let recent = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.foldAfter))
-        summary.placeProblem = known.groupBehind(stored).map { isElsewhere($0, archive) }
+        summary.sharingProblem = known.groupBehind(stored).map { isElsewhere($0, archive) }
         // A place that is full gets room by what is deleted, so that comes all the same.
         var obstacle: DatabaseError?
         do throws(DatabaseError) {
-            var count = 0
-            while count < folds, try archive.foldStep(&known, before: recent) { count += 1 }
-            summary.hasMore = count == folds && !known.foldable(before: recent).isEmpty
+            let count = folds ?? foldsPerRound(sets: known.sets.count)
+            summary.hasMore =
+                try archive.foldStep(&known, before: recent, count: count)
+                && !known.foldable(before: recent).isEmpty
         } catch {
             obstacle = error
         }
@@ -321,6 +325,10 @@ final class DataBackupManager {
         try archive.store(catalogue: known)
         if let obstacle { throw obstacle }
         (summary.objects, summary.bytes) = known.size
+        summary.storageClassProblem = known.archived.min().map {
+            "objects in an archive storage class cannot be read (\(known.archived.count), such as \($0)): "
+                + "remove the bucket's lifecycle transition and restore them to a readable class"
+        }
         let coverage = Coverage(known)
         let spans = present.map { coverage.span(of: $0) }
         let oldest = spans.compactMap { $0?.lowerBound.time }.min()
@@ -346,8 +354,9 @@ final class DataBackupManager {
         return summary
     }
 
-    /// In one round, so that names of new tables do not wait for long.
-    static let foldsMax = 8
+    /// Rounds are short, because requests wait for them. But each lists all objects and rewrites the
+    /// catalogue, so it must fold a fixed share of them, an eighth, to keep up with many nodes.
+    private static func foldsPerRound(sets: Int) -> Int { max(8, sets / 512) }
     private static let foldAfter: UInt64 = 600_000_000_000
     /// By then the log of a table's creation is stored.
     private static let firstStoreTime = Nanoseconds.seconds(30)

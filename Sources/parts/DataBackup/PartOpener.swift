@@ -1,0 +1,58 @@
+// Opens the objects of a fold ahead of the merge, which would otherwise wait for each in turn.
+
+import BackupCore
+import KVBase
+import ObjectStore
+
+final class PartOpener {
+    /// Bytes per request, and so per open object.
+    static let fetchBytes = 1 << 20
+    /// Objects that are open before the merge needs them: one for each set of a fold.
+    private static let aheadMax = 64
+
+    let archive: DataArchive
+    /// Roughly in the order in which the merge needs them.
+    private var upcoming: ArraySlice<String>
+    private var requested: Set<String> = []
+    private var opened: [String: Result<StoredObject, DatabaseError>] = [:]
+
+    init(_ archive: DataArchive, _ parts: [ChangePart]) {
+        self.archive = archive
+        let ordered = parts.sorted {
+            $0.table == $1.table
+                ? compareBytes($0.range.start, $1.range.start) < 0 : $0.table < $1.table
+        }
+        upcoming = ordered.map(\.name)[...]
+    }
+
+    func open(_ name: String) throws(DatabaseError) -> StoredObject {
+        while true {
+            if let result = opened.removeValue(forKey: name) { return try result.get() }
+            try openAhead(with: name)
+        }
+    }
+
+    private func openAhead(with name: String) throws(DatabaseError) {
+        let archive = archive
+        var names = [name]
+        requested.insert(name)
+        while names.count < min(archive.store.pool.width, Self.aheadMax - opened.count),
+            let next = upcoming.popFirst()
+        {
+            if requested.insert(next).inserted { names.append(next) }
+        }
+        try archive.store.pool.forEach(names) { (name) throws(DatabaseError) -> StoredObject in
+            do throws(DatabaseError) {
+                return try StoredObject(name, archive.seal, tailBytes: Self.fetchBytes) {
+                    (part) throws(DatabaseError) in try archive.store.get(name, part)
+                }
+            } catch {
+                // It may have been corrupted in transit only.
+                guard error.fault == .damaged else { throw error }
+                return try archive.object(name, in: archive.store)
+            }
+        } consume: { name, result in
+            opened[name] = result
+        }
+    }
+}
