@@ -1,12 +1,11 @@
-// Gives the owners of a restored shard without a leader its records, a page after the other.
+// Sends the records of a restored quorum shard to its owners, one page at a time.
 
 import KVBase
 import QuorumCore
 
 /// It is a writer like any other, so owners may be replaced meanwhile: a page counts when enough of
-/// each set have stored it in one epoch. Nobody deletes in a table that is hidden, so no floor
-/// rises above a copy; and copies may come twice, so whoever goes on for one that was lost starts
-/// over.
+/// each set have stored it in one epoch. A hidden table has no deletes, so no floor rises above a
+/// copy, and pages may be repeated. Each page carries `progress`, from which another sender resumes.
 public struct RangeRefill: Sendable {
     private struct Page {
         var entries: [RecordPage.Entry]
@@ -27,6 +26,18 @@ public struct RangeRefill: Sendable {
     public private(set) var bytes: UInt64 = 0
 
     public init(of range: KeyRange) { cursor = range.start }
+
+    /// Nil at the end.
+    public var progress: RefillProgress? {
+        cursor.map { RefillProgress(cursor: $0, records: records, bytes: bytes) }
+    }
+
+    /// Skips what an earlier sender has completed.
+    public mutating func resume(after progress: RefillProgress) {
+        guard let cursor, compareBytes(cursor, progress.cursor) < 0 else { return }
+        (self.cursor, page) = (progress.cursor, nil)
+        (records, bytes) = (progress.records, progress.bytes)
+    }
 
     /// From where the next page is to be read; nil while there is one, and at the end.
     public var wanted: Bytes? { page == nil ? cursor : nil }

@@ -71,6 +71,8 @@ public struct QuorumRequest: Hashable, Sendable {
         /// From level 6: `copies` that cover the keys from `from` up to `to` (nil: the end of the shard), and advance
         /// the new owner's cursor. An empty span only reads the cursor.
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
+        /// From format version 6: `copies` for a restored shard, and the progress that precedes them.
+        case refill([RecordPage.Entry], after: RefillProgress)
     }
 
     /// Names the answer. The sender's own: it never comes twice on a connection.
@@ -103,6 +105,8 @@ public struct QuorumAnswer: Hashable, Sendable {
         case page(RecordPage)
         /// The key at which the copy to a new owner continues; nil: it has all pages.
         case cursor(Bytes?)
+        /// The records of a `refill` are stored. With the furthest progress that the owner knows.
+        case refilled(RefillProgress)
     }
 
     public static let keptMax = 1_024
@@ -203,6 +207,10 @@ extension QuorumRequest.Content {
             writer.write(entries)
             writer.write(start)
             writer.write(end)
+        case .refill(let entries, let progress):
+            writer.write(UInt8(16))
+            writer.write(entries)
+            progress.encode(into: &writer)
         }
     }
 
@@ -239,6 +247,7 @@ extension QuorumRequest.Content {
             self = .fill(
                 try reader.readEntries(), from: try reader.readBytes(),
                 to: try reader.readOptionalBytes())
+        case 16: self = .refill(try reader.readEntries(), after: try RefillProgress(from: &reader))
         default:
             throw DatabaseError(.malformed, "protocol error: unknown quorum request type \(code)")
         }
@@ -290,6 +299,9 @@ extension QuorumAnswer {
         case .cursor(let key):
             writer.write(UInt8(10))
             writer.write(key)
+        case .refilled(let progress):
+            writer.write(UInt8(11))
+            progress.encode(into: &writer)
         case .key(.refused(let error)):
             writer.write(UInt8(8))
             writer.write(error)
@@ -339,6 +351,7 @@ extension QuorumAnswer {
                     end: try reader.readOptionalBytes(),
                     floor: try reader.readSequencer()))
         case 10: content = .cursor(try reader.readOptionalBytes())
+        case 11: content = .refilled(try RefillProgress(from: &reader))
         case let code:
             throw DatabaseError(.malformed, "protocol error: unknown quorum response type \(code)")
         }

@@ -45,6 +45,8 @@ public struct QuorumReplica: Hashable, Sendable {
     public private(set) var agreed: Sequencer = .zero
     /// As a new owner it has stored all pages below this key in this epoch; nil: all pages.
     private var copyCursor: Bytes? = []
+    /// The furthest that it has received, in any epoch. Nil unless the shard came from a backup.
+    public private(set) var refilled: RefillProgress?
 
     /// `isFirst`: made with the table, so that there is nothing yet that it might lack.
     public init(id: ReplicaID, epoch: Epoch, isFirst: Bool) {
@@ -71,6 +73,18 @@ public struct QuorumReplica: Hashable, Sendable {
         guard KeyRange(start: start, end: end).contains(cursor) else { return .cursor(cursor) }
         copyCursor = end
         return .cursor(end)
+    }
+
+    /// Responds to a `refill` whose records are stored.
+    public mutating func didRefill(after progress: RefillProgress, epoch: Epoch)
+        -> QuorumAnswer.Content
+    {
+        guard epoch == self.epoch else { return .key(.notTaken) }
+        if let refilled, compareBytes(progress.cursor, refilled.cursor) < 0 {
+            return .refilled(refilled)
+        }
+        refilled = progress
+        return .refilled(progress)
     }
 
     /// Applies a step of a `RangeRound`. Returns nil if it cannot be applied now. `isEmpty`: the
@@ -160,22 +174,28 @@ extension QuorumReplica {
     private static let openFlag: UInt8 = 1
     /// The cursor follows. Only `fill` moves it, so the flag is never set below level 6.
     private static let cursorFlag: UInt8 = 2
+    /// Likewise for the progress that `refill` stores.
+    private static let refillFlag: UInt8 = 4
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(epoch)
         let hasCursor = copyCursor != []
-        writer.write((sealed != nil ? Self.openFlag : 0) | (hasCursor ? Self.cursorFlag : 0))
+        var flags = sealed != nil ? Self.openFlag : 0
+        if hasCursor { flags |= Self.cursorFlag }
+        if refilled != nil { flags |= Self.refillFlag }
+        writer.write(flags)
         writer.write(sealed ?? .zero)
         writer.write(agreed)
         if hasCursor { writer.write(copyCursor) }
+        refilled?.encode(into: &writer)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         id = try reader.read()
         epoch = try reader.read()
         let flags = try reader.readUInt8()
-        guard flags <= Self.openFlag | Self.cursorFlag else {
+        guard flags <= Self.openFlag | Self.cursorFlag | Self.refillFlag else {
             throw DatabaseError(
                 .malformed, "corrupt or unsupported replica state: unknown flags \(flags)")
         }
@@ -183,6 +203,7 @@ extension QuorumReplica {
         sealed = flags & Self.openFlag != 0 ? floor : nil
         agreed = try reader.readSequencer()
         if flags & Self.cursorFlag != 0 { copyCursor = try reader.readOptionalBytes() }
+        if flags & Self.refillFlag != 0 { refilled = try RefillProgress(from: &reader) }
         guard agreed <= floor else {
             throw DatabaseError(
                 .malformed,

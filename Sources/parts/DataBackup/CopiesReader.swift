@@ -14,16 +14,17 @@ public struct CopiesReader {
     private static let fetchBytes = 1 << 20
 
     private struct Copy {
-        var reader: StateReader
+        /// Of ascending key ranges; finished ones are removed.
+        var readers: [StateReader]
         var rows: ArraySlice<RecordChange> = []
-        var isAtEnd = false
         /// Its key comes first; a replica that never agreed to one has none.
         var floor = Sequencer.zero
 
         mutating func fill() throws(DatabaseError) {
-            guard rows.isEmpty, !isAtEnd else { return }
-            rows = try reader.next(CopiesReader.fetchBytes)[...]
-            isAtEnd = rows.isEmpty
+            while rows.isEmpty, !readers.isEmpty {
+                rows = try readers[0].next(CopiesReader.fetchBytes)[...]
+                if rows.isEmpty { readers.removeFirst() }
+            }
         }
 
         mutating func take(_ key: Bytes) -> Bytes? {
@@ -33,21 +34,53 @@ public struct CopiesReader {
 
     private let table: TableID
     private let conflicts: Conflicts
-    private let start: Bytes
     private var copies: [Copy]
 
     /// `start`: the first routed key that is wanted.
     public init(
         _ archive: DataArchive, _ stored: StoredCopies, of table: TableID, from start: Bytes
     ) {
+        self.init(
+            archive, stored.copies.map(\.plan), stored.ownership?.terms.conflicts ?? .last,
+            of: table, from: start)
+    }
+
+    init(
+        _ archive: DataArchive, _ plans: [RestorePlan], _ conflicts: Conflicts, of table: TableID,
+        from start: Bytes
+    ) {
         self.table = table
-        self.start = start
-        conflicts = stored.ownership?.terms.conflicts ?? .last
-        copies = stored.copies.map {
+        self.conflicts = conflicts
+        let ranges = Self.streamRanges(of: table, from: start)
+        let bytesMax = Self.changesBytesMax / max(1, plans.count)
+        copies = plans.map { plan in
             Copy(
-                reader: StateReader(
-                    archive, $0.plan, changesBytesMax: Self.changesBytesMax / stored.copies.count))
+                readers: ranges.map {
+                    StateReader(archive, Self.narrow(plan, to: $0), changesBytesMax: bytesMax)
+                })
         }
+    }
+
+    /// A resumed restore skips records, but needs the floor that precedes them.
+    private static func streamRanges(of table: TableID, from start: Bytes) -> [KeyRange] {
+        let floor = StreamKey.ofFloor(table, start)
+        let stored = StreamKey.range(table, KeyRange(start: start, end: nil)).start
+        guard stored.count > floor.count else { return [.all] }
+        return [
+            KeyRange(start: floor, end: floor + [0]),
+            KeyRange(start: stored.withUnsafeBytes(StreamKey.ofRecord), end: nil),
+        ]
+    }
+
+    private static func narrow(_ plan: RestorePlan, to range: KeyRange) -> RestorePlan {
+        var plan = plan
+        plan.pieces = plan.pieces.filter { $0.range.overlaps(range) }.map { piece in
+            var piece = piece
+            if piece.range.contains(range.start) { piece.range.start = range.start }
+            if let end = range.end, piece.range.contains(end) { piece.range.end = end }
+            return piece
+        }
+        return plan
     }
 
     /// As `StateReader.next`.
@@ -66,7 +99,7 @@ public struct CopiesReader {
             for place in copies.indices {
                 held.append((copies[place].take(key), copies[place].floor))
             }
-            guard compareBytes(start, routedKey) <= 0,
+            guard
                 let record = try RecordChange(
                     restoring: routedKey, of: table, conflicts, from: held)
             else { continue }

@@ -116,7 +116,7 @@ public struct LargeRange {
                 parts.add(key, sum: record.sum(of: key))
             }
             return .parts(parts.parts)
-        case .step, .kept, .page, .copies, .fill: return .key(.notTaken)
+        case .step, .kept, .page, .copies, .fill, .refill: return .key(.notTaken)
         }
     }
 

@@ -108,6 +108,7 @@ extension QuorumSimulation {
         case .page(let page): body = .page(page)
         case .copies(let entries): body = .copies(entries)
         case .fill(let entries, let start, let end): body = .fill(entries, from: start, to: end)
+        case .refill: preconditionFailure("anti-entropy workers restore nothing")
         }
         let number = newNumber()
         keepers[place].asked[number] = request.number

@@ -126,6 +126,37 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
         #expect(refill.cursor == [5])
     }
 
+    @Test func progressCoversOnlyPagesOnAQuorum() {
+        var refill = begun()
+        store(&refill, on: [1], settled)
+        #expect(refill.progress == RefillProgress(cursor: [], records: 0, bytes: 0))
+        store(&refill, on: [2], settled)
+        #expect(refill.progress == RefillProgress(cursor: [5], records: 1, bytes: 2))
+    }
+
+    @Test func aNewSenderResumesFromARestartedOwnerInANewEpoch() throws {
+        let reached = RefillProgress(cursor: [9], records: 40, bytes: 80)
+        var owner = QuorumReplica(id: ReplicaID(1), epoch: Epoch(2), isFirst: true)
+        _ = owner.didRefill(after: reached, epoch: Epoch(2))
+        owner.adopt(Epoch(3))
+        var writer = ByteWriter()
+        owner.encode(into: &writer)
+        owner = try ByteReader.decode(writer.take()) { (reader) throws(DatabaseError) in
+            try QuorumReplica(from: &reader)
+        }
+        var refill = begun()
+        let start = try #require(refill.progress)
+        let responses = [Epoch(2), Epoch(3)].map { owner.didRefill(after: start, epoch: $0) }
+        #expect(responses == [.key(.notTaken), .refilled(reached)])
+        refill.resume(after: reached)
+        refill.read(entries, from: [9], to: nil)
+        // Late responses to the abandoned page neither complete nor discard the next one.
+        refill.resume(after: start)
+        refill.resume(after: reached)
+        store(&refill, on: [1, 2, 3], settled)
+        #expect(refill.progress == reached && refill.wanted == nil)
+    }
+
     @Test func aShardWithoutRecordsIsWhole() {
         var refill = RangeRefill(of: .all)
         refill.read([], from: [], to: nil)

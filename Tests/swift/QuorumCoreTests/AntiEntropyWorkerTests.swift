@@ -56,6 +56,7 @@ import Testing
                         },
                         end: keys.count > page.count ? keys[page.count - 1] : nil,
                         floor: core.agreed))
+            case .refill: return .key(.notTaken)
             case .copies(let entries), .fill(let entries, _, _):
                 guard copied < copiedMax else { return .key(.notTaken) }
                 copied += entries.count

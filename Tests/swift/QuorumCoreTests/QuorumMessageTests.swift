@@ -34,6 +34,8 @@ import Testing
             .kept(after: nil), .kept(after: [7]),
             .fill([.init(key: [1], record: record)], from: [1], to: nil),
             .fill([], from: [], to: []),
+            .refill(
+                [.init(key: [1], record: record)], after: .init(cursor: [1], records: 2, bytes: 3)),
             .page(
                 PageRequest(
                     range: KeyRange(start: [1], end: [2]), count: 3, bytes: 4, withValues: true)),
@@ -66,6 +68,7 @@ import Testing
             .parts([KeyPart(start: [1], sum: 2, count: 3)]),
             .kept([HintedKey(key: [1], marks: [Self.first, Self.second])], end: [2]),
             .kept([], end: nil), .cursor(nil), .cursor([]), .cursor([3]),
+            .refilled(.init(cursor: [1], records: 2, bytes: 3)),
             .page(
                 RecordPage(
                     entries: [.init(key: [1], record: record)], end: [2], floor: Self.first)),

@@ -84,6 +84,7 @@ extension Controller {
                 status.restore?.proofs = known
             }
         }
+        guard !operations.isHeldBack(status.record) else { return holdParts(of: id, now: now) }
         takeUpParts(id, perGroup: Self.digestsPerGroupMax, most: Self.digestsMax, now: now)
         for part in operations[id]?.restore?.parts ?? [] {
             guard let shard = shards[part.shard] else {

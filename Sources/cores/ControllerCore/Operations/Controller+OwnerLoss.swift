@@ -96,6 +96,7 @@ extension Controller {
             throw DatabaseError(
                 .refused, "operation \(other.record.id) is already recovering the group")
         }
+        try giveUpRestores(in: id, now: now, into: &effects)
         let record = OperationRecord(
             id: operations.takeID(), kind: .revive, step: .moving, group: id, old: .nowhere,
             new: .nowhere)

@@ -76,15 +76,20 @@ extension Controller {
             let above = status.progress.verifiedAbove,
             case .waits = compare(shard, in: group, above: above)
         else { return }
-        for place in groups[group]?.record.placements ?? [] where nodes[place.node]?.isLive == true
-        {
-            _ = outbox.command(place.node, .holdCopy(group, shard.id), .hold)
-        }
+        holdOnAllReplicas(shard.id, of: group)
         enter(.first, of: status.record.id)
         let again = now + settings.commandTimeout
         operations.update(status.record.id) { status in
             status.progress.holdAgainAt = again
             status.progress.verifications = 0
+        }
+    }
+
+    /// The leader holds the copy, and every replica cancels its digest.
+    mutating func holdOnAllReplicas(_ shard: ShardID, of group: GroupID) {
+        for place in groups[group]?.record.placements ?? [] where nodes[place.node]?.isLive == true
+        {
+            _ = outbox.command(place.node, .holdCopy(group, shard), .hold)
         }
     }
 

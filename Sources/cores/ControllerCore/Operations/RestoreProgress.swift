@@ -28,6 +28,8 @@ struct RestoreProgress: Sendable {
         var isConfirmed = false
         /// Digests count that were made of this epoch, above this place of the log.
         var verified: (epoch: Epoch, above: LogIndex)?
+        /// The owner that was last told to read a quorum shard from the backup.
+        var reader: ReplicaID?
         /// How often digests were asked for in vain.
         fileprivate(set) var vainDigests = 0
 
@@ -102,6 +104,13 @@ struct RestoreProgress: Sendable {
             part.verified = nil
         }
         return ended
+    }
+
+    /// Digests will be requested again. Returns the commands whose outcomes no longer count.
+    mutating func restartVerifications(now: Instant) -> [UInt64] {
+        let verifying = parts.filter { $0.phase == .verifying }
+        for part in verifying { begin(Part(part.shard, .verifying, proof: part.proof), now: now) }
+        return verifying.flatMap(\.sent)
     }
 
     /// Returns the commands of which the outcomes count no more.

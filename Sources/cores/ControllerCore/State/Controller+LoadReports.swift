@@ -40,7 +40,13 @@ extension Controller {
 
     /// Keeps what is told of copies and digests; the operations that wait for it go on at once.
     mutating func observeMoves(_ heartbeat: NodeHeartbeat, of node: NodeID) {
-        for report in heartbeat.copies {
+        for var report in heartbeat.copies {
+            // An owner that resumes a restore starts a little earlier, which must not count as a new copy.
+            if owners[report.shard] != nil, !report.isWhole, let last = shards.copies[report.shard]
+            {
+                report.bytes = max(report.bytes, last.bytes)
+                report.records = max(report.records, last.records)
+            }
             // Without a leader any owner may be told to restore it.
             guard let shard = shards[report.shard], let group = groups[shard.group],
                 group.record.isLed ? group.leader.node == node : shard.state == .creating,

@@ -58,6 +58,7 @@ final class RangeRefills {
             refill: RangeRefill(of: held.shard.range), shard: shard, replica: replica,
             records: records, movedAt: node.now)
         if let known = works[shard], known.replica == replica { work = known }
+        if let progress = held.core.refilled { work.refill.resume(after: progress) }
         (work.awaited, work.until) = (awaited, node.now + NodeCommand.holdTime)
         works.set(work, for: shard)
         step(shard)
@@ -108,7 +109,13 @@ final class RangeRefills {
         if let work = works[asked.shard] {
             node.ranges[work.replica]?.disk.scheduler.observe(peerStrain: UInt32(answer.strain))
         }
-        guard case .key(.stored) = answer.content else { return true }
+        switch answer.content {
+        case .key(.stored): break
+        // This node's replica may have missed pages, and with them the progress.
+        case .refilled(let progress):
+            works.update(asked.shard) { $0.refill.resume(after: progress) }
+        default: return true
+        }
         works.update(asked.shard) {
             $0.refill.stored(from: asked.start, by: asked.replica, in: asked.epoch)
         }
@@ -138,8 +145,8 @@ final class RangeRefills {
         if work.refill.cursor != before { work.movedAt = now }
         let due = work.refill.due(in: held.placement, now: now)
         works.set(work, for: shard)
-        guard let cursor = work.refill.cursor else { return node.controllers.reportSoon() }
-        if let due { send(due.entries, from: cursor, to: due.owners, held) }
+        guard let progress = work.refill.progress else { return node.controllers.reportSoon() }
+        if let due { send(due.entries, after: progress, to: due.owners, held) }
         guard work.refill.wanted != nil, work.damage.isEmpty, replica.disk.lackOfSpareRoom == nil,
             let owned = replica.store.state.shards[shard]
         else { return }
@@ -149,23 +156,27 @@ final class RangeRefills {
         }
         let chunkBytes = IOGrant(rate: scheduler.rate(of: .move)).chunkBytes
         node.restores.ask(
-            work.records, for: owned, of: replica.group, from: cursor,
+            work.records, for: owned, of: replica.group, from: progress.cursor,
             bytesMax: min(UInt32(chunkBytes), Self.pageBytesMax), token: 0)
     }
 
     private func send(
-        _ entries: [RecordPage.Entry], from start: Bytes, to owners: [ReplicaID], _ held: HeldRange
+        _ entries: [RecordPage.Entry], after progress: RefillProgress, to owners: [ReplicaID],
+        _ held: HeldRange
     ) {
         let places = node.cluster.map.groups[held.shard.group]?.placements ?? []
+        let content: QuorumRequest.Content =
+            node.level >= .sixth ? .refill(entries, after: progress) : .copies(entries)
         for owner in owners {
             lastNumber += 1
             sent[lastNumber] = Sent(
-                shard: held.shard.id, start: start, replica: owner, epoch: held.placement.epoch,
+                shard: held.shard.id, start: progress.cursor, replica: owner,
+                epoch: held.placement.epoch,
                 at: node.now)
             node.send(
                 QuorumRequest(
                     number: lastNumber, replica: owner, shard: held.shard.id,
-                    epoch: held.placement.epoch, content: .copies(entries)),
+                    epoch: held.placement.epoch, content: content),
                 to: places.first { $0.replica == owner }?.node)
         }
     }

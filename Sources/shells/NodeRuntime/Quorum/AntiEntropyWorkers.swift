@@ -279,7 +279,7 @@ extension QuorumRequest.Content {
             record.values.reduce(256) { $0 + $1.bytes.count }
         case .key: 256
         case .fill(let entries, _, _) where entries.isEmpty: nil
-        case .copies(let entries), .fill(let entries, _, _):
+        case .copies(let entries), .fill(let entries, _, _), .refill(let entries, _):
             entries.reduce(0) { bytes, entry in
                 entry.record.values.reduce(bytes + entry.key.count + 64) { $0 + $1.bytes.count }
             }

@@ -289,7 +289,7 @@ extension QuorumRequest.Content {
     var mayChange: Bool {
         switch self {
         case .key(_, .ask), .step(.tell), .compare, .kept, .page: false
-        case .key, .step, .copies, .fill: true
+        case .key, .step, .copies, .fill, .refill: true
         }
     }
 
@@ -304,7 +304,8 @@ extension QuorumRequest.Content {
 
     fileprivate var carriesPage: Bool {
         switch self {
-        case .copies(let entries), .fill(let entries, _, _): !entries.isEmpty
+        case .copies(let entries), .fill(let entries, _, _), .refill(let entries, _):
+            !entries.isEmpty
         default: false
         }
     }

@@ -90,15 +90,21 @@ extension ReplicaStore {
         switch content {
         case .key(let key, let request):
             return .key(try carryOut(request, of: key, held, step, ranges, sequencer))
-        case .copies(let entries), .fill(let entries, _, _):
+        case .copies(let entries), .fill(let entries, _, _), .refill(let entries, _):
             for entry in entries {
                 let copy = KeyRequest.store(entry.record, isNew: false)
                 let reply = try carryOut(copy, of: entry.key, held, step, ranges, sequencer)
                 guard reply == .stored else { return .key(reply) }
             }
-            guard case .fill(_, let start, let end) = content else { return .key(.stored) }
-            let response = held.core.didCopy(
-                from: start, to: end, of: held.shard.range, epoch: step.epoch)
+            let response: QuorumAnswer.Content
+            switch content {
+            case .fill(_, let start, let end):
+                response = held.core.didCopy(
+                    from: start, to: end, of: held.shard.range, epoch: step.epoch)
+            case .refill(_, let progress):
+                response = held.core.didRefill(after: progress, epoch: step.epoch)
+            default: return .key(.stored)
+            }
             ranges.set(held)
             return response
         case .step(let round):
@@ -220,7 +226,7 @@ extension ReplicaStore {
             return .kept(
                 page.entries.map { HintedKey(key: $0.key, marks: $0.record.marks) }, end: page.end)
         case .page(let page): return .page(try self.page(page, of: held))
-        case .copies, .fill: return .key(.notTaken)
+        case .copies, .fill, .refill: return .key(.notTaken)
         }
     }
 

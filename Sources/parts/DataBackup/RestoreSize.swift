@@ -1,0 +1,81 @@
+// The uncompressed size of a restore.
+
+import BackupCore
+import KVBase
+import NodeCore
+import ShardCore
+
+/// The catalog has only compressed sizes, so the block indexes of a sample of objects are read.
+public struct RestoreSize {
+    /// One table's rows in one object.
+    private struct Extent {
+        let name: String
+        let table: TableID
+        let rows: UInt64
+        /// The keys that are read.
+        var ranges: [KeyRange] = []
+    }
+
+    /// Each costs a request to the store.
+    private static let samplesMax = 16
+    /// Two lengths precede the record's header.
+    private static let rowOverhead = 8 + StorageLayout.recordHeaderByteCount
+    /// A stream's rows also have the change's sequencer, and five more bytes of key.
+    private static let streamRowOverhead = rowOverhead + Sequencer.byteCount + 5
+
+    private var extents: [Extent] = []
+    private var indexes: [TableID: [String: Int]] = [:]
+
+    public init(of plans: [RestorePlan]) {
+        for plan in plans {
+            for piece in plan.pieces {
+                guard let page = piece.page else { continue }
+                add(piece.range, of: plan.table, in: page.name, rows: page.header.records)
+            }
+            guard let first = plan.pieces.first else { continue }
+            let range = KeyRange(start: first.range.start, end: plan.pieces.last?.range.end)
+            for part in plan.changes {
+                add(range, of: plan.table, in: part.name, rows: part.changes)
+            }
+        }
+    }
+
+    /// Estimates the bytes of keys and values, counting every stored version. Nil if an object cannot be read.
+    public func bytes(in archive: DataArchive) -> UInt64? {
+        var total = 0.0
+        for (extent, weight) in sample {
+            guard let object = try? archive.object(extent.name, in: archive.store) else {
+                return nil
+            }
+            let overhead = extent.table.isStream ? Self.streamRowOverhead : Self.rowOverhead
+            let wanted = Set(extent.ranges.flatMap { object.blocks(of: extent.table, in: $0) })
+            let bytes = wanted.map { object.blocks[$0] }
+                .reduce(0) { $0 + max(0, Int($1.plainBytes) - Int($1.rows) * overhead) }
+            total += weight * Double(bytes)
+        }
+        return UInt64(exactly: total.rounded())
+    }
+
+    private mutating func add(_ range: KeyRange, of table: TableID, in name: String, rows: UInt64) {
+        guard rows > 0 else { return }
+        let index = indexes[table]?[name] ?? extents.count
+        if index == extents.count {
+            indexes[table, default: [:]][name] = index
+            extents.append(Extent(name: name, table: table, rows: rows))
+        }
+        extents[index].ranges.append(range)
+    }
+
+    /// Extents at equal distances in the sequence of all rows, each with the number of such extents that it stands for.
+    private var sample: [(extent: Extent, weight: Double)] {
+        guard extents.count > Self.samplesMax else { return extents.map { ($0, 1) } }
+        let step = extents.reduce(0.0) { $0 + Double($1.rows) } / Double(Self.samplesMax)
+        var passed = 0.0
+        return extents.compactMap { extent in
+            let rows = Double(extent.rows)
+            let hits = ((passed + rows) / step).rounded() - (passed / step).rounded()
+            passed += rows
+            return hits > 0 ? (extent, hits * step / rows) : nil
+        }
+    }
+}
