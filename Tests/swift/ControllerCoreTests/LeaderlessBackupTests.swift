@@ -137,6 +137,22 @@ import Testing
         #expect(Self.isShown(simulation), "\(simulation.log.suffix(40))")
     }
 
+    /// Pages that count as restored may have been on the lost owners only.
+    @Test func unsafeQuorumRecoveryFailsTheRestore() throws {
+        let simulation = Self.cluster(seed: 9, isEmpty: true)
+        simulation.holdsCopies = true
+        simulation.operate(1, .restoreTable(Self.wanted))
+        simulation.run(for: .seconds(2))
+        for index in 0..<2 { simulation.crash(node: index) }
+        simulation.run(for: .seconds(15))
+        let group = try #require(simulation.store.durable.shards.last).group
+        simulation.operate(2, .revive(group, from: nil))
+        simulation.run(for: .seconds(3))
+        let restore = simulation.store.durable.operations.first { $0.restore != nil }
+        #expect(restore?.step == .failed, "\(simulation.log.suffix(40))")
+        #expect(!Self.isShown(simulation))
+    }
+
     @Test func goesOnAfterACrashAtEveryStoredStep() {
         EveryMoment.crashController(
             storesMin: 4, in: { Self.cluster(seed: 5) },

@@ -50,6 +50,38 @@ import ValueCore
         simulation.store.durable.operations.last
     }
 
+    @Test(arguments: [false, true])
+    func aPauseCancelsDigestsAndResumeRestartsThem(isDrill: Bool) throws {
+        let simulation = Self.cluster(seed: 32, backsUpData: true)
+        simulation.digestTime = .seconds(3)
+        simulation.operate(1, isDrill ? .drill(table: "t") : .restoreTable(Self.wanted()))
+        simulation.run(for: .seconds(10)) { simulation.nodes.contains { !$0.digestsAsked.isEmpty } }
+        try #require(simulation.nodes.contains { !$0.digestsAsked.isEmpty })
+        let running = try #require(Self.newest(simulation))
+        simulation.operate(2, .pause(running.id))
+        simulation.run(for: .seconds(5))
+        #expect(simulation.nodes.allSatisfy { $0.digests.isEmpty })
+        #expect(Self.newest(simulation)?.step == running.step)
+        simulation.digestTime = .zero
+        simulation.operate(3, .resume(running.id))
+        simulation.run(for: .seconds(10))
+        #expect(Self.newest(simulation)?.step == .done, "\(simulation.log.suffix(40))")
+    }
+
+    @Test func aPauseOutlastsTheController() throws {
+        let simulation = Self.cluster(seed: 33)
+        simulation.holdsCopies = true
+        simulation.operate(1, .restoreTable(Self.wanted()))
+        simulation.run(for: .seconds(1))
+        simulation.operate(2, .pause(try #require(Self.newest(simulation)).id))
+        simulation.run(for: .seconds(1))
+        simulation.crashController()
+        simulation.run(for: .seconds(4))
+        let holds = simulation.holdCount
+        simulation.run(for: .seconds(2))
+        #expect(simulation.holdCount > holds)
+    }
+
     /// Who asks for a digest again ends the one under way.
     @Test func digestsOfLargeShardsAreWaitedFor() {
         let simulation = Self.cluster(seed: 30)

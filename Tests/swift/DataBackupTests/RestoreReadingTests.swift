@@ -2,7 +2,10 @@
 
 import BackupCore
 import KVBase
+import ObjectStore
+import QuorumCore
 import ShardCore
+import Synchronization
 import Testing
 
 @testable import DataBackup

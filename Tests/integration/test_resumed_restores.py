@@ -1,0 +1,71 @@
+"""The restore of a quorum table continues where it was interrupted."""
+
+import time
+
+import pytest
+from conftest import wait_for
+from test_data_backup import BackedUp, text
+from test_slices import total, value
+from test_split import shown, wait_for_end
+
+pytestmark = [pytest.mark.fault, pytest.mark.extended]
+
+RECORDS = {b"k%04d" % number: b"%04d" % number * 1_000 for number in range(900)}
+SIZE = sum(len(key) + len(record) for key, record in RECORDS.items())
+#: Three pages at the rate below, and the comparisons of owners.
+REPEATED_MAX = 512 << 10
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster = BackedUp(tmp_path / "cluster", "--nodes", "3", "--spares", "1")
+    cluster.environment |= {"KVNODE_COPY_RATE": "1MiB"}
+    try:
+        cluster.up()
+        yield cluster
+    finally:
+        cluster.kvctl("playground", "down")
+
+
+def restore_partly(cluster):
+    """Returns the operation's status once a third is copied, and the nodes that own the only shard."""
+    cluster.work("table", "create", "source", "--consistency", "quorum", "--vranges", "1")
+    cluster.redis(timeout=60).hset("source", mapping=RECORDS)
+    moment = text(int(time.time() * 1000) + 1)
+    cluster.store_everything("source")
+    owners = [replica["node"] for replica in cluster.group_of("source")["replicas"]]
+    operation = cluster.json("restore-table", "source", "--at", moment, "--as", "copy", "--no-wait")["id"]
+    status = wait_for(lambda: ((one := shown(cluster, operation))["bytesDone"] or 0) >= SIZE / 3 and one, 60, "progress")
+    return status, owners
+
+
+def check_restored(cluster, status):
+    end = wait_for_end(cluster, status["id"], 120)
+    assert end["step"] == "done", end
+    assert cluster.records("copy") == RECORDS
+
+
+def sent(cluster, nodes):
+    return total(cluster, "kvnode_background_bytes_total", nodes, **{"class": "move"})
+
+
+def test_progress_survives_a_crash_of_all_owners_and_the_controller(cluster):
+    status, owners = restore_partly(cluster)
+    cluster.kill("controller-1", *owners)
+    for name in ("controller-1", *owners):
+        cluster.start(name)
+    wait_for(lambda: shown(cluster, status["id"]), what="the controller")
+    check_restored(cluster, status)
+    assert sent(cluster, owners) <= SIZE - status["bytesDone"] + REPEATED_MAX
+    assert status["bytesTotal"] == pytest.approx(SIZE, rel=0.1)
+
+
+def test_the_sender_is_lost_and_replaced(cluster):
+    status, owners = restore_partly(cluster)
+    sender = max(owners, key=lambda node: value(cluster.daemons[node], "kvnode_background_bytes_total", **{"class": "move"}))
+    cluster.kill(sender)
+    cluster.work("replace", sender)
+    check_restored(cluster, status)
+    # Every read now depends on the new owner.
+    cluster.kill(next(node for node in owners if node != sender))
+    assert cluster.records("copy") == RECORDS
