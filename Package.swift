@@ -302,6 +302,7 @@ package.targets += tests([
         "KVBase", "Checksum", "ObjectStore", "MetadataBackup", "DataBackup", "TestKit",
     ],
     "DataBackupTests": [
+        "QuorumCore",
         "KVBase", "ReplicationCore", "ShardCore", "BackupCore", "ObjectStore", "DataBackup",
     ],
     "NodeRuntimeTests": [
