@@ -26,7 +26,7 @@ struct BreakEvidence {
     /// From a shard's activation in its new group to the upload of its fence by the old one.
     private static let fenceDelayMax: UInt64 = 10_000_000_000
     /// The longest upload interval, and retries.
-    private static let uploadDelayMax: UInt64 = 90_000_000_000
+    private static let uploadDelayMax: UInt64 = 60_000_000_000
     /// Even an idle group logs a watermark every minute.
     private static let silenceMax: UInt64 = 180_000_000_000
 
@@ -39,6 +39,7 @@ struct BreakEvidence {
     private let parts: [TableID: [ChangePart]]
     /// By the group that gave the keys up.
     private var activations: [GroupID: [RangeEvent]] = [:]
+    private let lastMarks: [GroupID: Sequencer]
 
     init(_ coverage: Coverage, _ listing: ListingFacts) {
         let archive = coverage.archive
@@ -49,6 +50,8 @@ struct BreakEvidence {
         unusablePages = Dictionary(
             grouping: archive.pages.filter { !archive.isUsable($0.name) }, by: \.header.table)
         parts = Dictionary(grouping: archive.sets.flatMap(\.parts), by: \.table)
+        lastMarks = Dictionary(
+            archive.sets.flatMap(\.runs).map { ($0.group, $0.mark) }, uniquingKeysWith: max)
         for event in archive.sets.lazy.flatMap(\.runs).flatMap(\.events) {
             guard case .activated(let source, _) = event.kind else { continue }
             activations[source, default: []].append(event)
@@ -159,7 +162,8 @@ struct BreakEvidence {
             }
             breaks += own
             if own.isEmpty, copies.filled.contains(replica) { intact.append(replica) }
-            if !own.isEmpty || stops.allSatisfy({ $0.known ?? .zero > point }) {
+            let last = lastMarks[GroupID(streamOf: replica)] ?? .zero
+            if last > point || !own.isEmpty && !listing.unreadable.isEmpty {
                 goingFurther.append(replica)
             }
             hasLaterChanges = hasLaterChanges || hasChanges(of: stream, in: keys, after: point)

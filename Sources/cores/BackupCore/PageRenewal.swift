@@ -52,3 +52,15 @@ public struct PageRenewal {
             || coverage.logs.walk(key, of: table, from: base.start, until: moment).obstacle != nil
     }
 }
+
+extension ChangeSet {
+    /// A day, in nanoseconds.
+    private static let foldAgeMax: UInt64 = 86_400_000_000_000
+
+    /// A part is deleted only when its newest change has expired, so folding old changes with much
+    /// newer ones would keep them longer. Folds of the first two tiers span less than a day anyway.
+    func isTooOldToFold(at now: Sequencer) -> Bool {
+        let limit = now.time - min(now.time, Self.foldAgeMax)
+        return level >= 2 && parts.contains { $0.name != ChangePart.gone && $0.first.time < limit }
+    }
+}
