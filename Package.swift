@@ -212,7 +212,7 @@ package.targets += libraries(
             "ReplicatedLog", "MetadataStore", "EtcdMetadata", "ObjectStore", "MetadataBackup",
             "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "Trust", "AdminHTTP", "Configuration", "SystemdSupport", "FleetCore", "OperatorClient",
-            "CConsole", "BalanceCore", "AdminAPI",
+            "CConsole", "BalanceCore", "AdminAPI", "RecordFiles", "ValueCore",
         ],
         "OperatorClient": [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",

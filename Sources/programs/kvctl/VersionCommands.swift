@@ -14,8 +14,8 @@ extension Command {
         whoCommands, heatCommands, shardCommands, operationCommands, storyCommands, whatIfCommands,
         [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,
         auditCommands, securityCommands, certificateCommands, userCommands, loginCommands,
-        tableCommands, recordCommands, fileCommands, playgroundCommands, debugCommands,
-        toolCommands, [help],
+        tableCommands, recordCommands, fileCommands, keyCommands, playgroundCommands,
+        debugCommands, toolCommands, [help],
     ].flatMap { (family: [Command]) in family }
 
     private static let toolCommands: [Command] = [

@@ -1,0 +1,55 @@
+// Reading Redis keys from the data backup. A read belongs to its connection, and ends with it.
+
+import SecurityCore
+
+extension API {
+    public struct OpenKeyRead: APIRequest {
+        public typealias Response = KeyReadView
+        public static let endpoint = Endpoint(
+            "keys.read", .operator, .changes,
+            "Start reading Redis keys from the data backup; poll keys.page for them",
+            isInternal: true)
+
+        /// A glob pattern, as for SCAN.
+        public var pattern: String
+        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
+        public var at: String
+
+        public init(pattern: String, at: String) {
+            self.pattern = pattern
+            self.at = at
+        }
+    }
+
+    public struct NextKeyPage: APIRequest {
+        public typealias Response = KeyPageView
+        public static let endpoint = Endpoint(
+            "keys.page", .operator, .reads, "Take the next keys of this connection's keys.read",
+            isInternal: true)
+
+        public init() {}
+    }
+}
+
+public struct KeyReadView: Codable, Sendable {
+    /// The recovery point as a sequencer.
+    public var moment: String
+    /// The caller may not read every key. The others are left out, as in SCAN.
+    public var isRestricted: Bool
+
+    public init(moment: String, isRestricted: Bool) {
+        self.moment = moment
+        self.isRestricted = isRestricted
+    }
+}
+
+/// Empty if the next keys are not ready yet.
+public struct KeyPageView: Codable, Sendable {
+    /// Lines of a key file.
+    public var lines = ""
+    /// Matching tables that are left out because they have options.
+    public var omitted: [String] = []
+    public var isLast = false
+
+    public init() {}
+}

@@ -1,0 +1,78 @@
+// The Redis commands that write a `KeyEntry`.
+
+import KVBase
+
+public enum KeyWrites {
+    /// A hash that takes several steps to write has this field until it is complete. A repeated import thereby tells
+    /// an interrupted copy from a key that it must keep.
+    public static let marker = Bytes("kvctl:incomplete-import".utf8)
+
+    /// Limits of one chunk of fields. A few chunks fit one transaction.
+    private static let chunkFieldsMax = 1_000
+    private static let chunkBytesMax = 256 << 10
+
+    /// The transactions that replace a string or an inline hash, in order; most entries need one. For a table, the
+    /// transaction that reserves its key.
+    public static func transactions(for entry: KeyEntry) -> [[[Bytes]]] {
+        let key = entry.key
+        let (delete, mark) = ([word("DEL"), key], [word("HSET"), key, marker, []])
+        switch entry.content {
+        case .string(let value):
+            let expiry = entry.expires.map { [word("PXAT"), word("\($0)")] } ?? []
+            return [[[word("SET"), key, value] + expiry]]
+        case .table: return [[delete, mark]]
+        case .hash(let fields):
+            // In every step: if the hash expires between two, the next must not revive it without a TTL.
+            let expire = entry.expires.map { [[word("PEXPIREAT"), key, word("\($0)")]] } ?? []
+            // The largest chunk is last and takes the marker's place, so a hash at the size limit fits.
+            var steps = chunks(fields, of: key).sorted { $0.bytes < $1.bytes }.map {
+                set($0.fields, of: key) + expire
+            }
+            guard steps.count > 1 else { return [[delete] + steps.joined()] }
+            steps[steps.count - 1].insert([word("HDEL"), key, marker], at: 0)
+            return [[delete, mark] + expire] + steps
+        }
+    }
+
+    /// Independent commands that write fields to a table.
+    public static func commands(setting fields: [KeyEntry.Field], of key: Bytes) -> [[Bytes]] {
+        chunks(fields, of: key).flatMap { set($0.fields, of: key) }
+    }
+
+    /// Splits fields so that a command or transaction on each chunk stays within the routers' limits.
+    public static func chunks(
+        _ fields: [KeyEntry.Field], of key: Bytes
+    ) -> [(fields: [KeyEntry.Field], bytes: Int)] {
+        var chunks: [(fields: [KeyEntry.Field], bytes: Int)] = []
+        for field in fields {
+            // A field with a TTL has its own command, which repeats the key.
+            let bytes =
+                field.name.count + field.value.count + (field.expires == nil ? 0 : key.count)
+            let fits = chunks.last.map {
+                $0.fields.count < chunkFieldsMax && $0.bytes + bytes <= chunkBytesMax
+            }
+            if fits != true { chunks.append(([], 0)) }
+            chunks[chunks.count - 1].fields.append(field)
+            chunks[chunks.count - 1].bytes += bytes
+        }
+        return chunks
+    }
+
+    private static func set(_ fields: [KeyEntry.Field], of key: Bytes) -> [[Bytes]] {
+        var lasting = [word("HSET"), key]
+        var expiring: [[Bytes]] = []
+        for field in fields {
+            guard let time = field.expires else {
+                lasting += [field.name, field.value]
+                continue
+            }
+            expiring.append([
+                word("HSETEX"), key, word("PXAT"), word("\(time)"), word("FIELDS"), word("1"),
+                field.name, field.value,
+            ])
+        }
+        return lasting.count > 2 ? [lasting] + expiring : expiring
+    }
+
+    private static func word(_ text: String) -> Bytes { Bytes(text.utf8) }
+}

@@ -1,0 +1,117 @@
+// `keys export|import|restore`: Redis strings and hashes, by pattern.
+
+import AdminAPI
+import FoundationEssentials
+import KVBase
+import OperatorClient
+import RecordFiles
+
+extension Command {
+    private static let keyLoadFlags: [Flag] = [
+        .toggle("replace", "overwrite existing keys; by default they are kept"),
+        .option("prefix", "TEXT", "prepend TEXT to each key"),
+        .toggle("dry-run", "run all checks and count the keys, without writing"),
+    ]
+
+    private static let keyReadFlags: [Flag] = [
+        .option(
+            "at", "TIME|SEQUENCER",
+            "read the backup as of a time with its zone (2026-03-01T12:00:00Z), an age (10m) or a sequencer"
+        ),
+        .toggle("incomplete", "leave out matching tables that have options, instead of failing"),
+    ]
+
+    static let keyCommands: [Command] = [
+        Command(
+            path: ["keys", "export"],
+            summary: "export Redis strings and hashes by pattern, with their TTLs",
+            details: """
+                Writes JSON Lines, to standard output without FILE. .gz and .zst compress it.
+                PATTERN is a glob, as for SCAN. Without --at, the export reads the live keys and is not a snapshot.
+                """,
+            positionals: [
+                Positional(name: "PATTERN"), Positional(name: "FILE", isRequired: false),
+            ],
+            flags: keyReadFlags + [
+                .toggle("replace", "overwrite FILE once the export is complete")
+            ],
+            examples: [
+                "keys export 'user:*' users.jsonl.gz --dir /tmp/rk",
+                "keys export user:1 --at 10m --dir /tmp/rk",
+            ], run: exportKeys),
+        Command(
+            path: ["keys", "import"],
+            summary: "import Redis strings and hashes from kvctl keys export",
+            details: """
+                The whole file is validated before the first key is written; a pipe (-) is streamed.
+                After a failure, run the same command again.
+                """,
+            positionals: [Positional(name: "FILE|-")],
+            flags: [.option("match", "PATTERN", "import only the keys that match this glob")]
+                + keyLoadFlags,
+            examples: [
+                "keys import users.jsonl.gz --dry-run --dir /tmp/rk",
+                "keys import users.jsonl.gz --match 'user:1*' --replace --dir /tmp/rk",
+            ], run: importKeys),
+        Command(
+            path: ["keys", "restore"],
+            summary: "restore Redis strings and hashes by pattern to a point in time",
+            details: """
+                Reads and checks all matching keys in the data backup, then writes them to the live keyspace.
+                Keys created since that time are not deleted, and keys that have expired since do not return.
+                """,
+            positionals: [Positional(name: "PATTERN")], flags: keyReadFlags + keyLoadFlags,
+            examples: [
+                "keys restore 'user:*' --at 10m --dry-run --dir /tmp/rk",
+                "keys restore user:1 --at 10m --prefix old: --dir /tmp/rk",
+                "keys restore 'cart:*' --at 2026-03-01T12:00:00Z --replace --dir /tmp/rk",
+            ], run: restoreKeys),
+    ]
+
+    private static func exportKeys(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let pattern = try invocation.glob(invocation.positionals[0])
+        let path = invocation.argument(1).flatMap { $0 == "-" ? nil : $0 }
+        let (target, kind) = (
+            path.flatMap { OutputFile.target(of: $0) }, FileKind(name: path ?? "")
+        )
+        guard kind.format ?? .jsonl == .jsonl else {
+            throw invocation.usage("keys are exported as JSON Lines: name the file NAME.jsonl")
+        }
+        if let target, !invocation.has("replace"), FileManager.default.fileExists(atPath: target) {
+            throw Failure(.refused, "\(target) exists: --replace overwrites it")
+        }
+        let source: any KeySource =
+            invocation.has("at")
+            ? try backedUpKeys(invocation)
+            : LiveKeys(matching: pattern, try KeyspaceConnection(Cluster(invocation)))
+        let file = try OutputFile(path, packer: kind.packing?.packer, keeping: 0)
+        return try KeyTransfer(source, invocation).export(to: file, isNamed: target != nil)
+    }
+
+    private static func importKeys(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let source = try FileKeys(
+            invocation.positionals[0], matching: try invocation.string("match").map(invocation.glob)
+        )
+        return try KeyTransfer(source, invocation).load(checksFirst: !source.isPipe) { nil }
+    }
+
+    private static func restoreKeys(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        _ = try invocation.glob(invocation.positionals[0])
+        let source = try backedUpKeys(invocation)
+        return try KeyTransfer(source, invocation).load(checksFirst: true) { source.moment }
+    }
+
+    private static func backedUpKeys(_ invocation: Invocation) throws(Failure) -> BackedUpKeys {
+        BackedUpKeys(
+            matching: invocation.positionals[0], at: try invocation.dataMoment(),
+            try Cluster(invocation))
+    }
+}
+
+extension Invocation {
+    fileprivate func glob(_ text: String) throws(Failure) -> GlobPattern {
+        do throws(DatabaseError) { return try GlobPattern(validating: Bytes(text.utf8)) } catch {
+            throw usage(error.message)
+        }
+    }
+}

@@ -1,0 +1,101 @@
+// Where keys are read from: a file, or the data backup. `LiveKeys` reads the cluster.
+
+import AdminAPI
+import KVBase
+import OperatorClient
+import RecordFiles
+
+enum KeyItem {
+    case entry(KeyEntry)
+    /// A table with options, which it would lose as a Redis hash.
+    case omitted(table: String)
+}
+
+protocol KeySource: AnyObject {
+    /// Passes all keys to `emit`, from the beginning.
+    func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure)
+}
+
+final class FileKeys: KeySource {
+    private let file: InputFile
+    private let pattern: GlobPattern?
+    /// Of the file's content, once it has been read.
+    private var digest: UInt64?
+
+    init(_ path: String, matching pattern: GlobPattern?) throws(Failure) {
+        file = try InputFile(path)
+        self.pattern = pattern
+    }
+
+    /// A pipe can be read only once.
+    var isPipe: Bool { file.size == nil }
+
+    func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
+        if digest != nil { file.rewind() }
+        var reader = KeyFileReader()
+        var sum: UInt64 = 0
+        let signals = SignalWatch()
+        func drain() throws(Failure) {
+            while let entry = try reader.next(of: file.name) {
+                if pattern?.matches(entry.key) ?? true { try emit(.entry(entry)) }
+            }
+        }
+        while let piece = try file.read() {
+            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            sum = SeededRandom.mix(sum &+ piece.withUnsafeBytes { stableHash($0) })
+            reader.append(piece)
+            try drain()
+        }
+        reader.finish()
+        try drain()
+        guard sum == digest ?? sum else {
+            throw Failure(.failure, "\(file.name) was changed while it was read")
+        }
+        digest = sum
+    }
+}
+
+final class BackedUpKeys: KeySource {
+    private let cluster: Cluster
+    private let pattern: String
+    private let at: String
+    /// The recovery point as a sequencer. The first read fixes it, since `at` may be relative.
+    private(set) var moment: String?
+
+    init(matching pattern: String, at: String, _ cluster: Cluster) {
+        self.cluster = cluster
+        self.pattern = pattern
+        self.at = at
+    }
+
+    func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
+        let opened = try cluster.call(API.OpenKeyRead(pattern: pattern, at: moment ?? at)).body
+        if opened.isRestricted, moment == nil {
+            Terminal.say("the pattern applies only to keys that your user may read")
+        }
+        moment = opened.moment
+        var reader = KeyFileReader()
+        var pauseMilliseconds = 0
+        let signals = SignalWatch()
+        while !signals.waitForStop(milliseconds: pauseMilliseconds) {
+            let page = try cluster.call(API.NextKeyPage()).body
+            for table in page.omitted { try emit(.omitted(table: table)) }
+            reader.append(Bytes(page.lines.utf8))
+            if page.isLast { reader.finish() }
+            while let entry = try reader.next(of: "the controller's response") {
+                try emit(.entry(entry))
+            }
+            if page.isLast { return }
+            pauseMilliseconds = page.lines.isEmpty ? min(2 * pauseMilliseconds + 2, 100) : 0
+        }
+        throw Failure(.interrupted, "stopped")
+    }
+}
+
+extension KeyFileReader {
+    fileprivate mutating func next(of name: String) throws(Failure) -> KeyEntry? {
+        do throws(FileProblem) { return try next() } catch {
+            throw Failure(.failure, "\(name), \(error)")
+        }
+    }
+}

@@ -1,0 +1,148 @@
+// Copies keys from a source to a file or to the cluster, and reports the result.
+
+import AdminAPI
+import KVBase
+import OperatorClient
+import RecordFiles
+
+struct KeyTransfer {
+    private struct Pass {
+        var keys = 0
+        var omitted: [String] = []
+    }
+
+    private static let bufferBytes = 256 << 10
+
+    private let source: any KeySource
+    private let invocation: Invocation
+
+    init(_ source: any KeySource, _ invocation: Invocation) {
+        self.source = source
+        self.invocation = invocation
+    }
+
+    /// `isNamed`: a regular file, so standard output is free for the summary.
+    func export(to file: OutputFile, isNamed: Bool) throws(Failure) -> ExitCode {
+        var buffer: Bytes = []
+        var isReaderGone = false
+        func flush() throws(Failure) {
+            isReaderGone = !(try file.write(exchange(&buffer, with: [])))
+            if isReaderGone { throw Failure(.interrupted, "the output was closed") }
+        }
+        let pass: Pass
+        do throws(Failure) {
+            pass = try read("exports", isShown: isNamed || !Terminal.outputIsTTY) {
+                (entry) throws(Failure) in
+                KeyLine.append(entry, to: &buffer)
+                if buffer.count >= Self.bufferBytes { try flush() }
+            }
+            try flush()
+            try file.finish()
+        } catch {
+            file.discard()
+            // As in `kvctl keys export '*' | head`.
+            guard isReaderGone else { throw error }
+            return .ok
+        }
+        report(
+            pass, isNamed ? "\(Quantity.of(pass.keys, "key")), \(Quantity.bytes(file.bytes))" : nil,
+            ["bytes": .integer(Int64(file.bytes))])
+        return .ok
+    }
+
+    /// `checksFirst`: a dry run precedes the writes. `moment`: the recovery point, if the source has one.
+    func load(checksFirst: Bool, moment: () -> String?) throws(Failure) -> ExitCode {
+        let connection = try KeyspaceConnection(Cluster(invocation))
+        func run(isDryRun: Bool) throws(Failure) -> (Pass, KeyLoader.Counts) {
+            let loader = try KeyLoader(
+                connection, prefix: Bytes((invocation.string("prefix") ?? "").utf8),
+                replaces: invocation.has("replace"), isDryRun: isDryRun)
+            let pass: Pass
+            do throws(Failure) {
+                pass = try read(isDryRun ? "checks" : "writes", isShown: true, loader.add)
+                try loader.flush()
+            } catch {
+                let state = isDryRun ? "nothing was written" : Self.progress(of: loader, moment())
+                throw Failure(error.code, "\(error.message)\n\(state)")
+            }
+            guard pass.keys > 0 else {
+                throw Failure(
+                    .refused,
+                    moment() == nil
+                        ? "the input has no matching key"
+                        : "no key matched the pattern at that time; check the pattern and --at")
+            }
+            return (pass, loader.counts)
+        }
+        let isDryRun = invocation.has("dry-run")
+        if checksFirst, !isDryRun { _ = try run(isDryRun: true) }
+        let (pass, counts) = try run(isDryRun: isDryRun)
+        if counts.kept > 0 { Terminal.say("existing keys are kept; --replace overwrites them") }
+        var json = [
+            "created": counts.created, "replaced": counts.replaced, "kept": counts.kept,
+            "expired": counts.expired, "expiredFields": counts.expiredFields,
+        ].mapValues { JSONValue.integer(Int64($0)) }
+        json["moment"] = moment().map(JSONValue.string)
+        let lead = (isDryRun ? "dry run, " : "") + Quantity.of(pass.keys, "key")
+        report(pass, "\(lead): \(Self.text(counts))", json)
+        return .ok
+    }
+
+    private func read(
+        _ verb: String, isShown: Bool, _ consume: (KeyEntry) throws(Failure) -> Void
+    ) throws(Failure) -> Pass {
+        var progress = TransferProgress(verb, isShown: isShown)
+        defer { progress.end() }
+        var pass = Pass()
+        var (records, bytes) = (0, 0)
+        try source.read { (item) throws(Failure) in
+            switch item {
+            case .entry(let entry):
+                try consume(entry)
+                if !entry.hasMore { pass.keys += 1 }
+                records += max(1, entry.fields.count)
+                bytes += entry.byteCount
+                try progress.show(records: records, bytes: bytes, part: nil)
+            case .omitted(let table):
+                guard invocation.has("incomplete") else {
+                    throw Failure(
+                        .refused,
+                        "the pattern matches table \(table), which has options that a Redis hash lacks. Copy it with "
+                            + "kvctl export or kvctl restore-table; --incomplete leaves out such tables"
+                    )
+                }
+                pass.omitted.append(table)
+            }
+        }
+        return pass
+    }
+
+    private func report(_ pass: Pass, _ summary: String?, _ fields: [String: JSONValue]) {
+        if !pass.omitted.isEmpty {
+            Terminal.say(
+                "tables with options were left out: " + pass.omitted.joined(separator: ", "))
+        }
+        guard let summary else { return }
+        var json = fields
+        json["keys"] = .integer(Int64(pass.keys))
+        json["omitted"] = .array(pass.omitted.map(JSONValue.string))
+        Terminal.data(invocation.wantsJSON ? JSONValue.object(json).encoded(pretty: true) : summary)
+    }
+
+    private static func text(_ counts: KeyLoader.Counts) -> String {
+        let text = [
+            (counts.created, "created"), (counts.replaced, "replaced"), (counts.kept, "kept"),
+            (counts.expired, "expired"),
+        ].map { "\(Quantity.grouped($0.0)) \($0.1)" }.joined(separator: ", ")
+        guard counts.expiredFields > 0 else { return text }
+        return "\(text); \(Quantity.of(counts.expiredFields, "hash field")) expired"
+    }
+
+    private static func progress(of loader: KeyLoader, _ moment: String?) -> String {
+        var lines = ["keys so far: \(text(loader.counts))"]
+        if let key = loader.unfinished { lines.append(Failure(key: key, "partly written").message) }
+        lines.append(
+            "to write the rest, run the command again" + (moment.map { " with --at \($0)" } ?? ""))
+        return lines.joined(separator: "\n")
+    }
+}

@@ -1,0 +1,246 @@
+// Pipelines and transactions on Redis keys, with retries.
+
+import KVBase
+import OperatorClient
+import RESP
+import RecordFiles
+
+final class KeyspaceConnection {
+    enum KeyKind { case missing, string, inlineHash, table }
+
+    enum Commit {
+        case done
+        /// A key that had to be missing exists, or may have existed meanwhile.
+        case conflict
+        case refused(String)
+    }
+
+    private let cluster: Cluster
+    private let session: RouterSession
+    private let signals = SignalWatch()
+    /// Between the steps of a transaction. A refusal discards its watches, so each step must wait out the quota debt
+    /// of the previous one.
+    private var quotaPauseMilliseconds = 0
+
+    init(_ cluster: Cluster) throws(Failure) {
+        self.cluster = cluster
+        session = RouterSession(cluster) { () throws(Failure) in
+            let router = try cluster.router()
+            // Logs in, which a pipeline does not.
+            _ = try failing { () throws(ClientError) in
+                try router.call(redis("TIME"), deadline: cluster.deadline)
+            }
+            return router
+        }
+        try session.reach()
+    }
+
+    // MARK: Pipelines
+
+    /// Runs idempotent commands, in any order. A permanent error is returned as that command's reply.
+    func replies(to commands: [[Bytes]]) throws(Failure) -> [RESPReply] {
+        var replies = [RESPReply](repeating: .null, count: commands.count)
+        var pending = Array(commands.indices)
+        guard !pending.isEmpty else { return [] }
+        try session.call { (router) throws(ClientError) in
+            let results = try exchange(pending.map { commands[$0] }, router)
+            var transient: ClientError?
+            for (index, result) in zip(Swift.exchange(&pending, with: []), results) {
+                do throws(ClientError) {
+                    replies[index] = try result.get()
+                } catch {
+                    transient = error
+                    pending.append(index)
+                }
+            }
+            if let transient { throw transient }
+        }
+        return replies
+    }
+
+    /// Like `replies`, but throws if a command on `key` is refused.
+    @discardableResult
+    func run(_ commands: [[Bytes]], on key: Bytes) throws(Failure) -> [RESPReply] {
+        let replies = try replies(to: commands)
+        for case .error(let message) in replies { throw Failure(key: key, message) }
+        return replies
+    }
+
+    /// Only transient errors are failures.
+    private func exchange(
+        _ commands: [[Bytes]], _ router: RouterConnection
+    ) throws(ClientError) -> [Result<RESPReply, ClientError>] {
+        var encoded: Bytes = []
+        for command in commands { CommandEncoder.append(command, to: &encoded) }
+        try router.send(encoded, deadline: cluster.deadline)
+        var results: [Result<RESPReply, ClientError>] = []
+        for _ in commands {
+            do throws(ClientError) {
+                results.append(.success(try router.receive(deadline: cluster.deadline)))
+            } catch {
+                switch error.kind {
+                case .answered(.unavailable), .answered(.overloaded), .answered(.unknownOutcome):
+                    results.append(.failure(ClientError(.answered(.unavailable), error.message)))
+                case .answered(.unauthenticated): throw error
+                case .answered: results.append(.success(.error(error.message)))
+                default: throw error
+                }
+            }
+        }
+        return results
+    }
+
+    /// Throws after a transient error of any command.
+    private func sequence(
+        _ commands: [[Bytes]], _ router: RouterConnection
+    ) throws(ClientError) -> [RESPReply] {
+        try exchange(commands, router).map { (result) throws(ClientError) in try result.get() }
+    }
+
+    // MARK: Transactions
+
+    /// Runs idempotent commands atomically, unless one of `missing` exists.
+    func commit(_ commands: [[Bytes]], ifMissing missing: [Bytes] = []) throws(Failure) -> Commit {
+        let outcome = try session.call { (router) throws(ClientError) -> Commit? in
+            var start = [redis("UNWATCH")]
+            if !missing.isEmpty {
+                start.append(redis("WATCH") + missing)
+                if let refusal = Self.refusal(in: try sequence(start, router)) { return refusal }
+                start = []
+            }
+            do throws(ClientError) {
+                if !missing.isEmpty {
+                    guard pause() else { return nil }
+                    let found = try sequence([redis("EXISTS") + missing], router)
+                    guard found == [.integer(0)] else {
+                        return Self.refusal(in: found) ?? .conflict
+                    }
+                    guard pause() else { return nil }
+                }
+                start += [redis("MULTI")] + commands + [redis("EXEC")]
+                let replies = try sequence(start, router)
+                let results = replies.last?.elements
+                return Self.refusal(in: replies + (results ?? []))
+                    ?? (results == nil ? .conflict : .done)
+            } catch {
+                // The smallest quota admits one key per second.
+                let longest = 1_000 * (missing.count + 1)
+                if error.isOverQuota {
+                    quotaPauseMilliseconds = min(2 * quotaPauseMilliseconds + 50, longest)
+                }
+                throw error
+            }
+        }
+        guard let outcome else { throw Failure(.interrupted, "stopped") }
+        quotaPauseMilliseconds = quotaPauseMilliseconds * 7 / 8
+        return outcome
+    }
+
+    /// False after Ctrl-C.
+    private func pause() -> Bool { !signals.waitForStop(milliseconds: quotaPauseMilliseconds) }
+
+    private static func refusal(in replies: [RESPReply]) -> Commit? {
+        for case .error(let message) in replies { return .refused(message) }
+        return nil
+    }
+
+    /// Writes nothing: routers check permissions when they queue a command.
+    func checkWritePermission(on keys: [Bytes]) throws(Failure) {
+        let writes = keys.map { redis("SET") + [$0, []] }
+        let replies = try session.call { (router) throws(ClientError) in
+            try sequence([redis("MULTI")] + writes + [redis("DISCARD")], router)
+        }
+        for case (let key, .error(let message)) in zip(keys, replies.dropFirst()) {
+            throw Failure(key: key, message)
+        }
+    }
+
+    // MARK: Queries
+
+    /// The router's clock, in Unix milliseconds.
+    func time() throws(Failure) -> UInt64 {
+        let parts = (try replies(to: [redis("TIME")])[0].elements ?? []).compactMap {
+            $0.text.flatMap { UInt64($0) }
+        }
+        guard parts.count == 2 else { throw Failure(unexpectedReplyTo: "TIME") }
+        return parts[0] * 1_000 + parts[1] / 1_000
+    }
+
+    func kinds(of keys: [Bytes]) throws(Failure) -> [KeyKind] {
+        let command = redis("OBJECT", "ENCODING")
+        return try zip(keys, try replies(to: keys.map { command + [$0] })).map {
+            (key, reply) throws(Failure) in
+            if case .error(let message) = reply { throw Failure(key: key, message) }
+            switch reply.text {
+            case nil: return .missing
+            case "listpack": return .inlineHash
+            case "hashtable": return .table
+            default: return .string
+            }
+        }
+    }
+
+    /// `hasOptions`: it differs from the tables that Redis commands create. Nil if there is no such table.
+    func describe(table: Bytes) throws(Failure) -> (id: String, hasOptions: Bool)? {
+        let reply = try replies(to: [redis("KV.DESCRIBE") + [table]])[0]
+        if case .error(let message) = reply {
+            guard LegacyText.isMissingTable(message) else { throw Failure(key: table, message) }
+            return nil
+        }
+        let words = (reply.elements ?? []).map { $0.text?.lowercased() ?? "" }
+        var options: [String: String] = [:]
+        for index in stride(from: 1, to: words.count, by: 2) {
+            options[words[index - 1]] = words[index]
+        }
+        guard let id = options["id"] else { throw Failure(unexpectedReplyTo: "KV.DESCRIBE") }
+        let defaults = ["partition": "range", "engine": "lsm", "acks": "majority"]
+        // The time of the last swap reveals one that was undone.
+        return (
+            "\(id)/\(options["swapped-at"] ?? "")",
+            defaults.contains { options[$0.key, default: $0.value] != $0.value }
+        )
+    }
+
+    /// A page of fields, without their TTLs. The cursor is nil before the first page and after the last.
+    func list(table: Bytes, cursor: inout Bytes?) throws(Failure) -> [KeyEntry.Field] {
+        var command = redis("KV.LIST") + [table] + redis("LIMIT", "1000")
+        if let cursor { command += redis("CURSOR") + [cursor] }
+        guard let parts = try run([command], on: table)[0].elements, parts.count == 2,
+            let fields = parts[1].fields(stride: 3)
+        else { throw Failure(unexpectedReplyTo: "KV.LIST") }
+        cursor = parts[0].bytes
+        return fields
+    }
+}
+
+/// Words of a Redis command.
+func redis(_ words: String...) -> [Bytes] { words.map { Bytes($0.utf8) } }
+
+extension RESPReply {
+    var bytes: Bytes? {
+        if case .bulk(let bytes) = self { bytes } else { nil }
+    }
+
+    /// Reads a flat array in which each `stride` elements begin with a field's name and value.
+    func fields(stride: Int) -> [KeyEntry.Field]? {
+        guard let elements, elements.count % stride == 0 else { return nil }
+        var fields: [KeyEntry.Field] = []
+        for index in Swift.stride(from: 0, to: elements.count, by: stride) {
+            guard let name = elements[index].bytes, let value = elements[index + 1].bytes else {
+                return nil
+            }
+            fields.append(KeyEntry.Field(name: name, value: value))
+        }
+        return fields
+    }
+}
+
+extension Failure {
+    init(key: Bytes, _ problem: String) {
+        self.init(.refused, "key '\(TextTable.shortened(KeyText.escaped(key)))': \(problem)")
+    }
+
+    init(unexpectedReplyTo command: String) {
+        self.init(.failure, "unexpected response to \(command) from the router")
+    }
+}

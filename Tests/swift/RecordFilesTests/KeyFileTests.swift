@@ -1,0 +1,97 @@
+import KVBase
+import RecordFiles
+import Testing
+
+@Suite struct KeyFileTests {
+    private static let time: UInt64 = 1_800_000_000_000
+    private static let key = Bytes("k".utf8)
+
+    private func read(_ file: Bytes, piece: Int = 7) throws(FileProblem) -> [KeyEntry] {
+        var reader = KeyFileReader()
+        var entries: [KeyEntry] = []
+        for start in stride(from: 0, to: file.count, by: piece) {
+            reader.append(Bytes(file[start...].prefix(piece)))
+            while let entry = try reader.next() { entries.append(entry) }
+        }
+        reader.finish()
+        while let entry = try reader.next() { entries.append(entry) }
+        return entries
+    }
+
+    private func file(_ entries: [KeyEntry]) -> Bytes {
+        var file: Bytes = []
+        for entry in entries { KeyLine.append(entry, to: &file) }
+        return file
+    }
+
+    @Test(arguments: [1, 7, 1 << 20]) func anyBytesSurviveARoundTrip(piece: Int) throws {
+        let texts = ["", "a\"\\\r\n\t]},", "data:;base64,AA==", "\u{FEFF}é\u{2028}\u{7F}", "\0"]
+        let samples = texts.map { Bytes($0.utf8) } + [Bytes(0...255)]
+        let fields = samples.map {
+            KeyEntry.Field(name: $0, value: $0, expires: $0.isEmpty ? Self.time : nil)
+        }
+        var entries = samples.map { KeyEntry(key: $0, .string($0), expires: UInt64(Int64.max)) }
+        entries += [
+            KeyEntry(key: Self.key, .hash(fields), expires: Self.time),
+            KeyEntry(key: Self.key, .table(fields, hasMore: true)),
+            KeyEntry(key: Self.key, .table([], hasMore: false)),
+        ]
+        #expect(try read(file(entries), piece: piece) == entries)
+    }
+
+    @Test func anEditedFileIsRead() throws {
+        let line =
+            #"{ "fields": [ {"value":"", "field":"k"} ], "expires": null, "type": "hash", "key": "k" }"#
+        let entry = KeyEntry(key: Self.key, .hash([.init(name: Self.key, value: [])]))
+        #expect(try read(Bytes("\u{FEFF}\(line)\r\n\r\n\(line)".utf8)) == [entry, entry])
+    }
+
+    @Test func aTableCutAnywhereIsRefused() {
+        let part = [KeyEntry.Field(name: Self.key, value: Self.key)]
+        let first = KeyEntry(key: Self.key, .table(part, hasMore: true))
+        let whole = file([first, KeyEntry(key: Self.key, .table([], hasMore: false))])
+        for end in 1..<whole.count - 1 {
+            #expect(throws: FileProblem.self) { try read(Bytes(whole[..<end])) }
+        }
+        let other = KeyEntry(key: [1], .table([], hasMore: false))
+        #expect(throws: FileProblem.self) { try read(file([first, other])) }
+    }
+
+    @Test(arguments: [
+        #""value":"v""#, #""type":"list""#, #""type":"string""#, #""type":"string","value":1"#,
+        #""type":"string","value":"data:;base64,!""#, #""type":"string","value":"v","ttl":5"#,
+        #""type":"string","value":"v","expires":1800000000"#, #""type":"string","value":"v"}{"#,
+        #""type":"string","value":"v","fields":[]"#, #""type":"hash","fields":[]"#,
+        #""type":"hash","fields":{"a":"1"}"#, #""type":"hash","fields":["a"]"#,
+        #""type":"hash","fields":[{"field":"a","value":""},{"field":"a","value":""}]"#,
+        #""type":"table","fields":[],"expires":1800000000000"#,
+        #""type":"table","fields":[],"more":1"#,
+    ])
+    func anInvalidLineIsNamed(members: String) {
+        let text = "\n\n{\"key\":\"k\",\(members)}\n"
+        #expect(#expect(throws: FileProblem.self) { try read(Bytes(text.utf8)) }?.line == 3)
+    }
+
+    @Test func aHashExpiresWithItsLastField() {
+        let fields = [
+            KeyEntry.Field(name: [1], value: [], expires: 5),
+            .init(name: [2], value: [], expires: 7),
+        ]
+        let hash = KeyEntry(key: Self.key, .hash(fields))
+        #expect([5, 6, 8].map { hash.unexpired(at: $0)?.fields.count } == [2, 1, nil])
+        #expect(KeyEntry(key: Self.key, .hash(fields), expires: 3).unexpired(at: 4) == nil)
+        let table = KeyEntry(key: Self.key, .table(fields, hasMore: true))
+        #expect(table.unexpired(at: 8)?.content == .table([], hasMore: true))
+    }
+
+    @Test func aLargeHashIsMarkedUntilItsLastStepAndAlwaysHasItsTTL() {
+        let fields = (0..<2_001).map { KeyEntry.Field(name: Bytes("\($0)".utf8), value: []) }
+        let steps = KeyWrites.transactions(
+            for: KeyEntry(key: Self.key, .hash(fields), expires: Self.time))
+        let names = steps.map { $0.map { String(decoding: $0[0], as: UTF8.self) } }
+        let write = ["HSET", "PEXPIREAT"]
+        #expect(names == [["DEL"] + write, write, write, ["HDEL"] + write])
+        #expect(steps.map { $0.joined().contains(KeyWrites.marker) } == [true, false, false, true])
+        #expect(steps.last?[1].count == 2_002)
+    }
+}
