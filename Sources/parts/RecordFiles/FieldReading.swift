@@ -6,7 +6,9 @@ struct FieldReading {
     /// What stands in the file, and in which column.
     typealias Field = (text: Bytes, column: Int?)
 
-    /// Milliseconds since 1970 above which a table takes no deadline.
+    /// September 2001. Smaller numbers are Unix seconds, durations, or 0 for "never".
+    static let deadlineMin: UInt64 = 1_000_000_000_000
+    /// The latest expiry time that a table accepts, in Unix milliseconds.
     private static let deadlineMax: UInt64 = (1 << 46) - 1
 
     let options: ReadingOptions
@@ -64,6 +66,12 @@ struct FieldReading {
         guard let moment = UInt64(text), moment <= Self.deadlineMax else {
             throw problem(
                 field, "the expiry time must be a Unix time in milliseconds, not '\(text)'")
+        }
+        guard moment >= Self.deadlineMin else {
+            throw problem(
+                field,
+                "the expiry time \(moment) is decades in the past: use Unix milliseconds, not"
+                    + " seconds or a duration, and leave it empty for a record without a TTL")
         }
         return moment
     }

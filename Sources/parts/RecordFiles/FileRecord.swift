@@ -36,6 +36,13 @@ public struct RecordColumns: Hashable, Sendable {
     public init() {}
 
     var all: [String] { [key, value] + [deadline].compactMap { $0 } }
+
+    /// For a file without a header, whose columns are named 1, 2 and so on: the zero-based indices of
+    /// key, value and expiry time. Nil unless the names are distinct column numbers.
+    public var indices: [Int]? {
+        let indices = all.compactMap { Int($0) }.filter { $0 > 0 }.map { $0 - 1 }
+        return Set(indices).count == all.count ? indices : nil
+    }
 }
 
 /// Why a file cannot be read, and where.

@@ -1,4 +1,4 @@
-// What whoever brings a file says about it, and what the reader has to tell.
+// Options for reading a file, and the warnings that the reader collects.
 
 import KVBase
 
@@ -8,6 +8,13 @@ public struct ReadingOptions: Sendable {
     public enum QuotedBreaks: String, CaseIterable, Sendable {
         case keep
         case lineFeed = "lf"
+    }
+
+    public enum Quoting: String, CaseIterable, Sendable {
+        /// As in RFC 4180.
+        case csv
+        /// Quotes are ordinary characters.
+        case literal = "none"
     }
 
     /// Nil: as the file begins.
@@ -25,6 +32,12 @@ public struct ReadingOptions: Sendable {
     public var takesShortRows = false
     /// Nil: such a file is not read.
     public var quotedBreaks: QuotedBreaks?
+    /// Nil: `csv`, but ambiguous rows are reported or refused.
+    public var quoting: Quoting?
+    /// If false, `columns` holds column numbers.
+    public var hasHeader = true
+    /// Removes the apostrophes that an export for spreadsheets adds.
+    public var isForSpreadsheet = false
 
     public init() {}
 }
@@ -54,6 +67,12 @@ public struct ReadingNotes: Hashable, Sendable {
     public internal(set) var looseAccents = Tally()
     /// Those whose bytes stood as a data URL.
     public internal(set) var markedFields = Tally()
+    /// TSV rows with a quoted field that needs no quotes, which may therefore be data.
+    public internal(set) var removedQuotes = Tally()
+    /// Rows with a quoted field whose lines look like rows themselves.
+    public internal(set) var joinedRows = Tally()
+    /// Fields that appear to be escaped for a spreadsheet, and were read verbatim.
+    public internal(set) var escapedFields = Tally()
 
     public var sentences: [String] {
         var sentences: [String] = []
@@ -81,6 +100,21 @@ public struct ReadingNotes: Hashable, Sendable {
             sentences.append(
                 "fields that are read as bytes because they begin with data:;base64, : "
                     + "\(markedFields.count), first in line \(markedFields.line)")
+        }
+        if removedQuotes.count > 0 {
+            sentences.append(
+                "rows with quotes around a field, which are removed: \(removedQuotes.count),"
+                    + " first in line \(removedQuotes.line); --quoting none keeps them")
+        }
+        if joinedRows.count > 0 {
+            sentences.append(
+                "quoted fields that contain lines that look like rows: \(joinedRows.count),"
+                    + " first in line \(joinedRows.line); --quoting none reads them as rows")
+        }
+        if escapedFields.count > 0 {
+            sentences.append(
+                "fields with a leading apostrophe, which is kept: \(escapedFields.count),"
+                    + " first in line \(escapedFields.line); --spreadsheet removes it")
         }
         return sentences
     }

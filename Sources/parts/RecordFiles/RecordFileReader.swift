@@ -79,7 +79,7 @@ public struct RecordFileReader {
         if objects != nil {
             return try objects!.step(text, place, line: line, isLast: isLast, &notes)
         }
-        var format = options.format
+        var format = options.format ?? (options.hasHeader ? nil : .csv)
         if format == nil {
             guard let first = text[place...].first(where: { !JSONScanner.isSpace($0) }) else {
                 return isLast ? .passed(end: text.count, lineEnds: 0, nil) : .needsMore
@@ -104,7 +104,8 @@ public struct RecordFileReader {
         guard isWhole else { return }
         try table?.end(line: line)
         try objects?.end(line: line)
-        if table == nil, objects == nil {
+        // In a format without a header, an empty file is an empty table.
+        if table == nil, objects == nil, options.hasHeader, options.format != .jsonl {
             throw FileProblem(line: 1, message: "the file is empty")
         }
     }

@@ -7,15 +7,18 @@ public struct RecordFileWriter: Sendable {
     public let columns: RecordColumns
     public let keyForm: FieldEncoding
     public let valueForm: FieldEncoding
+    /// Escapes CSV and TSV cells so that a spreadsheet treats them as text.
+    public let isForSpreadsheet: Bool
 
     public init(
         _ format: RecordFormat, columns: RecordColumns, keyForm: FieldEncoding,
-        valueForm: FieldEncoding
+        valueForm: FieldEncoding, isForSpreadsheet: Bool = false
     ) {
         self.format = format
         self.columns = columns
         self.keyForm = keyForm
         self.valueForm = valueForm
+        self.isForSpreadsheet = isForSpreadsheet
     }
 
     /// The names of the columns; nothing for JSON Lines.
@@ -34,7 +37,8 @@ public struct RecordFileWriter: Sendable {
         else { return false }
         let deadline = record.deadline.map { Bytes(String($0).utf8) }
         guard isJSON else {
-            appendRow([key, value] + (columns.deadline == nil ? [] : [deadline ?? []]), to: &file)
+            let cells = [key, value] + (columns.deadline == nil ? [] : [deadline ?? []])
+            appendRow(isForSpreadsheet ? cells.map(SpreadsheetCell.escaped) : cells, to: &file)
             return true
         }
         file.append(UInt8(ascii: "{"))
@@ -51,6 +55,17 @@ public struct RecordFileWriter: Sendable {
         return true
     }
 
+    /// The records with a cell that a spreadsheet would evaluate.
+    public func formulas(in records: [FileRecord]) -> [FileRecord] {
+        guard format != .jsonl, !isForSpreadsheet else { return [] }
+        func isFormula(_ bytes: Bytes, _ form: FieldEncoding) -> Bool {
+            // Avoids encoding twice: only base64, with its `+`, can turn other data into a formula.
+            guard form == .base64 || SpreadsheetCell.isFormula(bytes) else { return false }
+            return form.encode(bytes, admitsControls: false).map(SpreadsheetCell.isFormula) ?? false
+        }
+        return records.filter { isFormula($0.key, keyForm) || isFormula($0.value, valueForm) }
+    }
+
     private func append(_ name: String, _ text: Bytes, to file: inout Bytes) {
         JSONText.append(name, to: &file)
         file.append(UInt8(ascii: ":"))
@@ -59,9 +74,14 @@ public struct RecordFileWriter: Sendable {
 
     private func appendRow(_ fields: [Bytes], to file: inout Bytes) {
         let separator: UInt8 = format == .tsv ? 0x09 : UInt8(ascii: ",")
+        // A row whose lines could pass for rows is quoted throughout, which `QuotingCheck` accepts.
+        let quotesAll =
+            isForSpreadsheet
+            || format == .tsv && fields.contains { $0.contains(separator) }
+                && fields.contains { $0.contains(0x0A) || $0.contains(0x0D) }
         for (index, field) in fields.enumerated() {
             if index > 0 { file.append(separator) }
-            guard Self.needsQuotes(field, separator) else {
+            guard quotesAll || Self.needsQuotes(field[...], separator) else {
                 file += field
                 continue
             }
@@ -76,7 +96,7 @@ public struct RecordFileWriter: Sendable {
     }
 
     /// Also for spaces around a field, which some programs take away else.
-    private static func needsQuotes(_ field: Bytes, _ separator: UInt8) -> Bool {
+    static func needsQuotes(_ field: ArraySlice<UInt8>, _ separator: UInt8) -> Bool {
         guard let first = field.first, let last = field.last else { return false }
         return [first, last].contains { $0 == RowScanner.space || $0 == 0x09 }
             || field.contains {

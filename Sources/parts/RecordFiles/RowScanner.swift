@@ -8,6 +8,7 @@ struct RowProblem: Error {
     var column: Int
     var lineEnds: Int
     var message: String
+    var isAboutQuotes: Bool
 }
 
 /// Finds the fields of one row after the other.
@@ -23,6 +24,8 @@ struct RowScanner {
         var isEmpty: Bool { !isQuoted && start == end }
     }
 
+    /// Bounds the memory for a row: a field takes 24 bytes here, and as little as one in the file.
+    static let fieldsMax = 100_000
     static let quote = UInt8(ascii: "\"")
     static let space = UInt8(ascii: " ")
     private static let lineFeed: UInt8 = 0x0A
@@ -31,6 +34,8 @@ struct RowScanner {
     var separator = UInt8(ascii: ",")
     /// Spaces around quotes do not count.
     let trims: Bool
+    /// If false, quotes are ordinary characters.
+    let readsQuotes: Bool
 
     // The row found last.
     private(set) var fields: [Field] = []
@@ -40,7 +45,10 @@ struct RowScanner {
     /// Its line ends as those of Windows or of an old Macintosh do.
     private(set) var endsWithReturn = false
 
-    init(trims: Bool) { self.trims = trims }
+    init(trims: Bool, readsQuotes: Bool) {
+        self.trims = trims
+        self.readsQuotes = readsQuotes
+    }
 
     /// Finds the row that begins at `start`, where there is at least one byte. False: its end is not in `text`.
     /// `isLast`: nothing comes behind `text`.
@@ -52,10 +60,14 @@ struct RowScanner {
         endsWithReturn = false
         var place = start
         while true {
+            guard fields.count < Self.fieldsMax else {
+                throw problem(
+                    "the row has more than \(Self.fieldsMax) fields", isAboutQuotes: false)
+            }
             var field = Field(start: place, end: place)
             let first = Self.skipSpaces(text, from: place)
             guard first < text.count || isLast else { return false }
-            if first < text.count, text[first] == Self.quote {
+            if readsQuotes, first < text.count, text[first] == Self.quote {
                 guard first == place || trims else {
                     throw problem("space before an opening quote: --trim removes it")
                 }
@@ -97,8 +109,12 @@ struct RowScanner {
                 lineEnds += 1
                 return true
             default:
+                // A stray quote is closed by the next one, which may be many rows further on.
+                let span = Self.lineEnds(in: text, field.start..<field.end)
+                lineEnds -= span
+                let distance = span == 0 ? "" : ", \(span) line\(span == 1 ? "" : "s") below"
                 throw problem(
-                    "unexpected text after the closing quote: double any quote inside a quoted field"
+                    "unexpected text after the closing quote\(distance): double any quote inside a quoted field"
                 )
             }
         }
@@ -127,8 +143,10 @@ struct RowScanner {
         throw problem("the quote that opens here is never closed")
     }
 
-    private func problem(_ message: String) -> RowProblem {
-        RowProblem(column: fields.count + 1, lineEnds: lineEnds, message: message)
+    private func problem(_ message: String, isAboutQuotes: Bool = true) -> RowProblem {
+        RowProblem(
+            column: fields.count + 1, lineEnds: lineEnds, message: message,
+            isAboutQuotes: isAboutQuotes)
     }
 
     private static func skipSpaces(_ text: Bytes, from start: Int) -> Int {

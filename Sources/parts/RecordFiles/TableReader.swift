@@ -23,6 +23,7 @@ struct TableReader {
         var names: (key: Bytes, value: Bytes)
     }
 
+    private static let quotingAdvice = "; if quotes are data, use --quoting none"
     private static let rowsAboveHeaderMax = 100
     private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
     /// Windows ends a text with it that it has joined of several files.
@@ -32,6 +33,8 @@ struct TableReader {
     private var separators: [UInt8]
     private var scanner: RowScanner
     private var header: Header?
+    /// Nil if the options or a quoted header determine the dialect.
+    private var quotingCheck: QuotingCheck?
     private var rowsAbove = 0
     /// Of the row with the most fields above the header, for who looks for the right names.
     private var widest: (line: Int, names: [String]) = (0, [])
@@ -40,7 +43,7 @@ struct TableReader {
 
     init(_ options: ReadingOptions) {
         self.options = options
-        scanner = RowScanner(trims: options.trims)
+        scanner = RowScanner(trims: options.trims, readsQuotes: options.quoting != .literal)
         separators =
             if let separator = options.separator {
                 [separator]
@@ -61,8 +64,7 @@ struct TableReader {
         do throws(RowProblem) {
             guard try scanner.scan(text, from: place, isLast: isLast) else { return .needsMore }
         } catch {
-            throw FileProblem(
-                line: line + error.lineEnds, column: error.column, message: error.message)
+            throw problem(error, line: line)
         }
         hasReturns = hasReturns || scanner.endsWithReturn
         var record: FileRecord?
@@ -70,6 +72,7 @@ struct TableReader {
             notes.emptyRows += 1
         } else {
             try checkCount(header, line: line)
+            try quotingCheck?.check(scanner, in: text, from: place, line: line, &notes)
             record = try self.record(text, header, line: line, &notes)
         }
         return .passed(end: scanner.end, lineEnds: scanner.lineEnds, record)
@@ -77,7 +80,13 @@ struct TableReader {
 
     /// Why there is no record in a file that has ended.
     func end(line: Int) throws(FileProblem) {
-        if header == nil { throw missingHeader(line: line) }
+        if header == nil, options.hasHeader { throw missingHeader(line: line) }
+    }
+
+    private func problem(_ error: RowProblem, line: Int) -> FileProblem {
+        let advice = error.isAboutQuotes && options.quoting == nil ? Self.quotingAdvice : ""
+        return FileProblem(
+            line: line + error.lineEnds, column: error.column, message: error.message + advice)
     }
 
     // MARK: Header
@@ -94,6 +103,9 @@ struct TableReader {
                 return .passed(end: end, lineEnds: 1, nil)
             }
         }
+        guard options.hasHeader else {
+            return try inferHeader(text, place, line: line, isLast: isLast, &notes)
+        }
         var found: [Header] = []
         var row: (end: Int, lineEnds: Int)?
         for separator in separators {
@@ -101,6 +113,7 @@ struct TableReader {
             do throws(RowProblem) {
                 guard try scanner.scan(text, from: place, isLast: isLast) else { return .needsMore }
             } catch {
+                guard error.isAboutQuotes else { throw problem(error, line: line) }
                 // A title need not be a row.
                 continue
             }
@@ -118,8 +131,7 @@ struct TableReader {
                     "the header contains several possible separators: choose one with --separator")
         }
         if let header = found.first {
-            self.header = header
-            scanner.separator = header.separator
+            use(header, isQuoted: text[place] == RowScanner.quote)
             hasReturns = hasReturns || scanner.endsWithReturn
             notes.rowsAboveHeader = rowsAbove
         } else {
@@ -129,6 +141,58 @@ struct TableReader {
         if let row { return .passed(end: row.end, lineEnds: row.lineEnds, nil) }
         let end = RowScanner.lineEnd(in: text, from: place, isLast: isLast)
         return end.map { .passed(end: $0, lineEnds: 1, nil) } ?? .needsMore
+    }
+
+    /// Takes the separator and the number of columns from the first record, without consuming it.
+    private mutating func inferHeader(
+        _ text: Bytes, _ place: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
+    ) throws(FileProblem) -> ReadingStep {
+        guard let columns = options.columns.indices, let last = columns.max() else {
+            throw FileProblem(line: line, message: "without a header, select columns by number")
+        }
+        var found: [Header] = []
+        var failure: FileProblem?
+        for separator in separators {
+            scanner.separator = separator
+            do throws(RowProblem) {
+                guard try scanner.scan(text, from: place, isLast: isLast) else { return .needsMore }
+            } catch {
+                failure = failure ?? problem(error, line: line)
+                continue
+            }
+            if isBlank(text) {
+                notes.emptyRows += 1
+                return .passed(end: scanner.end, lineEnds: scanner.lineEnds, nil)
+            }
+            let count = scanner.fields.count
+            guard count > (options.takesShortRows ? max(1, columns[0]) : last) else { continue }
+            found.append(
+                Header(
+                    separator: separator, count: max(count, last + 1), key: columns[0],
+                    value: columns[1], deadline: columns.count > 2 ? columns[2] : nil,
+                    names: (Bytes("key".utf8), Bytes("value".utf8))))
+        }
+        guard let header = found.first else {
+            let message =
+                "the first row has no column \(last + 1): check --separator and the column numbers"
+            throw failure ?? FileProblem(line: line, message: message)
+        }
+        guard found.count == 1 else {
+            throw FileProblem(
+                line: line,
+                message:
+                    "the first row contains several possible separators: choose one with --separator"
+            )
+        }
+        use(header, isQuoted: false)
+        return .passed(end: place, lineEnds: 0, nil)
+    }
+
+    private mutating func use(_ header: Header, isQuoted: Bool) {
+        self.header = header
+        scanner.separator = header.separator
+        guard options.quoting == nil, !isQuoted else { return }
+        quotingCheck = QuotingCheck(fieldCount: header.count, keyColumn: header.key)
     }
 
     /// The separator that a first line such as `sep=;` tells Excel; nil when it is another line.
@@ -187,7 +251,7 @@ struct TableReader {
             message: widest.names.isEmpty
                 ? "the file is empty"
                 : "no header row has the columns \(wanted); this row has \(there): choose the"
-                    + " columns with --key and --value"
+                    + " columns with --key and --value, or use --no-header"
         )
     }
 
@@ -215,10 +279,14 @@ struct TableReader {
             ? scanner.fields[header.count...].allSatisfy(\.isEmpty)
             : options.takesShortRows && count > header.key
         guard !isGood else { return }
+        let reference = options.hasHeader ? "the header" : "the first row"
         var message =
-            "the row has \(count) field\(count == 1 ? "" : "s") where the header has \(header.count)"
+            "the row has \(count) field\(count == 1 ? "" : "s") where \(reference) has \(header.count)"
         if count < header.count, count > header.key {
             message += "; if trailing empty fields were omitted, use --short-rows"
+        }
+        if quotingCheck != nil, scanner.fields.contains(where: \.isQuoted) {
+            message += Self.quotingAdvice
         }
         throw FileProblem(line: line, column: min(count, header.count) + 1, message: message)
     }
@@ -226,18 +294,27 @@ struct TableReader {
     private func record(
         _ text: Bytes, _ header: Header, line: Int, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> FileRecord {
-        let key = try content(text, header.key, line: line, &notes)
-        let value = try content(text, header.value, line: line, &notes)
+        let key = try cell(text, header.key, line: line, &notes)
+        let value = try cell(text, header.value, line: line, &notes)
         if key.starts(with: Self.byteOrderMark) || (key, value) == header.names {
             notes.otherBeginnings.add(line)
         }
         var deadline: FieldReading.Field?
         if let column = header.deadline {
-            deadline = (try content(text, column, line: line, &notes), column + 1)
+            deadline = (try cell(text, column, line: line, &notes), column + 1)
         }
         return try FieldReading(options: options, line: line).record(
             key: (key, header.key + 1), value: (value, header.value + 1), deadline: deadline, &notes
         )
+    }
+
+    private func cell(
+        _ text: Bytes, _ column: Int, line: Int, _ notes: inout ReadingNotes
+    ) throws(FileProblem) -> Bytes {
+        let cell = try content(text, column, line: line, &notes)
+        if options.isForSpreadsheet { return SpreadsheetCell.unescaped(cell) }
+        if SpreadsheetCell.looksEscaped(cell) { notes.escapedFields.add(line) }
+        return cell
     }
 
     private func content(

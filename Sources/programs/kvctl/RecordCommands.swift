@@ -158,9 +158,15 @@ extension Command {
         let cluster = try Cluster(invocation)
         let router = try cluster.router()
         var printer = RecordPrinter(isJSON: invocation.wantsJSON)
+        let name = invocation.positionals[0]
+        func tableID() throws(Failure) -> String? {
+            try TableDescription(of: bytes(name), at: router, deadline: cluster.deadline)?.id
+        }
+        // A dropped table reads as empty, which would look like the end of a long listing.
+        let table = limit > Limits.listPageDefault ? try? tableID() : nil
         var cursor: Bytes?
         repeat {
-            var command = ["KV.LIST", invocation.positionals[0]].map(bytes)
+            var command = ["KV.LIST", name].map(bytes)
             if let from = invocation.string("from") { command += [bytes("FROM"), bytes(from)] }
             if let to = invocation.string("to") { command += [bytes("TO"), bytes(to)] }
             let page = min(limit - printer.count, Limits.listPageDefault)
@@ -168,6 +174,10 @@ extension Command {
             if let cursor { command += [bytes("CURSOR"), cursor] }
             let reply = try failing { () throws(ClientError) in
                 try router.call(command, deadline: cluster.deadline)
+            }
+            if let table, try tableID() != table {
+                throw Failure(
+                    .refused, "table '\(name)' was dropped or replaced: the listing is incomplete")
             }
             // The cursor, then key, value and sequencer of each record.
             guard let parts = reply.elements, parts.count == 2, let fields = parts[1].elements,

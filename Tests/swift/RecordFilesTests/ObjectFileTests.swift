@@ -38,12 +38,12 @@ import Testing
 
     @Test func deadlinesAreNumbersOrNone() throws {
         let file = """
-            {"key":"a","value":"1","ends":5}
+            {"key":"a","value":"1","ends":1700000000005}
             {"key":"b","value":"1","ends":null}
             {"key":"c","value":"1"}
             """
         let records = try read(file) { $0.columns.deadline = "ends" }.records
-        #expect(records.map(\.deadline) == [5, nil, nil])
+        #expect(records.map(\.deadline) == [1_700_000_000_005, nil, nil])
     }
 
     static let problems = [

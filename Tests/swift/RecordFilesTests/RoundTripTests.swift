@@ -22,7 +22,7 @@ import Testing
         return bytes
     }
 
-    @Test(arguments: RecordFormat.allCases, 1...60 as ClosedRange<UInt64>)
+    @Test(arguments: RecordFormat.allCases, 1...80 as ClosedRange<UInt64>)
     func everyRecordComesBack(format: RecordFormat, seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let forms: [FieldEncoding] = [.mixed, .base64, .hex]
@@ -31,9 +31,10 @@ import Testing
         options.valueForm = forms[Int(random.below(3))]
         if random.chance(1, in: 2) { options.columns.deadline = "ends, \"when\"" }
         if random.chance(1, in: 2) { options.format = format }
+        options.isForSpreadsheet = seed > 60
         let writer = RecordFileWriter(
             format, columns: options.columns, keyForm: options.keyForm,
-            valueForm: options.valueForm)
+            valueForm: options.valueForm, isForSpreadsheet: options.isForSpreadsheet)
         var file = writer.header()
         var records: [FileRecord] = []
         for _ in 0..<(1 + random.below(20)) {
@@ -41,7 +42,7 @@ import Testing
             // Only `mixed` has a way to write the empty key.
             if record.key.isEmpty, options.keyForm != .mixed { record.key = [0] }
             if options.columns.deadline != nil, random.chance(1, in: 2) {
-                record.deadline = random.below(1 << 46)
+                record.deadline = max(FieldReading.deadlineMin, random.below(1 << 46))
             }
             #expect(writer.append(record, to: &file))
             records.append(record)

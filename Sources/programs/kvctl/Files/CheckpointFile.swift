@@ -9,8 +9,10 @@ struct ImportCheckpoint: Codable {
     var cluster: String
     /// Its number.
     var table: String
-    /// The records that are written.
+    /// The records that were written or skipped.
     var mark: ReadCheckpoint
+    /// How many of them were skipped. Absent in checkpoints of 0.3.
+    var expired: Int?
 }
 
 /// The progress of an export.
@@ -25,6 +27,8 @@ struct ExportCheckpoint: Codable {
     var bytes: Int
     /// Of the page that comes next.
     var cursor: Data
+    /// Absent in checkpoints of 0.3.
+    var warnings: ExportWarnings?
 }
 
 /// A checkpoint stored as JSON.

@@ -39,6 +39,11 @@ extension Command {
                 .toggle("replace", "overwrite FILE once the export is complete"),
                 .toggle("bom", "write a byte order mark, so that Excel detects UTF-8"),
                 .toggle(
+                    "spreadsheet",
+                    "keep formulas, numbers and dates as text, with a leading apostrophe; implies --bom"
+                ),
+                .toggle("ignore-ttl", "do not check for TTLs that the file omits, which is faster"),
+                .toggle(
                     "continue", "resume an interrupted export with the same options"),
             ],
             examples: [
@@ -66,6 +71,14 @@ extension Command {
                 .option(
                     "encoding", "NAME", choices: TextEncoding.allCases.map(\.rawValue),
                     "character encoding of a file without a byte order mark; default: utf-8"),
+                .toggle(
+                    "no-header",
+                    "the first row is a record; columns are numbered, by default --key 1 --value 2"),
+                .option(
+                    "quoting", "HOW", choices: ReadingOptions.Quoting.allCases.map(\.rawValue),
+                    "csv: quotes enclose fields; none: quotes are data; default: csv, unless ambiguous"
+                ),
+                .toggle("spreadsheet", "remove the apostrophes that export --spreadsheet adds"),
                 .toggle("trim", "trim spaces around unquoted fields"),
                 .toggle("short-rows", "allow rows to omit trailing empty fields"),
                 .option(
@@ -79,6 +92,7 @@ extension Command {
                 "import stocks prices.tsv.gz --key symbol --value price --dir /tmp/rk",
                 "import stocks - --format jsonl --dir /tmp/rk < stocks.jsonl",
                 "import stocks prices.txt --separator ';' --dir /tmp/rk",
+                "import stocks prices.tsv --no-header --quoting none --dir /tmp/rk",
             ],
             run: importFile),
     ]
@@ -102,8 +116,9 @@ extension Invocation {
         string(flag).flatMap { Value(rawValue: $0) }
     }
 
-    func columns() throws(Failure) -> RecordColumns {
+    func columns(hasHeader: Bool = true) throws(Failure) -> RecordColumns {
         var columns = RecordColumns()
+        if !hasHeader { (columns.key, columns.value) = ("1", "2") }
         columns.key = string("key") ?? columns.key
         columns.value = string("value") ?? columns.value
         columns.deadline = string("deadline")
@@ -111,16 +126,27 @@ extension Invocation {
         guard Set(names).count == names.count, !names.contains("") else {
             throw usage("--key, --value and --ttl must name different columns")
         }
+        guard hasHeader || columns.indices != nil else {
+            throw usage("with --no-header, --key, --value and --ttl take column numbers, from 1")
+        }
         return columns
     }
 
     /// How the file named `name` is to be read.
     func readingOptions(name: String) throws(Failure) -> ReadingOptions {
         var options = ReadingOptions()
-        // Whatever a table is called, its header shows the separator.
-        let named = FileKind(name: name).format.map { $0 == .tsv ? RecordFormat.csv : $0 }
-        options.format = choice("format") ?? named
-        options.columns = try columns()
+        options.hasHeader = !has("no-header")
+        // A header shows the separator more reliably than the file name.
+        let named = FileKind(name: name).format
+        options.format = choice("format") ?? (named == .tsv && options.hasHeader ? .csv : named)
+        if options.format == .jsonl,
+            let flag = ["no-header", "quoting", "spreadsheet"].first(where: { has($0) })
+        {
+            throw usage("--\(flag) applies only to CSV and TSV")
+        }
+        options.quoting = choice("quoting")
+        options.isForSpreadsheet = has("spreadsheet")
+        options.columns = try columns(hasHeader: options.hasHeader)
         options.keyForm = choice("key-as") ?? .mixed
         options.valueForm = choice("value-as") ?? .mixed
         options.separator = try separator()

@@ -6,6 +6,9 @@ import RESP
 
 extension ClientError {
     var isOverQuota: Bool { message.hasPrefix("TRYAGAIN quota exceeded") }
+
+    /// The first word of a Redis error, such as `NOPERM`.
+    fileprivate var redisCode: Substring { message.prefix { $0 != " " } }
 }
 
 /// Connects again, and asks again, where that can help: a file is on its way for hours, and daemons restart.
@@ -21,6 +24,8 @@ final class TableConnection {
     private(set) var number = ""
     private(set) var hasLeader = true
     private(set) var keepsConflicts = false
+    /// The name no longer refers to the table that the transfer began with.
+    private(set) var isTableGone = false
     private var router: RouterConnection?
     private let signals = SignalWatch()
     private var hasReportedQuota = false
@@ -34,6 +39,9 @@ final class TableConnection {
 
     /// What `body` returns. It is called again after an error that passes by itself, on a new connection.
     /// A quota is waited for without a time limit, on the same connection: `body` must have read all its replies.
+    ///
+    /// Commands address tables by name, and a missing table reads as empty. So a result counts only if the
+    /// same router still has the same table afterwards.
     func call<Result>(
         _ body: (RouterConnection) throws(ClientError) -> Result
     ) throws(Failure) -> Result {
@@ -42,14 +50,18 @@ final class TableConnection {
             let failure: Failure
             do throws(Failure) {
                 let router = try reach()
+                let result: Result
                 do throws(ClientError) {
-                    return try body(router)
+                    result = try body(router)
                 } catch {
                     guard error.isOverQuota else { throw Failure(error) }
                     try waitForQuota(error)
+                    try identifyTable(at: router)
                     troubledSince = nil
                     continue
                 }
+                try identifyTable(at: router)
+                return result
             } catch {
                 failure = error
             }
@@ -71,6 +83,40 @@ final class TableConnection {
         }
     }
 
+    /// Throws if the table has been dropped or replaced.
+    func checkTable() throws(Failure) { try call { _ in } }
+
+    /// Queues a write in a transaction and discards it, so that the router checks the permission.
+    func checkWritePermission() throws(Failure) {
+        try call { (router) throws(ClientError) in
+            func refusal(_ name: String, _ arguments: Bytes...) throws(ClientError) -> ClientError?
+            {
+                do throws(ClientError) {
+                    _ = try router.call([Bytes(name.utf8)] + arguments, deadline: cluster.deadline)
+                    return nil
+                } catch {
+                    guard case .answered = error.kind else { throw error }
+                    return error
+                }
+            }
+            // A cluster without transactions has no users either.
+            guard try refusal("MULTI") == nil else { return }
+            let error = try refusal("KV.PUT", table, [], [])
+            _ = try refusal("DISCARD")
+            if let error, error.redisCode == "NOPERM" { throw error }
+        }
+    }
+
+    /// Throws at format version 1, which has no TTLs.
+    func checkTTLSupport() throws(Failure) {
+        let command = [
+            Bytes("HPEXPIRETIME".utf8), table, Bytes("FIELDS".utf8), Bytes("1".utf8), [],
+        ]
+        try call { (router) throws(ClientError) in
+            _ = try router.call(command, deadline: cluster.deadline)
+        }
+    }
+
     private func waitForQuota(_ refusal: ClientError) throws(Failure) {
         if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
         hasReportedQuota = true
@@ -88,29 +134,24 @@ final class TableConnection {
 
     private func connect() throws(Failure) -> RouterConnection {
         let router = try cluster.router()
-        let reply: RESPReply
-        do throws(ClientError) {
-            reply = try router.call([Bytes("KV.DESCRIBE".utf8), table], deadline: cluster.deadline)
-        } catch {
-            guard LegacyText.isMissingTable(error.message) else { throw Failure(error) }
-            throw Failure(.refused, missing(router))
-        }
-        // Names and values in turn.
-        let fields = reply.elements ?? []
-        func field(_ name: String) -> String? {
-            stride(from: 0, to: fields.count - 1, by: 2).first { fields[$0].text == name }
-                .flatMap { fields[$0 + 1].text }
-        }
-        guard let found = field("id") else {
-            throw Failure(.failure, "protocol error: unexpected response from the router: \(reply)")
-        }
-        guard number.isEmpty || number == found else {
-            throw Failure(.refused, "the table was dropped and recreated")
-        }
-        number = found
-        hasLeader = field("consistency") != "QUORUM"
-        keepsConflicts = field("conflicts") == "KEEP"
+        try identifyTable(at: router)
         return router
+    }
+
+    /// Records the table's ID on the first call, and compares it on later ones.
+    private func identifyTable(at router: RouterConnection) throws(Failure) {
+        guard let found = try TableDescription(of: table, at: router, deadline: cluster.deadline)
+        else { throw number.isEmpty ? Failure(.refused, missing(router)) : tableGone("dropped") }
+        guard number.isEmpty || number == found.id else {
+            throw tableGone("dropped and recreated, or swapped,")
+        }
+        (number, hasLeader, keepsConflicts) = (found.id, found.hasLeader, found.keepsConflicts)
+    }
+
+    private func tableGone(_ cause: String) -> Failure {
+        isTableGone = true
+        let name = String(decoding: table, as: UTF8.self)
+        return Failure(.refused, "table '\(name)' was \(cause) while this command was running")
     }
 
     /// Why there is no table of that name.

@@ -20,8 +20,7 @@ struct TableExport {
     /// Up to the last page that was written; without a cursor before the first one and behind the last.
     private var noted: ExportCheckpoint
     private var notedAt = Deadline.now()
-    /// Records whose deadline is not in the file.
-    private var hasLostDeadline = false
+    private var warnings = ExportWarnings()
 
     init(_ invocation: Invocation) throws(Failure) {
         self.invocation = invocation
@@ -31,7 +30,14 @@ struct TableExport {
         writer = RecordFileWriter(
             invocation.choice("format") ?? kind.format ?? .csv, columns: try invocation.columns(),
             keyForm: invocation.choice("key-as") ?? .mixed,
-            valueForm: invocation.choice("value-as") ?? .mixed)
+            valueForm: invocation.choice("value-as") ?? .mixed,
+            isForSpreadsheet: invocation.has("spreadsheet"))
+        guard writer.format != .jsonl || !writer.isForSpreadsheet else {
+            throw invocation.usage("--spreadsheet applies only to CSV and TSV")
+        }
+        guard writer.columns.deadline == nil || !invocation.has("ignore-ttl") else {
+            throw invocation.usage("--ttl and --ignore-ttl cannot be combined")
+        }
         guard target != nil || !invocation.has("continue") else {
             throw invocation.usage("--continue requires an output file")
         }
@@ -40,9 +46,10 @@ struct TableExport {
         }
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
         note = target.map { CheckpointFile(path: OutputFile.partial(of: $0) + ".json") }
-        let form = [
+        var form = [
             "format", "key", "value", "deadline", "key-as", "value-as", "from", "to",
         ].map { invocation.string($0) ?? "" }
+        if writer.isForSpreadsheet { form.append("spreadsheet") }
         noted = ExportCheckpoint(
             cluster: (try? connection.cluster.call(API.Status()))?.cluster ?? "",
             table: connection.number, form: form, records: 0, bytes: 0, cursor: Data())
@@ -54,6 +61,7 @@ struct TableExport {
                     .refused, "no matching export to resume: retry without --continue")
             }
             noted = earlier
+            warnings = earlier.warnings ?? warnings
         }
         file = try OutputFile(path, packer: kind.packing?.packer, keeping: noted.bytes)
         // It is about what the file had before.
@@ -69,20 +77,17 @@ struct TableExport {
             throw explained(error)
         }
         note?.remove()
-        if hasLostDeadline {
-            Terminal.say(
-                "some records have a TTL, which is not exported: --ttl NAME adds a column for it"
-            )
-        }
+        var notes = warnings.sentences
         if connection.keepsConflicts {
-            Terminal.say(
+            notes.append(
                 "the table keeps conflicting versions: only the newest value of each key is exported"
             )
         }
+        for sentence in notes { Terminal.say(sentence) }
         if note != nil {
             let json: JSONValue = [
                 "records": .integer(Int64(noted.records)), "before": .integer(Int64(earlier)),
-                "bytes": .integer(Int64(file.bytes)),
+                "bytes": .integer(Int64(file.bytes)), "notes": .array(notes.map { .string($0) }),
             ]
             Terminal.data(
                 invocation.wantsJSON
@@ -101,8 +106,8 @@ struct TableExport {
         let (recordsBefore, bytesBefore) = (noted.records, noted.bytes)
         var cursor = Bytes(noted.cursor)
         if cursor.isEmpty {
-            let mark: Bytes =
-                invocation.has("bom") && writer.format != .jsonl ? [0xEF, 0xBB, 0xBF] : []
+            let wantsMark = invocation.has("bom") || writer.isForSpreadsheet
+            let mark: Bytes = wantsMark && writer.format != .jsonl ? [0xEF, 0xBB, 0xBF] : []
             guard try file.write(mark + writer.header()) else { return false }
         }
         while true {
@@ -118,6 +123,7 @@ struct TableExport {
                 }
             }
             guard try file.write(text) else { return false }
+            warnings.checkFormulas(in: page.records, writer)
             noted.records += page.records.count
             noted.cursor = Data(page.cursor)
             guard !page.cursor.isEmpty else { return true }
@@ -156,17 +162,18 @@ struct TableExport {
         command += [Bytes("LIMIT".utf8), Bytes("\(Limits.listPageMax)".utf8)]
         if !cursor.isEmpty { command += [Bytes("CURSOR".utf8), cursor] }
         let cluster = connection.cluster
-        // The deadlines cost as much as the records: without a column for them a look at the first page is to do.
+        // Reading TTLs costs a lookup per record. Without a column for them, one suffices for the warning.
         let wantsDeadlines = writer.columns.deadline != nil
-        let asksDeadlines = wantsDeadlines || cursor.isEmpty
+        let asksDeadlines =
+            wantsDeadlines || !(warnings.hasDroppedTTL || invocation.has("ignore-ttl"))
         let page = try connection.call { (router) throws(ClientError) in
             try Page(try router.call(command, deadline: cluster.deadline))
         }
-        guard asksDeadlines, !page.records.isEmpty,
+        guard asksDeadlines, connection.hasLeader, !page.records.isEmpty,
             let moments = try deadlines(of: page.records, areRequired: wantsDeadlines)
         else { return (page.records, page.cursor) }
         guard wantsDeadlines else {
-            hasLostDeadline = moments.contains { $0 >= 0 }
+            warnings.hasDroppedTTL = moments.contains { $0 >= 0 }
             return (page.records, page.cursor)
         }
         var records: [FileRecord] = []
@@ -180,7 +187,8 @@ struct TableExport {
 
     /// Asks in slices, each retried on its own: every key counts against a quota, and a whole page would put it
     /// deep into debt. Nil if the router refuses and they are not required.
-    private func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure) -> [Int64]?
+    private mutating func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure)
+        -> [Int64]?
     {
         var all: [Int64] = []
         while all.count < records.count {
@@ -189,10 +197,11 @@ struct TableExport {
                 do throws(ClientError) {
                     return try deadlines(of: slice, router)
                 } catch {
-                    // A cluster of the first level has none.
+                    // Format version 1 has no TTLs, and refuses the command.
                     guard !areRequired, !error.isOverQuota, case .answered = error.kind else {
                         throw error
                     }
+                    warnings.ttlCheckError = error.message
                     return nil
                 }
             }
@@ -250,13 +259,19 @@ struct TableExport {
         guard let note else { return }
         try file.settle()
         noted.bytes = file.bytes
+        noted.warnings = warnings
         // Without a note the next export starts over.
         _ = note.write(noted)
     }
 
     /// The failure, how far the export came, and how it goes on. Of a file that cannot be continued nothing stays.
     private mutating func explained(_ failure: Failure) -> Failure {
-        guard let note else { return failure }
+        guard let note else {
+            return Failure(
+                failure.code,
+                "\(failure.message)\nthe output is incomplete: it ends after "
+                    + "\(Quantity.grouped(noted.records)) records")
+        }
         if failure.code != .refused, !noted.cursor.isEmpty { try? takeNote() }
         guard failure.code != .refused, let kept = note.read() else {
             note.remove()

@@ -1,6 +1,7 @@
 // `kvctl import`: the records of a file, many at a time, to a table.
 
 import AdminAPI
+import FoundationEssentials
 import KVBase
 import OperatorClient
 import RESP
@@ -60,10 +61,17 @@ private struct RecordSource {
     }
 }
 
+extension FileRecord {
+    /// Writing such a record would only delete the live record with its key.
+    fileprivate var hasExpired: Bool {
+        deadline.map { Double($0) <= Date().timeIntervalSince1970 * 1_000 } ?? false
+    }
+}
+
 /// Records on their way to the table.
 private struct WriteBatch {
     /// Of which a router takes that many of a client, and a few of the largest records.
-    private static let recordsMax = 512
+    static let recordsMax = 512
     private static let bytesMax = 1 << 20
 
     private(set) var commands: Bytes = []
@@ -74,9 +82,14 @@ private struct WriteBatch {
     /// What was read behind the last one.
     var end = ReadCheckpoint()
 
-    var isFull: Bool { lines.count >= Self.recordsMax || commands.count >= Self.bytesMax }
+    /// Lines of the records that are skipped because they have expired.
+    private(set) var expiredLines: [Int] = []
+
+    var count: Int { lines.count + expiredLines.count }
+    var isFull: Bool { count >= Self.recordsMax || commands.count >= Self.bytesMax }
 
     mutating func add(_ record: FileRecord, to table: Bytes) {
+        guard !record.hasExpired else { return expiredLines.append(record.line) }
         var words = [table, record.key, record.value]
         if let deadline = record.deadline {
             let options = ["PXAT", String(deadline), "FIELDS", "1"].map { Bytes($0.utf8) }
@@ -103,6 +116,10 @@ struct TableImport {
     private let cluster: String
     /// What is in the table, as far as the replies tell.
     private var written = ReadCheckpoint()
+    /// Records that this run skipped, or would skip, because they have expired.
+    private var expired = Tally()
+    /// The same for earlier runs.
+    private var expiredBefore = 0
     private var notedAt = Deadline.now()
 
     init(_ invocation: Invocation) throws(Failure) {
@@ -120,6 +137,8 @@ struct TableImport {
     mutating func run() throws(Failure) -> ExitCode {
         let earlier = earlierMark()
         let isDryRun = invocation.has("dry-run")
+        // A real run finds out with its first write.
+        if isDryRun { try connection.checkWritePermission() }
         var survey: ReadCheckpoint?
         if isDryRun || source.file.size != nil {
             try look(isDryRun: isDryRun, earlier)
@@ -139,16 +158,26 @@ struct TableImport {
                 .failure, "\(source.file.name) was changed while it was read: import it once more")
         }
         if survey == nil { tell(source.notes) }
-        let count = written.records - earlier.records
+        tell(expiryNotes)
+        let count = written.records - earlier.records - expired.count
         let json: JSONValue = [
-            "records": .integer(Int64(count)), "before": .integer(Int64(earlier.records)),
-            "notes": .array(source.notes.map { .string($0) }),
+            "records": .integer(Int64(count)),
+            "before": .integer(Int64(earlier.records - expiredBefore)),
+            "expired": .integer(Int64(expired.count)),
+            "notes": .array((source.notes + expiryNotes).map { .string($0) }),
         ]
         Terminal.data(
             invocation.wantsJSON
                 ? json.encoded(pretty: true)
                 : "\(Quantity.grouped(count)) record\(count == 1 ? "" : "s") written")
         return .ok
+    }
+
+    private var expiryNotes: [String] {
+        guard expired.count > 0 else { return [] }
+        return [
+            "records skipped because they have already expired: \(expired.count), first in line \(expired.line)"
+        ]
     }
 
     private func tell(_ sentences: [String]) {
@@ -158,12 +187,13 @@ struct TableImport {
     // MARK: Before
 
     /// What an earlier run has written of this file to this table.
-    private func earlierMark() -> ReadCheckpoint {
+    private mutating func earlierMark() -> ReadCheckpoint {
         guard !invocation.has("anew"), let found = note?.read(), found.cluster == cluster,
             found.table == connection.number
         else { return ReadCheckpoint() }
+        expiredBefore = found.expired ?? 0
         Terminal.say(
-            "an earlier run has written \(Quantity.grouped(found.mark.records)) records: "
+            "an earlier run has written \(Quantity.grouped(found.mark.records - expiredBefore)) records: "
                 + "resuming after them; use --restart to start over")
         return found.mark
     }
@@ -173,40 +203,60 @@ struct TableImport {
         var progress = TransferProgress("reads")
         var bytes = 0
         var shown: [FileRecord] = []
-        while let record = try source.next() {
-            guard record.deadline == nil || connection.hasLeader else {
-                throw Failure(
-                    .refused,
-                    "\(source.file.name), line \(record.line): quorum tables do not support TTLs; omit --ttl"
-                )
-            }
+        var resumePoint = ReadCheckpoint()
+        var hasTTLs = false
+        while let record = try nextRecord() {
+            hasTTLs = hasTTLs || record.deadline != nil
             bytes += record.key.count + record.value.count
-            if isDryRun, shown.count < Self.recordsShown { shown.append(record) }
+            if source.mark.records <= earlier.records {
+                resumePoint = source.mark
+            } else if isDryRun, record.hasExpired {
+                expired.add(record.line)
+            } else if isDryRun, shown.count < Self.recordsShown {
+                shown.append(record)
+            }
             if source.mark.records % 1_000 == 0 {
                 try progress.show(
                     records: source.mark.records, bytes: source.file.bytesRead, part: part)
             }
         }
         progress.end()
-        tell(source.notes)
+        if hasTTLs { try connection.checkTTLSupport() }
+        try check(resumePoint, matches: earlier)
+        tell(source.notes + expiryNotes)
         guard isDryRun else { return }
         let count = source.mark.records
+        let pending = count - earlier.records - expired.count
         guard !invocation.wantsJSON else {
             let json: JSONValue = [
-                "records": .integer(Int64(max(0, count - earlier.records))),
-                "before": .integer(Int64(earlier.records)), "bytes": .integer(Int64(bytes)),
-                "notes": .array(source.notes.map { .string($0) }),
+                "records": .integer(Int64(pending)),
+                "before": .integer(Int64(earlier.records - expiredBefore)),
+                "bytes": .integer(Int64(bytes)),
+                "expired": .integer(Int64(expired.count)),
+                "notes": .array((source.notes + expiryNotes).map { .string($0) }),
                 "first": .array(shown.map { .string(KeyText.escaped($0.key)) }),
             ]
             return Terminal.data(json.encoded(pretty: true))
         }
         Terminal.data(
-            "would write \(Quantity.grouped(max(0, count - earlier.records))) of "
+            "would write \(Quantity.grouped(pending)) of "
                 + "\(Quantity.grouped(count)) records with \(Quantity.bytes(bytes)) in all")
         for record in shown {
             let value = KeyText.escaped(Bytes(record.value.prefix(60)))
             Terminal.data("\(KeyText.escaped(record.key))\t\(value)")
         }
+    }
+
+    /// Throws if the table cannot store the record.
+    private mutating func nextRecord() throws(Failure) -> FileRecord? {
+        guard let record = try source.next() else { return nil }
+        guard record.deadline == nil || connection.hasLeader else {
+            throw Failure(
+                .refused,
+                "\(source.file.name), line \(record.line): quorum tables do not support TTLs; omit --ttl"
+            )
+        }
+        return record
     }
 
     /// Of the file that was read.
@@ -223,13 +273,17 @@ struct TableImport {
             try progress.show(
                 records: source.mark.records, bytes: source.file.bytesRead, part: part)
         }
-        guard source.mark.records == earlier.records, source.mark.digest == earlier.digest else {
+        try check(source.mark, matches: earlier)
+        written = source.mark
+    }
+
+    private func check(_ read: ReadCheckpoint, matches earlier: ReadCheckpoint) throws(Failure) {
+        guard read.records == earlier.records, read.digest == earlier.digest else {
             throw Failure(
                 .refused,
                 "\(source.file.name) does not begin with the records that an earlier run has "
                     + "written: use --restart to start over")
         }
-        written = source.mark
     }
 
     // MARK: Writing
@@ -239,9 +293,12 @@ struct TableImport {
         defer { progress.end() }
         let before = written.records
         var batch = try nextBatch()
-        while !batch.lines.isEmpty {
+        // Reading may have taken long, and a write would recreate a dropped table.
+        try connection.checkTable()
+        while batch.count > 0 {
             let following = try write(batch)
             written = batch.end
+            for line in batch.expiredLines { expired.add(line) }
             let now = Deadline.now()
             if now - notedAt >= Self.noteInterval {
                 notedAt = now
@@ -255,7 +312,7 @@ struct TableImport {
 
     private mutating func nextBatch() throws(Failure) -> WriteBatch {
         var batch = WriteBatch()
-        while !batch.isFull, let record = try source.next() {
+        while !batch.isFull, let record = try nextRecord() {
             batch.add(record, to: connection.table)
         }
         batch.end = source.mark
@@ -267,6 +324,11 @@ struct TableImport {
     /// refusal by a quota it resumes at the first refused record, because the batch may exceed the quota.
     private mutating func write(_ batch: WriteBatch) throws(Failure) -> Result<WriteBatch, Failure>
     {
+        guard !batch.lines.isEmpty else {
+            let following = Result { () throws(Failure) in try nextBatch() }
+            try connection.checkTable()
+            return following
+        }
         var following: Result<WriteBatch, Failure>?
         let cluster = connection.cluster
         var first = 0
@@ -300,7 +362,9 @@ struct TableImport {
 
     private mutating func takeNote() {
         guard let file = note, written.records > 0 else { return }
-        let content = ImportCheckpoint(cluster: cluster, table: connection.number, mark: written)
+        let content = ImportCheckpoint(
+            cluster: cluster, table: connection.number, mark: written,
+            expired: expiredBefore + expired.count)
         guard !file.write(content) else { return }
         Terminal.say(
             "cannot write \(file.path): if this run is interrupted, the next one starts over")
@@ -309,11 +373,20 @@ struct TableImport {
 
     /// The failure, how far the import came, and how it goes on.
     private mutating func explained(_ failure: Failure) -> Failure {
+        let count = Quantity.grouped(written.records - expiredBefore - expired.count)
+        guard !connection.isTableGone else {
+            note?.remove()
+            return Failure(
+                failure.code,
+                "\(failure.message)\nthe import is incomplete: \(count) records went to the former"
+                    + " table. Up to \(WriteBatch.recordsMax) more may have recreated the table or"
+                    + " reached its replacement: check it, then import the whole file again")
+        }
         guard written.records > 0 else { return failure }
         takeNote()
         var message = failure.message
         message +=
-            "\n\(Quantity.grouped(written.records)) records are written, up to the one in line "
+            "\n\(count) records are written, up to the one in line "
         message += "\(written.line)"
         message += note == nil ? "" : "; run the same command to resume"
         return Failure(failure.code, message)

@@ -1,0 +1,40 @@
+// Warnings that an export collects. They are part of its checkpoint, so they cover the whole file.
+
+import KVBase
+import OperatorClient
+import RecordFiles
+
+struct ExportWarnings: Codable {
+    /// A record has a TTL, and the file has no column for it.
+    var hasDroppedTTL = false
+    /// The router's error, if some records could not be checked for TTLs.
+    var ttlCheckError: String?
+    private var formulas = 0
+    private var firstFormulaKey = ""
+
+    mutating func checkFormulas(in records: [FileRecord], _ writer: RecordFileWriter) {
+        let found = writer.formulas(in: records)
+        if formulas == 0, let first = found.first {
+            firstFormulaKey = TextTable.shortened(KeyText.escaped(first.key))
+        }
+        formulas += found.count
+    }
+
+    var sentences: [String] {
+        var sentences: [String] = []
+        if hasDroppedTTL {
+            sentences.append(
+                "some records have a TTL, which is not exported: --ttl NAME adds a column for it")
+        } else if let ttlCheckError {
+            sentences.append(
+                "TTLs are not exported, and some records could not be checked for one: \(ttlCheckError)"
+            )
+        }
+        if formulas > 0 {
+            sentences.append(
+                "records that a spreadsheet would run as a formula: \(formulas), first at key"
+                    + " '\(firstFormulaKey)'; --spreadsheet writes them as text")
+        }
+        return sentences
+    }
+}
