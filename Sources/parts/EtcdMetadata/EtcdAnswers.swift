@@ -1,31 +1,60 @@
-// What etcd's JSON gateway answers. Members that are zero or empty are left out by it.
+// The responses of etcd's JSON gateway.
 
 import KVBase
 
-extension JSONTree {
-    /// The member `name`, a signed number of 64 bits that is never negative: whoever counts on from
-    /// it does not overflow. 0 when it is left out.
-    fileprivate func number(_ name: String) throws(DatabaseError) -> UInt64 {
-        guard let member = self[name] else { return 0 }
-        guard let number = member.unsigned, number <= UInt64(Int64.max) else {
-            throw DatabaseError(.malformed, "invalid response from etcd: \(name) is out of range")
-        }
-        return number
-    }
+/// A response or a line of a stream. Either can hold an error despite HTTP status 200.
+enum EtcdReply<Message: EtcdMessage>: EtcdMessage {
+    case message(Message)
+    case failure(EtcdStatus)
 
-    /// Of a lease: the seconds that it has. etcd grants 9,000,000,000 at most (lease/lessor.go).
-    var leaseSeconds: UInt64? { self["TTL"]?.unsigned.map { min($0, 9_000_000_000) } }
+    init(_ json: EtcdJSON) throws {
+        self = try (try? EtcdStatus(json)).map { .failure($0) } ?? .message(Message(json))
+    }
+}
+
+/// A response whose content is not needed.
+struct EtcdAcknowledgement: EtcdMessage {
+    init(_ json: EtcdJSON) {}
+}
+
+struct EtcdLogin: EtcdMessage {
+    var token: String
+
+    init(_ json: EtcdJSON) { token = json.string("token") ?? "" }
+}
+
+struct EtcdLeaseAnswer: EtcdMessage {
+    /// The most that etcd grants (lease/lessor.go).
+    private static let secondsMax: UInt64 = 9_000_000_000
+
+    var id: UInt64?
+    var seconds: UInt64?
+
+    init(_ json: EtcdJSON) {
+        id = json.unsigned("ID")
+        seconds = json.unsigned("TTL").map { min($0, Self.secondsMax) }
+    }
+}
+
+struct EtcdKeepAliveAnswer: EtcdMessage {
+    /// Zero if the lease has expired.
+    var seconds: UInt64
+
+    init(_ json: EtcdJSON) throws {
+        seconds = EtcdLeaseAnswer(try json.required("result")).seconds ?? 0
+    }
 }
 
 struct EtcdHeader: Hashable, Sendable {
-    /// Of the etcd cluster.
+    /// The ID of the etcd cluster.
     var cluster: UInt64
-    /// Of the whole store, other applications' keys included.
+    /// The revision of the whole store, other applications' keys included.
     var revision: UInt64
 
-    init(_ json: JSONTree) throws(DatabaseError) {
-        guard let header = json["header"], let cluster = header["cluster_id"]?.unsigned else {
-            throw DatabaseError(.malformed, "etcd: the response has no header")
+    init(_ json: EtcdJSON) throws {
+        let header = try json.required("header")
+        guard let cluster = header.unsigned("cluster_id") else {
+            throw EtcdJSON.invalid("cluster_id is missing")
         }
         self.cluster = cluster
         revision = try header.number("revision")
@@ -36,58 +65,44 @@ struct EtcdRecord: Hashable, Sendable {
     var key: Bytes
     var value: Bytes
     var createRevision: UInt64
-    /// Of an event that deletes: the revision of the deletion.
+    /// In a delete event, the revision of the deletion.
     var modRevision: UInt64
     var lease: UInt64
 
-    init(_ json: JSONTree) throws(DatabaseError) {
-        func bytes(_ name: String) -> Bytes? {
-            guard let member = json[name] else { return [] }
-            guard case .text(let text) = member else { return nil }
-            return Base64.decode(text)
-        }
-        guard let key = bytes("key"), let value = bytes("value"), json["mod_revision"] != nil else {
-            throw DatabaseError(.malformed, "etcd: cannot decode a key in the response")
-        }
-        self.key = key
-        self.value = value
+    init(_ json: EtcdJSON) throws {
+        key = try json.bytes("key")
+        value = try json.bytes("value")
         modRevision = try json.number("mod_revision")
         createRevision = try json.number("create_revision")
         lease = try json.number("lease")
-    }
-
-    static func list(_ json: JSONTree?) throws(DatabaseError) -> [EtcdRecord] {
-        var records: [EtcdRecord] = []
-        for element in json?.elements ?? [] { records.append(try EtcdRecord(element)) }
-        return records
+        guard modRevision > 0 else { throw EtcdJSON.invalid("mod_revision is missing") }
     }
 }
 
-struct EtcdTransactionAnswer: Sendable {
+struct EtcdTransactionAnswer: EtcdMessage, Sendable {
     var header: EtcdHeader
     var succeeded: Bool
     /// One per operation; empty for those that read nothing.
     var records: [[EtcdRecord]]
 
-    init(_ json: JSONTree) throws(DatabaseError) {
+    init(_ json: EtcdJSON) throws {
         header = try EtcdHeader(json)
-        succeeded = json["succeeded"]?.isTrue ?? false
-        records = []
-        for response in json["responses"]?.elements ?? [] {
-            records.append(try EtcdRecord.list(response["response_range"]?["kvs"]))
+        succeeded = json.isTrue("succeeded")
+        records = try json.list("responses") {
+            try $0.object("response_range")?.list("kvs", EtcdRecord.init) ?? []
         }
     }
 }
 
-struct EtcdRangeAnswer: Sendable {
+struct EtcdRangeAnswer: EtcdMessage, Sendable {
     var header: EtcdHeader
     var records: [EtcdRecord]
     var hasMore: Bool
 
-    init(_ json: JSONTree) throws(DatabaseError) {
+    init(_ json: EtcdJSON) throws {
         header = try EtcdHeader(json)
-        records = try EtcdRecord.list(json["kvs"])
-        hasMore = json["more"]?.isTrue ?? false
+        records = try json.list("kvs", EtcdRecord.init)
+        hasMore = json.isTrue("more")
     }
 }
 
@@ -97,43 +112,33 @@ struct EtcdEvent: Hashable, Sendable {
 }
 
 /// One line of a watch.
-enum EtcdWatchMessage: Sendable {
+enum EtcdWatchMessage: EtcdMessage, Sendable {
     case created(EtcdHeader)
     /// Whole revisions, in order.
     case events(EtcdHeader, [EtcdEvent])
-    /// The revision asked for is forgotten. The watch is over.
+    /// The requested revision has been compacted. The watch is over.
     case compacted(oldest: UInt64)
     /// The watch is over.
     case ended(String)
 
-    init(_ json: JSONTree) throws(DatabaseError) {
-        guard let result = json["result"] else {
-            throw DatabaseError(
-                .malformed, "invalid response from etcd: a watch message has no result")
-        }
-        let header = try EtcdHeader(result)
-        if result["canceled"]?.isTrue == true {
+    init(_ json: EtcdJSON) throws {
+        let result = try json.required("result")
+        if result.isTrue("canceled") {
             let oldest = try result.number("compact_revision")
             if oldest > 0 {
                 self = .compacted(oldest: oldest)
             } else {
-                self = .ended(result["cancel_reason"]?.string ?? "cancelled")
+                self = .ended(result.string("cancel_reason") ?? "cancelled")
             }
-        } else if result["created"]?.isTrue == true {
-            self = .created(header)
+        } else if result.isTrue("created") {
+            self = .created(try EtcdHeader(result))
         } else {
-            var events: [EtcdEvent] = []
-            for event in result["events"]?.elements ?? [] {
-                guard let record = event["kv"] else {
-                    throw DatabaseError(
-                        .malformed, "invalid response from etcd: a watch event has no key")
-                }
-                events.append(
-                    EtcdEvent(
-                        isDeletion: event["type"]?.string == "DELETE",
-                        record: try EtcdRecord(record)))
+            let events = try result.list("events") {
+                EtcdEvent(
+                    isDeletion: $0.string("type") == "DELETE",
+                    record: try EtcdRecord($0.required("kv")))
             }
-            self = .events(header, events)
+            self = .events(try EtcdHeader(result), events)
         }
     }
 }

@@ -67,13 +67,7 @@ extension EtcdGateway {
     func transact(
         _ transaction: EtcdTransaction, patience: Duration? = nil
     ) throws(EtcdFailure) -> EtcdTransactionAnswer {
-        let json = try call(
-            EtcdPath.transaction, EtcdRequest.transaction(transaction), patience: patience)
-        do throws(DatabaseError) {
-            return try EtcdTransactionAnswer(json)
-        } catch {
-            throw .unavailable(error.message)
-        }
+        try call(EtcdPath.transaction, EtcdRequest.transaction(transaction), patience: patience)
     }
 
     /// A new lease and the seconds that etcd grants it, at least those asked for. An answer that is lost
@@ -81,9 +75,9 @@ extension EtcdGateway {
     func grant(
         seconds: UInt64, patience: Duration? = nil
     ) throws(EtcdFailure) -> (id: UInt64, seconds: UInt64) {
-        let json = try call(
+        let lease: EtcdLeaseAnswer = try call(
             EtcdPath.leaseGrant, EtcdRequest.grant(seconds: seconds), patience: patience)
-        guard let id = json["ID"]?.unsigned, let granted = json.leaseSeconds else {
+        guard let id = lease.id, let granted = lease.seconds else {
             throw .unavailable("invalid response from etcd: the lease response has no id")
         }
         return (id, granted)
@@ -93,18 +87,16 @@ extension EtcdGateway {
     func keepAlive(
         _ lease: UInt64, patience: Duration? = nil
     ) throws(EtcdFailure) -> UInt64 {
-        let json = try call(
+        let lease: EtcdKeepAliveAnswer = try call(
             EtcdPath.leaseKeepAlive, EtcdRequest.lease(lease), patience: patience)
-        guard let result = json["result"] else {
-            throw .unavailable("invalid response from etcd: the lease response has no result")
-        }
-        return result.leaseSeconds ?? 0
+        return lease.seconds
     }
 
     /// Ends a lease; one that has ended already is as good.
     func revoke(_ lease: UInt64, patience: Duration? = nil) throws(EtcdFailure) {
         do throws(EtcdFailure) {
-            _ = try call(EtcdPath.leaseRevoke, EtcdRequest.lease(lease), patience: patience)
+            let _: EtcdAcknowledgement = try call(
+                EtcdPath.leaseRevoke, EtcdRequest.lease(lease), patience: patience)
         } catch {
             if case .refused(EtcdFailure.notFound, _) = error { return }
             throw error

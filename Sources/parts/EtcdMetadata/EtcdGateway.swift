@@ -10,7 +10,10 @@ import Synchronization
 final class EtcdGateway: Sendable {
     private struct State {
         var endpoint = 0
-        var token = ""
+        /// Nil if a login is due; empty while etcd's authentication is disabled.
+        var token: String?
+        /// Until an endpoint has responded, a connection error may mean a port that only serves gRPC.
+        var hasResponded = false
         /// By endpoint: the longest that a login took to fail since the last one that succeeded.
         var failedLogins: [Int: Duration] = [:]
     }
@@ -39,9 +42,9 @@ final class EtcdGateway: Sendable {
     func close() { ending.abort() }
 
     /// Asks until there is an answer or `patience` is over; by default the settings' own.
-    func call(
+    func call<Message: EtcdMessage>(
         _ path: String, _ body: Bytes, patience: Duration? = nil
-    ) throws(EtcdFailure) -> JSONTree {
+    ) throws(EtcdFailure) -> Message {
         let end = monotonicNow() + nanoseconds(patience ?? settings.patience)
         var round = 0
         var earlier: EtcdFailure?
@@ -71,12 +74,12 @@ final class EtcdGateway: Sendable {
 
     /// Gives each line of a stream to `receive` until that says no, the stream ends or `abort` is used.
     /// One attempt at the endpoint in use; says why it ended.
-    func stream(
+    func stream<Message: EtcdMessage>(
         _ path: String, _ body: Bytes, abort: HTTPAbort,
-        receive: @escaping (JSONTree) -> Bool
+        receive: @escaping (Message) -> Bool
     ) -> EtcdFailure {
         let endpoint = state.withLock { $0.endpoint }
-        let lines = LineSplitter(endpoint: settings.endpoints[endpoint])
+        let lines = LineSplitter<Message>(endpoint: settings.endpoints[endpoint])
         do throws(EtcdError) {
             let time = nanoseconds(timeout(of: EtcdPath.authenticate, at: endpoint))
             try haveToken(endpoint, monotonicNow() + time)
@@ -90,14 +93,14 @@ final class EtcdGateway: Sendable {
                 lines.take(piece, receive)
             }
             lines.finish()
-            if let broken = lines.broken { return .unavailable(broken) }
+            if let broken = lines.broken { return broken }
             if let error = lines.error { return heed(error, at: endpoint) }
             guard answer.isSuccess else {
                 return heed(
                     EtcdError(answer, from: settings.endpoints[endpoint]), at: endpoint)
             }
             // A watch that was refused its token may say no more than that it is over.
-            state.withLock { $0.token = "" }
+            state.withLock { $0.token = nil }
             return .unavailable("etcd closed the watch stream")
         } catch {
             if !abort.isAborted { moveOn(from: endpoint) }
@@ -117,7 +120,7 @@ final class EtcdGateway: Sendable {
         case .elsewhere: moveOn(from: endpoint)
         case .newToken:
             guard settings.user != nil else { return .refused(code: error.code, error.message) }
-            state.withLock { $0.token = "" }
+            state.withLock { $0.token = nil }
             moveOn(from: endpoint)
         }
         return EtcdFailure(error)
@@ -134,29 +137,32 @@ final class EtcdGateway: Sendable {
     private func request(_ endpoint: Int, _ path: String, _ body: Bytes) -> HTTPRequest {
         var request = HTTPRequest("POST", settings.endpoints[endpoint] + path, body: body)
         request.headers = [HTTPHeader("Content-Type", "application/json")]
-        let token = state.withLock { $0.token }
+        let token = state.withLock { $0.token ?? "" }
         if !token.isEmpty { request.headers.append(HTTPHeader("Authorization", token)) }
         request.connectTimeout = settings.attemptTimeout
         request.responseBytesMax = Self.answerBytesMax
         return request
     }
 
-    private func attempt(
+    private func attempt<Message: EtcdMessage>(
         _ endpoint: Int, _ path: String, _ body: Bytes, until end: Instant
-    ) throws(EtcdError) -> JSONTree {
+    ) throws(EtcdError) -> Message {
         try haveToken(endpoint, end)
         do throws(EtcdError) {
             return try send(endpoint, path, body, end)
         } catch {
-            guard settings.user != nil, error.remedy == .newToken else { throw error }
+            // Without a token, etcd may take the user from its gateway's own certificate.
+            let lacksToken =
+                error.code == EtcdError.permissionDenied && state.withLock { $0.token == "" }
+            guard settings.user != nil, error.remedy == .newToken || lacksToken else { throw error }
         }
         try authenticate(endpoint, end)
         return try send(endpoint, path, body, end)
     }
 
-    private func send(
+    private func send<Message: EtcdMessage>(
         _ endpoint: Int, _ path: String, _ body: Bytes, _ end: Instant
-    ) throws(EtcdError) -> JSONTree {
+    ) throws(EtcdError) -> Message {
         var request = request(endpoint, path, body)
         let left = end - monotonicNow()
         request.timeout = min(
@@ -167,17 +173,22 @@ final class EtcdGateway: Sendable {
         do throws(DatabaseError) {
             answer = try client.perform(request, abort: ending)
         } catch {
-            throw EtcdError(error)
+            var failure = EtcdError(error)
+            if !state.withLock({ $0.hasResponded }) { failure.message += EtcdError.gatewayAdvice }
+            throw failure
         }
+        state.withLock { $0.hasResponded = true }
         guard answer.isSuccess else { throw EtcdError(answer, from: name) }
-        let json: JSONTree
+        let reply: EtcdReply<Message>
         do throws(DatabaseError) {
-            json = try JSONTree(parsing: answer.body)
+            reply = try EtcdReply(parsing: answer.body)
         } catch {
             throw EtcdError(DatabaseError(error.code, "\(name): \(error.message)"))
         }
-        if let error = EtcdError(json, status: answer.status, from: name) { throw error }
-        return json
+        switch reply {
+        case .message(let message): return message
+        case .failure(let error): throw EtcdError(error, status: answer.status, from: name)
+        }
     }
 
     private func timeout(of path: String, at endpoint: Int) -> Duration {
@@ -193,7 +204,7 @@ final class EtcdGateway: Sendable {
     }
 
     private func haveToken(_ endpoint: Int, _ end: Instant) throws(EtcdError) {
-        if settings.user != nil, state.withLock({ $0.token.isEmpty }) {
+        if settings.user != nil, state.withLock({ $0.token == nil }) {
             try authenticate(endpoint, end)
         }
     }
@@ -202,28 +213,30 @@ final class EtcdGateway: Sendable {
         _ endpoint: Int, _ end: Instant
     ) throws(EtcdError) {
         guard let user = settings.user else { return }
-        state.withLock { $0.token = "" }
+        state.withLock { $0.token = nil }
         let began = monotonicNow()
-        let answer: JSONTree
+        let answer: EtcdLogin
         do throws(EtcdError) {
             answer = try send(
                 endpoint, EtcdPath.authenticate,
                 EtcdRequest.authenticate(user: user, password: settings.password ?? ""), end)
         } catch {
+            // As etcd's own client does, so that authentication can be enabled without downtime.
+            if error.isAuthDisabled { return state.withLock { $0.token = "" } }
             let took = Duration.nanoseconds((monotonicNow() - began).count)
             state.withLock {
                 $0.failedLogins[endpoint] = max($0.failedLogins[endpoint] ?? .zero, took)
             }
             throw error
         }
-        guard let token = answer["token"]?.string, !token.isEmpty else {
+        guard !answer.token.isEmpty else {
             throw EtcdError(
                 DatabaseError(
                     .malformed,
                     "\(settings.endpoints[endpoint]): etcd authentication returned no token for user \(user)"
                 ))
         }
-        state.withLock { ($0.token, $0.failedLogins) = (token, [:]) }
+        state.withLock { ($0.token, $0.failedLogins) = (answer.token, [:]) }
     }
 
     private func nanoseconds(_ duration: Duration) -> Nanoseconds {
@@ -232,41 +245,48 @@ final class EtcdGateway: Sendable {
 }
 
 /// Puts the pieces of a stream together to lines of JSON. Used by one thread.
-private final class LineSplitter {
-    /// A line holds whole revisions; each is at most a request to etcd, in base64.
-    private static let lineBytesMax = 64 << 20
+private final class LineSplitter<Message: EtcdMessage> {
+    /// A lagging watch receives up to 1,000 revisions per line, which can exceed this.
+    private let lineBytesMax = 64 << 20
     private let endpoint: String
     private var line: Bytes = []
-    private(set) var broken: String?
+    private(set) var broken: EtcdFailure?
     /// In place of a line's result.
     private(set) var error: EtcdError?
 
     init(endpoint: String) { self.endpoint = endpoint }
 
-    func take(_ piece: UnsafeRawBufferPointer, _ receive: (JSONTree) -> Bool) -> Bool {
+    func take(_ piece: UnsafeRawBufferPointer, _ receive: (Message) -> Bool) -> Bool {
         var rest = piece[...]
         while let end = rest.firstIndex(of: 0x0A) {
             line += rest[..<end]
             rest = rest[(end + 1)...]
             defer { line.removeAll(keepingCapacity: true) }
             do throws(DatabaseError) {
-                let json = try JSONTree(parsing: line)
-                error = EtcdError(json, status: 200, from: endpoint)
-                guard error == nil, receive(json) else { return false }
+                switch try EtcdReply<Message>(parsing: line) {
+                case .message(let message): guard receive(message) else { return false }
+                case .failure(let status):
+                    error = EtcdError(status, status: 200, from: endpoint)
+                    return false
+                }
             } catch {
-                broken = error.message
+                broken = .unavailable(error.message)
                 return false
             }
         }
         line += rest
-        if line.count > Self.lineBytesMax { broken = "a received line exceeds the length limit" }
+        if line.count > lineBytesMax {
+            line = []
+            broken = .refused(
+                code: EtcdFailure.outOfRange, "a received line exceeds the length limit")
+        }
         return broken == nil
     }
 
     /// An error may come without the end of its line.
     func finish() {
-        guard let json = try? JSONTree(parsing: line) else { return }
-        error = error ?? EtcdError(json, status: 200, from: endpoint)
+        guard let status = try? EtcdStatus(parsing: line) else { return }
+        error = error ?? EtcdError(status, status: 200, from: endpoint)
     }
 }
 

@@ -56,7 +56,9 @@ struct EtcdImageReader {
         self.incoming = incoming
     }
 
-    private func call(_ path: String, _ body: Bytes) throws(DatabaseError) -> JSONTree {
+    private func call<Message: EtcdMessage>(_ path: String, _ body: Bytes) throws(DatabaseError)
+        -> Message
+    {
         do throws(EtcdFailure) {
             return try gateway.call(path, body, patience: Self.patience)
         } catch {
@@ -67,12 +69,10 @@ struct EtcdImageReader {
 
     private func readImage() throws(DatabaseError) -> EtcdImage {
         var image = EtcdImage()
-        let first = try EtcdTransactionAnswer(
-            try call(
-                EtcdPath.transaction,
-                EtcdRequest.transaction(
-                    EtcdTransaction(success: [.get(key: layout.head), .get(key: layout.election)]))
-            ))
+        let first: EtcdTransactionAnswer = try call(
+            EtcdPath.transaction,
+            EtcdRequest.transaction(
+                EtcdTransaction(success: [.get(key: layout.head), .get(key: layout.election)])))
         image.revision = first.header.revision
         image.cluster = first.header.cluster
         if let record = first.records.first?.first {
@@ -159,11 +159,10 @@ struct EtcdImageReader {
 
     /// The records whose keys begin with one of `prefixes`, at one etcd revision.
     func records(under prefixes: [Bytes]) throws(DatabaseError) -> [MetadataRecord] {
-        let now = try EtcdTransactionAnswer(
-            try call(
-                EtcdPath.transaction,
-                EtcdRequest.transaction(EtcdTransaction(success: [.get(key: layout.head)])))
-        ).header.revision
+        let head: EtcdTransactionAnswer = try call(
+            EtcdPath.transaction,
+            EtcdRequest.transaction(EtcdTransaction(success: [.get(key: layout.head)])))
+        let now = head.header.revision
         var records: [MetadataRecord] = []
         for prefix in prefixes {
             try pages(layout.data(prefix), now) { (record) throws(DatabaseError) in
@@ -181,10 +180,9 @@ struct EtcdImageReader {
         var window = EtcdWindow(prefix: prefix)
         var limit = 32
         while let (from, end) = window.range {
-            let page = try EtcdRangeAnswer(
-                try call(
-                    EtcdPath.range,
-                    EtcdRequest.range(from: from, end: end, limit: limit, revision: revision)))
+            let page: EtcdRangeAnswer = try call(
+                EtcdPath.range,
+                EtcdRequest.range(from: from, end: end, limit: limit, revision: revision))
             var bytes = 1
             for record in page.records {
                 bytes += record.key.count + record.value.count

@@ -31,7 +31,7 @@ public final class EtcdMetadataStore: MetadataStore {
         var handler: Completion<MetadataEvent>
     }
 
-    /// After etcd did not answer.
+    /// After etcd failed to respond, or refused a request.
     static let retryPause = Nanoseconds.milliseconds(250)
     /// How long the watch may be behind what was read before another endpoint is followed.
     static let lagMax = Nanoseconds.seconds(1)
@@ -73,8 +73,8 @@ public final class EtcdMetadataStore: MetadataStore {
     private var needsLoad = false
     /// Somebody saw an older head than this copy has.
     var isDoubted = false
-    /// Not before then is etcd asked again on nobody's behalf.
-    private(set) var retryAt = Instant.origin
+    /// Requests that the store makes by itself wait until then.
+    private var retryAt = Instant.origin
     private var following: UInt64 = 0
     /// Leases whose end is on its way.
     var ending: Set<LeaseID> = []
@@ -255,8 +255,12 @@ public final class EtcdMetadataStore: MetadataStore {
         }
         while calling == nil, failure == nil, mirror.head.sequence >= awaited {
             if work == nil {
-                endLeases()
-                guard !waiting.isEmpty else { return tidy(now: clock()) }
+                let mayRetry = clock() >= retryAt
+                if mayRetry { endLeases() }
+                guard !waiting.isEmpty else {
+                    if mayRetry { tidy() }
+                    return
+                }
                 work = EtcdWork(waiting.removeFirst())
             }
             proceed()
@@ -296,6 +300,8 @@ public final class EtcdMetadataStore: MetadataStore {
                 isFull = true
                 return unreachable(message)
             }
+            retryAt = clock() + Self.retryPause
+            if outage != nil { outage = message }
             refused(code, message)
         case .failure(.unavailable(let message)): unreachable(message)
         }
@@ -386,7 +392,7 @@ public final class EtcdMetadataStore: MetadataStore {
         switch item {
         case .following: break
         case .interrupted: statistics.interruptions += 1
-        case .compacted: needsLoad = true
+        case .needsReload: needsLoad = true
         case .replaced(let record):
             // Of a prefix that was empty, nothing can be lost.
             guard mirror.head.sequence != 0 else {

@@ -225,14 +225,14 @@ public struct EtcdTransfer: Sendable {
         record: EtcdRecord?, sessions: [EtcdControllerEntry]
     ) {
         let record = try headRecord()
-        let page = try failing { () throws(EtcdFailure) in
+        let page = try failing { () throws(EtcdFailure) -> EtcdRangeAnswer in
             try gateway.call(
                 EtcdPath.range,
                 EtcdRequest.range(
                     from: layout.controller, end: EtcdRequest.end(of: layout.controller),
                     limit: 100, revision: 0))
         }
-        let places = try EtcdRangeAnswer(page).records.compactMap {
+        let places = page.records.compactMap {
             try? EtcdControllerEntry($0.value)
         }
         return (record, places)

@@ -11,8 +11,8 @@ enum EtcdWatchUpdate: Sendable {
     case following
     /// All events of one or more whole revisions, in order.
     case events([EtcdEvent])
-    /// Revisions that were not seen yet are forgotten. The watcher waits until it is told where to go on.
-    case compacted
+    /// The missed revisions are compacted, or too large to receive. The watcher waits for `start`.
+    case needsReload
     case interrupted(String)
     /// Etcd's history is not the one that was followed; the head that is there now, if any. The watcher has
     /// ended.
@@ -110,9 +110,8 @@ final class EtcdWatcher: Sendable {
                 EtcdRequest.watch(
                     prefix: layout.prefix, from: place.withLock { $0.revision + 1 }),
                 abort: abort
-            ) { [unowned self] json in
+            ) { [unowned self] (message: EtcdWatchMessage) in
                 while inbox.count > Self.backlogMax, !abort.isAborted { usleep(1_000) }
-                guard let message = try? EtcdWatchMessage(json) else { return false }
                 switch message {
                 case .created:
                     // Only now: what this connection brings comes from a server that lived when it was
@@ -128,12 +127,13 @@ final class EtcdWatcher: Sendable {
                     inbox.post((generation, .events(events)))
                     place.withLock { $0.advance(over: events, head: layout.head) }
                 case .compacted:
-                    last = .compacted
+                    last = .needsReload
                     return false
                 case .ended: return false
                 }
                 return true
             }
+            if case .refused(EtcdFailure.outOfRange, _) = failure { last = .needsReload }
             if let last {
                 inbox.post((generation, last))
                 return
@@ -148,13 +148,12 @@ final class EtcdWatcher: Sendable {
     private func examine(_ anchor: EtcdAnchor) -> EtcdWatchUpdate? {
         let request = EtcdRequest.get(key: layout.head, at: anchor.revision)
         do throws(EtcdFailure) {
-            let json = try gateway.call(EtcdPath.range, request)
-            guard let answer = try? EtcdRangeAnswer(json) else { return nil }
+            let answer: EtcdRangeAnswer = try gateway.call(EtcdPath.range, request)
             if anchor.matches(answer.records.first) { return .following }
         } catch {
             guard case .refused(EtcdFailure.outOfRange, let message) = error else { return nil }
             // Else the revision lies ahead of etcd's newest.
-            if message.contains("compacted") { return .compacted }
+            if message.contains("compacted") { return .needsReload }
         }
         let look = EtcdTransaction(success: [.get(key: layout.head)])
         guard let answer = try? gateway.transact(look) else { return nil }

@@ -268,11 +268,10 @@ extension EtcdMetadataStore {
     }
 
     /// With nothing else to do.
-    func tidy(now: Instant) {
+    func tidy() {
         if outage != nil {
             // Whether etcd is back.
-            if now >= retryAt { call(isFull ? .probe : .confirm) }
-            return
+            return call(isFull ? .probe : .confirm)
         }
         if isDoubted {
             isDoubted = false

@@ -56,6 +56,7 @@ enum Rules {
     static let foundationModules: Set<String> = ["Foundation", "FoundationEssentials"]
     static let foundationUsers: Set<String> = [
         "kvctl", "AdminAPI", "OperatorClient", "ControllerRuntime", "kvbench", Layers.testKit,
+        "EtcdMetadata",
     ]
 
     /// What a core must not contain, as whole words in code: clocks, threads, randomness, floating

@@ -28,26 +28,25 @@ import Testing
     }
 
     @Test func readsWhatEtcdAnswers() throws {
-        let json = try JSONTree(
+        let answer = try EtcdTransactionAnswer(
             parsing: Bytes(
                 #"""
                 {"header":{"cluster_id":"6012025715201963436","revision":"4"},"succeeded":true,
                  "responses":[{"response_range":{"kvs":[{"key":"YQ==","mod_revision":"3",
                  "create_revision":"2","value":"Mg==","lease":"7"}]}},{"response_put":{}}]}
                 """#.utf8))
-        let answer = try EtcdTransactionAnswer(json)
         #expect(answer.succeeded)
         #expect(answer.header.cluster == 6_012_025_715_201_963_436)
         #expect(answer.records.map(\.count) == [1, 0])
         #expect(answer.records[0][0].key == Bytes("a".utf8))
         #expect(answer.records[0][0].lease == 7)
-        let texts = try JSONTree(parsing: Bytes(#"["\u00e9\n\ud83d\ude00\\\"", -1.5e3]"#.utf8))
-        #expect(texts.elements.first?.string == "é\n😀\\\"")
+        let login = try EtcdLogin(
+            parsing: Bytes(#"{"token":"\u00e9\n\ud83d\ude00\\\"", "n":-1.5e3}"#.utf8))
+        #expect(login.token == "é\n😀\\\"")
         let ended = try EtcdWatchMessage(
-            try JSONTree(
-                parsing: Bytes(
-                    #"{"result":{"header":{"cluster_id":"1"},"canceled":true,"compact_revision":"3"}}"#
-                        .utf8)))
+            parsing: Bytes(
+                #"{"result":{"header":{"cluster_id":"1"},"canceled":true,"compact_revision":"3"}}"#
+                    .utf8))
         guard case .compacted(oldest: 3) = ended else {
             Issue.record("\(ended)")
             return
@@ -56,12 +55,14 @@ import Testing
 
     @Test(arguments: 0..<20)
     func brokenJSONIsRefused(seed: UInt64) {
+        typealias Reply = EtcdReply<EtcdRangeAnswer>
         var random = SeededRandom(seed: seed)
         let whole = Bytes(
-            #"{"a":[1,true,null,{"b":"c\u0041\n"}],"d":{"e":"","f":[[],{}]},"g":false}"#.utf8)
-        #expect(throws: Never.self) { _ = try JSONTree(parsing: whole) }
+            (#"{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","mod_revision":"3"}],"#
+                + #""a":[1,true,null,{"b":"c\u0041\n"}],"d":{"e":"","f":[[],{}]},"g":false}"#).utf8)
+        #expect(throws: Never.self) { _ = try Reply(parsing: whole) }
         for end in 0..<whole.count {
-            #expect(throws: DatabaseError.self) { _ = try JSONTree(parsing: Bytes(whole[..<end])) }
+            #expect(throws: DatabaseError.self) { _ = try Reply(parsing: Bytes(whole[..<end])) }
         }
         for _ in 0..<500 {
             var bytes = whole
@@ -69,10 +70,10 @@ import Testing
                 bytes[Int(random.below(UInt64(bytes.count)))] = UInt8(random.below(256))
             }
             // Either is right; what counts is that neither traps.
-            _ = try? JSONTree(parsing: bytes)
+            _ = try? Reply(parsing: bytes)
         }
         let deep = Bytes(repeating: UInt8(ascii: "["), count: 100_000)
-        #expect(throws: DatabaseError.self) { _ = try JSONTree(parsing: deep) }
+        #expect(throws: DatabaseError.self) { _ = try Reply(parsing: deep) }
     }
 
     @Test func keysAreFoundBack() {

@@ -151,6 +151,51 @@ private func etcd(
         #expect((book.tokens, book.asked) == (3, 3))
     }
 
+    @Test(
+        arguments: EtcdRefusal.unary("400 Bad Request", 3, "etcdserver: user name is empty")
+            + EtcdRefusal.stream("400 Bad Request", 3, "etcdserver: user name is empty")
+            + EtcdRefusal.unary("403 Forbidden", 7, "etcdserver: permission denied"))
+    func authenticationCanBeEnabledLater(refusal: EtcdRefusal) throws {
+        let book = Book()
+        let hasAuth = Mutex(false)
+        let server = LoopbackServer { request, responder in
+            let isEnabled = hasAuth.withLock { $0 }
+            if request.line.contains("/auth/authenticate") {
+                let token = book.newToken()
+                if isEnabled { return responder.answer("200 OK", #"{"token":"\#(token)"}"#) }
+                responder.answer(
+                    "412 Precondition Failed",
+                    #"{"code":9,"message":"etcdserver: authentication is not enabled"}"#)
+            } else if isEnabled, !book.take(request.header("Authorization")) {
+                responder.answer(refusal.status, refusal.body)
+            } else {
+                responder.answer("200 OK", #"{"result":{"TTL":"3"}}"#)
+            }
+        }
+        defer { server.close() }
+        let gateway = try gateway([server.url], user: "root")
+        for logins in 1...2 {
+            #expect(try [gateway.keepAlive(7), gateway.keepAlive(7)] == [3, 3])
+            #expect(book.tokens == logins)
+            hasAuth.withLock { $0 = true }
+        }
+    }
+
+    @Test func aMissingGatewayIsDiagnosed() throws {
+        // A gRPC port does not speak HTTP/1.1.
+        let servers = [
+            etcd(refusal: EtcdRefusal("404 Not Found", "404 page not found\n")),
+            LoopbackServer { _, responder in responder.send("\0\0\0\u{4}\0\0\0\0\0") },
+        ]
+        defer { for server in servers { server.close() } }
+        for server in servers {
+            let failure = #expect(throws: EtcdFailure.self) {
+                try gateway([server.url]).keepAlive(7, patience: .milliseconds(90))
+            }
+            #expect(failure?.message.hasSuffix(EtcdError.gatewayAdvice) == true)
+        }
+    }
+
     static let refusals =
         EtcdRefusal.unary("403 Forbidden", 7, "etcdserver: permission denied")
         + EtcdRefusal.stream("403 Forbidden", 7, "etcdserver: permission denied")
@@ -187,8 +232,9 @@ private func etcd(
         let gateway = try gateway(servers.map(\.url), user: "root")
         func follow() -> (lines: Int, why: String) {
             let seen = Mutex(0)
-            let failure = gateway.stream(EtcdPath.watch, [], abort: HTTPAbort()) { line in
-                if line["result"] != nil { seen.withLock { $0 += 1 } }
+            let failure = gateway.stream(EtcdPath.watch, [], abort: HTTPAbort()) {
+                (line: EtcdKeepAliveAnswer) in
+                if line.seconds == 3 { seen.withLock { $0 += 1 } }
                 return true
             }
             return (seen.withLock { $0 }, failure.message)

@@ -33,11 +33,14 @@ final class WaitingEtcdStore: MetadataStore {
     let inner: EtcdMetadataStore
     private let bell: Bell
 
-    init(_ settings: EtcdSettings, fence: EtcdMetadataStore.Fence = .open) throws {
+    init(
+        _ settings: EtcdSettings, fence: EtcdMetadataStore.Fence = .open,
+        clock: @escaping () -> Instant = { monotonicNow() }
+    ) throws {
         let bell = Bell()
         self.bell = bell
         inner = try EtcdMetadataStore(
-            settings: settings, fence: fence, clock: { monotonicNow() }, wake: { bell.ring() })
+            settings: settings, fence: fence, clock: clock, wake: { bell.ring() })
         // The server may just be starting.
         guard wait(until: { inner.isLoaded }) else {
             throw DatabaseError(.unavailable, inner.outage ?? "nothing was read")
