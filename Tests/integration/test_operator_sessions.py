@@ -26,7 +26,7 @@ USAGE, REFUSED = 2, 7
 WRONG = ["", "-1", "0", "99999999999999999999", "ä", "a b", "\\", "x" * 200, "1e3", "١",
          *(str(most + 1) for most in accepted_limits().values())]
 #: They print what belongs in a file, whatever is asked for.
-NO_JSON = {"completion", "data-backup key", "debug page", "export"}
+NO_JSON = {"completion", "data-backup key", "debug page", "export", "keys export"}
 #: Whoever runs them waits no longer.
 PATIENCE = 3
 #: The most that integers hold, widest first.
