@@ -71,6 +71,7 @@ extension Controller {
         let record = operations[operation]?.record
         // What is restored is hidden at first, and a drill's copy for ever.
         if let restore = record?.restore { return restore.source }
+        if let swap = record?.swap { return swap.first.name }
         let table = shards[shard]?.table ?? record?.work?.table
         return table.flatMap { tables[$0]?.name } ?? ""
     }

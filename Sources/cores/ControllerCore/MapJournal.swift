@@ -5,6 +5,7 @@
 // follower with a revision of another term, or of too long ago, gets the whole map.
 
 import KVBase
+import QuorumCore
 import ShardCore
 
 struct MapJournal: Sendable {
@@ -68,11 +69,14 @@ extension Controller {
             for shard in shards.elements where all || tables[shard.table]?.state == .active {
                 pieces.add(.shard(shard), take)
             }
+            let fenced = operations.fencedTables
             for status in owners.elements {
                 guard let table = shards[status.shard]?.table,
                     tables[table]?.state == .active
                 else { continue }
-                pieces.add(.owners(status.shard, status.placement), take)
+                let placement =
+                    fenced.contains(table) ? status.placement.withoutEpoch() : status.placement
+                pieces.add(.owners(status.shard, placement), take)
             }
         }
         for table in visible { pieces.add(.table(table), take) }

@@ -36,7 +36,7 @@ extension SimulatedFleet {
                 group: id, replica: .none, shard: shard, epoch: epoch, index: index, digest: 1,
                 records: traffic?.records(of: shard) ?? 0)
             groups.update(id) { $0.keep(digest) }
-        case .split, .merge, .advance, .release, .decline, .adopt: break
+        case .split, .merge, .advance, .release, .decline, .adopt, .raiseEpoch: break
         }
         return (nil, .zero)
     }

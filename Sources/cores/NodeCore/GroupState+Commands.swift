@@ -47,8 +47,21 @@ extension GroupState {
             return try restore(shard, partitioning, from: records)
         case .adopt(let shard, let partitioning, let next):
             return try adopt(OwnedShard(shard: shard, partitioning: partitioning), next: next)
+        case .raiseEpoch(let table, let epoch): try raiseEpoch(of: table, to: epoch)
         }
         return CommandEffect()
+    }
+
+    /// Former copies keep their epoch: they serve no client, and their release names it.
+    private mutating func raiseEpoch(of table: TableID, to epoch: Epoch) throws(DatabaseError) {
+        let older = shards.elements.filter { $0.shard.table == table && $0.shard.epoch < epoch }
+        if let moving = older.first(where: \.isImporting) {
+            throw DatabaseError(.refused, "shard \(moving.shard.id) is being moved")
+        }
+        for var held in older where held.phase == .owned {
+            (held.shard.epoch, held.lowestEpoch) = (epoch, epoch)
+            shards.set(held, for: held.shard.id)
+        }
     }
 
     private mutating func split(

@@ -186,7 +186,22 @@ public struct QuorumPlacement: Hashable, Sendable {
         return sets[0].count { stored.contains($0) } >= terms.copies - terms.reads + 1
     }
 
-    private func following() -> QuorumPlacement {
+    /// Whether the members other than `stored` are too few to complete a read or a write in an earlier epoch.
+    public func fencesEarlierEpochs(stored: [ReplicaID], _ terms: QuorumPolicy) -> Bool {
+        let others = (terms.isSloppy ? members : owners).count { !stored.contains($0) }
+        let terms = terms.among(sets[0].count)
+        return others < min(terms.reads, terms.writes)
+    }
+
+    /// The same replicas under an epoch that all of them reject.
+    public func withoutEpoch() -> QuorumPlacement {
+        var withheld = self
+        withheld.epoch = .none
+        return withheld
+    }
+
+    /// The same replicas in the next epoch.
+    public func following() -> QuorumPlacement {
         var next = self
         next.epoch = epoch.next()
         return next

@@ -16,6 +16,12 @@ extension ClusterMap {
         Self.isOfSystem(name) ? nil : table(named: name)
     }
 
+    /// The table that now has the name of `former`, if it can serve the same requests.
+    func successor(of former: Table) -> NamedTable? {
+        let named = Bytes(former.name.utf8).withUnsafeBytes { table(named: $0) }
+        return named?.table.quorum == former.quorum ? named : nil
+    }
+
     /// In order of name.
     public var clientTables: [NamedTable] {
         activeTables.filter { table in !table.name.withUnsafeBytes { Self.isOfSystem($0) } }

@@ -97,6 +97,10 @@ public struct ListWalk: Sendable {
     public mutating func start(_ map: ClusterMap) -> [Request] {
         guard query.limit > 0, let named = query.table.withUnsafeBytes({ map.table(named: $0) })
         else { return [] }
+        if table != .none, table != named.table.id {
+            // The name belongs to another table now. One reply must not mix the records of both.
+            self = ListWalk(query, after: self)
+        }
         table = named.table.id
         partitioning = named.table.partitioning
         if partitioning == .range { return [askShard(named)] }
@@ -172,10 +176,8 @@ public struct ListWalk: Sendable {
             cursor = end
             isExclusive = false
         }
-        guard let named = query.table.withUnsafeBytes({ map.table(named: $0) }),
-            named.table.id == table
-        else { return [] }
-        return [askShard(named)]
+        guard let named = query.table.withUnsafeBytes({ map.table(named: $0) }) else { return [] }
+        return named.table.id == table ? [askShard(named)] : start(map)
     }
 
     private var hasShardsLeft: Bool {

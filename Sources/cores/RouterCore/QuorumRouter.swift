@@ -75,6 +75,8 @@ public struct QuorumRouter {
     struct Running {
         var work: QuorumWork
         let table: TableID
+        /// The name by which the client addressed the table.
+        let tableName: String
         let terms: QuorumPolicy
         let group: GroupID
         let shard: ShardID
@@ -207,7 +209,8 @@ public struct QuorumRouter {
             client: destination.client, shard: route.location.shard,
             key: table.partitioning.routedKey(key))
         let one = Running(
-            work: .waiting(goal), table: table.id, terms: terms, group: route.location.group,
+            work: .waiting(goal), table: table.id, tableName: table.name, terms: terms,
+            group: route.location.group,
             shard: turn.shard, turn: turn, destination: destination, submitted: now,
             deadline: now + tuning.requestDeadline,
             byteCount: Self.operationBytes + turn.key.count + goal.byteCount)
@@ -228,7 +231,7 @@ public struct QuorumRouter {
         _ page: PageRequest, route: ClusterMap.Route, for destination: Destination, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
     ) -> DatabaseError? {
-        guard let terms = map.tables[route.table]?.quorum,
+        guard let table = map.tables[route.table], let terms = table.quorum,
             let placement = map.owners[route.location.shard]
         else { return Self.lackOfOwners(of: route.table, map) }
         let deadline = now + tuning.requestDeadline
@@ -237,7 +240,8 @@ public struct QuorumRouter {
             page, terms: terms, placement: arrange(placement, of: group, lastSerial + 1, map),
             patience: tuning.replicaPatience, deadline: deadline, now: now)
         let one = Running(
-            work: .page(listing), table: route.table, terms: terms, group: group,
+            work: .page(listing), table: table.id, tableName: table.name, terms: terms,
+            group: group,
             shard: route.location.shard, turn: nil, destination: destination, submitted: now,
             deadline: deadline, byteCount: Self.operationBytes)
         if let error = admit(one, now: now) { return error }
@@ -339,6 +343,7 @@ public struct QuorumRouter {
         for node in links.keys {
             links[node]!.isNear = !zone.isEmpty && map.nodes[node]?.zone == zone
         }
+        followNames(map, now: now, into: &effects)
         for serial in running.keys.sorted() {
             guard let one = running[serial], let epoch = one.work.epoch else { continue }
             guard let placement = map.owners[one.shard] else {
@@ -353,6 +358,49 @@ public struct QuorumRouter {
             }
         }
         beginReady(now: now, map, into: &effects)
+    }
+
+    /// After a swap, unanswered operations start again on the table that has their name now, in their order.
+    private mutating func followNames(
+        _ map: ClusterMap, now: Instant, into effects: inout QuorumEffects
+    ) {
+        let renamed = running.filter { _, one in
+            one.destination != nil && map.tables[one.table]?.name ?? one.tableName != one.tableName
+        }.sorted { $0.key < $1.key }
+        // All turns first: those of one table may be reused for the other.
+        for case let turn? in renamed.map(\.value.turn) { turns[turn] = nil }
+        for (serial, one) in renamed {
+            if let error = resubmit(one, now: now, map, into: &effects) {
+                end(serial, .failed(error), into: &effects)
+            } else {
+                detachClient(of: serial)
+            }
+            remove(serial)
+        }
+    }
+
+    private mutating func resubmit(
+        _ one: Running, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
+    ) -> DatabaseError? {
+        guard let goal = one.joined.first?.goal ?? one.work.goal else {
+            // The session plans its list again.
+            return DatabaseError(.staleEpoch, "the table was swapped during the request; try again")
+        }
+        if case .put(_, let context) = goal, !context.isEmpty {
+            return DatabaseError(
+                .invalidRequest, "invalid context: the table was swapped; read the key again")
+        }
+        var former = map.tables[one.table]
+        former?.name = one.tableName
+        guard let named = former.flatMap(map.successor), let destination = one.destination else {
+            return Self.tableIsGone
+        }
+        // A routed key begins with two bytes for its virtual range.
+        return one.key.dropFirst(2).withUnsafeBytes { key in
+            let route = ClusterMap.Route(table: named.table.id, location: named.locate(key: key))
+            return submit(
+                goal, key: key, route: route, for: destination, now: now, map, into: &effects)
+        }
     }
 
     /// When `advance` is due.
@@ -537,14 +585,18 @@ public struct QuorumRouter {
     ) {
         guard let one = running[serial], let destination = one.destination else { return }
         if case .failed = result { counters.failed += 1 }
-        running[serial]!.destination = nil
-        pendingOperations -= 1
-        waiting[destination.client]! -= 1
-        if waiting[destination.client] == 0 { waiting[destination.client] = nil }
+        detachClient(of: serial)
         effects.endings.append(
             QuorumEffects.Ending(
                 destination: destination, result: result, submitted: one.submitted,
                 table: one.table, key: one.key))
+    }
+
+    private mutating func detachClient(of serial: UInt64) {
+        guard let destination = running[serial]?.destination.take() else { return }
+        pendingOperations -= 1
+        waiting[destination.client]! -= 1
+        if waiting[destination.client] == 0 { waiting[destination.client] = nil }
     }
 
     private mutating func remove(_ serial: UInt64) {

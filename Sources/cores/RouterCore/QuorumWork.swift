@@ -15,6 +15,15 @@ enum QuorumWork {
         case finished(QuorumEffects.Result)
     }
 
+    /// Nil for a list.
+    var goal: QuorumOperation.Goal? {
+        switch self {
+        case .waiting(let goal): goal
+        case .key(let operation): operation.goal
+        case .page: nil
+        }
+    }
+
     var isWaiting: Bool { if case .waiting = self { true } else { false } }
 
     /// Nobody else has to hear of it.

@@ -172,13 +172,18 @@ extension RequestRouter {
         _ update: MapUpdate, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
         stepTime = now
-        var before = update.changes.compactMap { change in
-            if case .tableRemoved(let table) = change { map.tables[table] } else { nil }
+        var before = update.changes.compactMap { change -> Table? in
+            switch change {
+            case .tableRemoved(let table): map.tables[table]
+            case .table(let table): map.tables[table.id]
+            default: nil
+            }
         }
         // A whole map, and the last of several pieces, remove tables that they do not name.
         if update.isLast, update.isFull || update.piece > 0 { before = Array(map.tables.elements) }
         let isTaken = map.apply(update)
         noteFormer(before.filter { map.tables[$0.id] == nil })
+        followNames(of: before.filter { map.tables[$0.id]?.name ?? $0.name != $0.name })
         routeVersion += 1
         for node in map.nodes.elements { addLink(node.id) }
         findNearNodes()
@@ -186,6 +191,29 @@ extension RequestRouter {
         resendReads(now: now)
         retryHeld(now: now, isWorldChanged: true, into: &effects)
         return isTaken
+    }
+
+    /// Clients address tables by name, so after a swap a pending operation is retried on the table that has the name
+    /// now. `renamed`: the tables as they were before.
+    private mutating func followNames(of renamed: [Table]) {
+        guard !renamed.isEmpty else { return }
+        var successors: [TableID: TableID] = [:]
+        for table in renamed {
+            successors[table.id] = map.successor(of: table)?.table.id ?? TableID.none
+        }
+        // Twin hashes depend on the table. The walk is in order of submission, so the last twin wins.
+        heldTwins = [:]
+        var index = oldest
+        while index != PendingOperation.none {
+            let operation = operations[Int(index)]
+            if let table = successors[operation.table] { operations[Int(index)].table = table }
+            if operation.state == .held {
+                let hash = twinHash(index)
+                operations[Int(index)].twinHash = hash
+                heldTwins[hash] = index
+            }
+            index = operation.newer
+        }
     }
 
     /// Takes over who leads a group, if that is news.

@@ -41,6 +41,9 @@ public enum ShardCommand: Hashable, Sendable {
     /// revival has lost the commands in between. What it holds beside them is frozen, behind them under the id `next`,
     /// that of the map's shard which begins there. Logged from level 5 on.
     case adopt(Shard, Partitioning, next: ShardID)
+    /// Raises all shards that the group owns of the table to this epoch, so that requests routed by an older
+    /// map are rejected. Format version 6.
+    case raiseEpoch(TableID, to: Epoch)
 
     public var shard: ShardID {
         switch self {
@@ -50,6 +53,7 @@ public enum ShardCommand: Hashable, Sendable {
             shard
         case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
             shard.id
+        case .raiseEpoch: .none
         }
     }
 
@@ -57,7 +61,7 @@ public enum ShardCommand: Hashable, Sendable {
         switch self {
         case .split(_, let epoch, _, _), .fence(_, let epoch, _), .advance(_, let epoch, _, _),
             .finish(_, let epoch), .release(_, let epoch), .decline(_, let epoch),
-            .verify(_, let epoch), .merge(_, let epoch, _, _):
+            .verify(_, let epoch), .merge(_, let epoch, _, _), .raiseEpoch(_, let epoch):
             epoch
         case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
             shard.epoch
@@ -69,6 +73,7 @@ public enum ShardCommand: Hashable, Sendable {
         switch self {
         case .restore: .fourth
         case .adopt: .fifth
+        case .raiseEpoch: .sixth
         default: .first
         }
     }
@@ -110,6 +115,10 @@ public enum ShardCommand: Hashable, Sendable {
             shard.encode(into: &writer)
             partitioning.encode(into: &writer)
             writer.write(next)
+        case .raiseEpoch(let table, let epoch):
+            writer.write(UInt8(12))
+            writer.write(table)
+            writer.write(epoch)
         }
     }
 
@@ -143,6 +152,7 @@ public enum ShardCommand: Hashable, Sendable {
         case 11:
             self = .adopt(
                 try Shard(from: &reader), try Partitioning(from: &reader), next: try reader.read())
+        case 12: self = .raiseEpoch(try reader.read(), to: try reader.read())
         case let kind:
             throw DatabaseError(.malformed, "protocol error: unknown shard command type \(kind)")
         }

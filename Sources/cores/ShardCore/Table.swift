@@ -111,6 +111,9 @@ public struct Table: Hashable, Sendable {
     /// It was an inline hash, so DEL needs only the permission to write. Recorded from format
     /// version 6 on.
     public var isConvertedHash = false
+    /// When a swap gave it this name, in Unix milliseconds; 0 if it was never swapped. Increases with each
+    /// swap. Format version 6.
+    public var renamedAt: UInt64 = 0
 
     /// In the byte of the state: options that the first tables do not have stand behind it.
     private static let optionsFlag: UInt8 = 128
@@ -136,15 +139,17 @@ public struct Table: Hashable, Sendable {
         partitioning.encode(into: &writer)
         writer.write(engine.rawValue)
         writer.write(replicas)
-        guard acks != .majority || quorum != nil || isConvertedHash else {
+        let hasVersion6Options = isConvertedHash || renamedAt != 0
+        guard acks != .majority || quorum != nil || hasVersion6Options else {
             return writer.write(state.rawValue)
         }
         writer.write(state.rawValue | Self.optionsFlag)
         var options = ByteWriter()
         options.write(acks.rawValue)
-        if quorum != nil || isConvertedHash { options.write(quorum != nil) }
+        if quorum != nil || hasVersion6Options { options.write(quorum != nil) }
         quorum?.encode(into: &options)
-        if isConvertedHash { options.write(true) }
+        if hasVersion6Options { options.write(isConvertedHash) }
+        if renamedAt != 0 { options.write(renamedAt) }
         writer.write(options.take())
     }
 
@@ -168,5 +173,6 @@ public struct Table: Hashable, Sendable {
         acks = try options.readEnum()
         if !options.isAtEnd, try options.readBool() { quorum = try QuorumPolicy(from: &options) }
         if !options.isAtEnd { isConvertedHash = try options.readBool() }
+        if !options.isAtEnd { renamedAt = try options.readUInt64() }
     }
 }

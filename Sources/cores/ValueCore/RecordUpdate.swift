@@ -63,8 +63,9 @@ public struct RecordUpdate {
         case .claim(let table, let shard):
             let holder = try record?.table()
             if holder == table { return ValueOutcome(ValueAnswer(existed: true)) }
-            // Numbers of tables rise, and only one that is gone had the name before.
-            if let holder, holder > table { throw .isTable(holder) }
+            // Table IDs increase, so this is a late command, unless it names the holder. Controllers do that from
+            // format version 6, after a swap.
+            if let holder, holder > table, holder != gone { throw .isTable(holder) }
             if holder == nil, let value = try find(record, at: time) {
                 throw value.kind == .hash ? .isHash : .wrongKind
             }

@@ -7,10 +7,10 @@ extension Command {
         .toggle("wait", "wait until the operation finishes (default on a terminal)"),
         .toggle("no-wait", "return once the operation has started (default in scripts)"),
     ]
+    static let dryRunFlag = Flag.toggle(
+        "dry-run", "only show the plan; with -o json, save it for kvctl apply")
     /// Of commands that have a plan.
-    static let planFlags: [Flag] =
-        [.toggle("dry-run", "only show the plan; with -o json, save it for kvctl apply")]
-        + waitFlags
+    static let planFlags: [Flag] = [dryRunFlag] + waitFlags
 
     /// Starts an operation or, with `--dry-run`, shows its plan.
     static func startOrPlan<Request: PlannableRequest>(_ request: Request, _ invocation: Invocation)

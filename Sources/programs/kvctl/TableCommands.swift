@@ -1,4 +1,4 @@
-// `table`: creating, looking at and dropping tables.
+// `table`: creating, inspecting, swapping and dropping tables.
 
 import KVBase
 import OperatorClient
@@ -60,6 +60,25 @@ extension Command {
             path: ["table", "describe"], summary: "show a table and its shards",
             positionals: [Positional(name: "NAME", kind: .table)],
             examples: ["table describe stocks --dir /tmp/rk -o json"], run: describeTable),
+        Command(
+            path: ["table", "swap"], summary: "exchange the names of two tables atomically",
+            details: """
+                Puts a restored or imported table in the place of a live one. Clients wait briefly,
+                and then all of them use the other table. No record is copied or deleted: run the
+                command again to undo it. Permissions and quotas stay with the names.
+                """,
+            positionals: [
+                Positional(name: "TABLE", kind: .table), Positional(name: "OTHER", kind: .table),
+            ],
+            flags: [
+                dryRunFlag, .toggle("wait", "wait until the swap finishes (default)"),
+                .toggle("no-wait", "return once the swap has started"),
+            ],
+            examples: [
+                "table swap stocks stocks-restored --dry-run --dir /tmp/rk",
+                "table swap stocks stocks-restored --dir /tmp/rk",
+            ],
+            run: swapTables),
         Command(
             path: ["table", "drop"], summary: "drop a table with all its records",
             details: "Asks for confirmation. Without a terminal, --yes is required.",
@@ -127,6 +146,15 @@ extension Command {
         try show(API.DescribeTable(name: invocation.positionals[0]), invocation) {
             StatusReport.tables([$0], $1) + [""] + StatusReport.shards($0.shards.elements, $1)
         }
+    }
+
+    private static func swapTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let request = API.SwapTables(
+            table: invocation.positionals[0], with: invocation.positionals[1])
+        // Scripts wait too: their next command may drop what they take for the old table.
+        return invocation.has("dry-run")
+            ? try startOrPlan(request, invocation)
+            : try start(request, invocation, waitsUnlessTold: true)
     }
 
     private static func dropTable(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -280,7 +280,7 @@ extension Controller {
 
     // MARK: What there is
 
-    private func activeTable(named name: String) throws(DatabaseError) -> Table {
+    func activeTable(named name: String) throws(DatabaseError) -> Table {
         guard let id = tables.id(named: name) else {
             guard !name.contains(":") else {
                 throw DatabaseError(
@@ -325,7 +325,7 @@ extension Controller {
     }
 
     private func checkFree(_ shard: Shard) throws(DatabaseError) {
-        if let running = operations.working(on: shard.id) {
+        if let running = operations.working(on: shard.id) ?? operations.swapping(shard.table) {
             throw isWorkedOn("shard \(shard.id)", running)
         }
         guard let group = groups[shard.group] else { return }

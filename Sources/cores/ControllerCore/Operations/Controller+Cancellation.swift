@@ -75,6 +75,7 @@ extension Controller {
                 OperationChange(record: record, released: record.old.node), now: now,
                 into: &effects)
         case .rebalance: save(OperationChange(record: record), now: now, into: &effects)
+        case .swapTables: abortSwap(record, "stopped by the operator", now: now, into: &effects)
         case .restoreTable, .drill: cancelRestore(record, now: now, into: &effects)
         case .split, .move, .merge:
             cancelShards(status, record, now: now, into: &effects)

@@ -38,6 +38,9 @@ extension Controller {
             case .restoreTable(let wanted):
                 try restore(wanted, request, now: now, into: &effects)
             case .drill(let table): try drill(table, request, now: now, into: &effects)
+            case .swapTables(let name, let other):
+                let plan = try SwapPlan(name, with: other, in: self)
+                start(plan, request: request, now: now, into: &effects)
             case .split(let split):
                 let plan = try plan(split: split, now: now)
                 start(plan, request: request, now: now, into: &effects)

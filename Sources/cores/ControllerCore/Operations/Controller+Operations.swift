@@ -56,6 +56,7 @@ extension Controller {
         case .restoreTable, .drill: pumpRestore(status, now: now, into: &effects)
         case .revive: pumpQuorumRecovery(status, now: now, into: &effects)
         case .reconcile: pumpReconciliation(status, now: now, into: &effects)
+        case .swapTables: pumpSwap(status, now: now, into: &effects)
         case .restore: break
         case .transfer: pumpTransfer(status, now: now, into: &effects)
         case .split, .move, .merge: pumpShards(status, now: now, into: &effects)
@@ -81,6 +82,7 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         guard let status = operations[id] else { return }
+        if status.record.swap != nil { return swapOutcome(id, outcome) }
         if status.record.work != nil {
             return shardsOutcome(status, outcome, now: now, into: &effects)
         }

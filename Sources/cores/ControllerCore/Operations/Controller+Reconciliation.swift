@@ -142,7 +142,7 @@ extension Controller {
         }
         guard now >= progress.claimAgainAt else { return left.first }
         for command in progress.claims { outbox.forget(command) }
-        progress.claims = claimAgain(left.prefix(settings.shardCommandsMax), for: id)
+        progress.claims = claimAgain(left.prefix(settings.shardCommandsMax)) { .reclaimed(id, $0) }
         progress.claimAgainAt = now + settings.commandTimeout
         return left.first
     }
@@ -151,6 +151,7 @@ extension Controller {
         _ id: OperationID, _ table: TableID, _ outcome: CommandOutcome, now: Instant,
         into effects: inout ControllerEffects
     ) {
+        if level >= .sixth, tables.claims.shouldRepeat(table, after: outcome.error) { return }
         if let error = outcome.error {
             guard [.wrongKind, .tableExists, .isTable].contains(error.code) else { return }
             decide(

@@ -22,6 +22,13 @@ extension Controller {
                 "shards are unavailable until operation \(record.id) is done; for its progress: "
                     + "kvctl ops show \(record.id)")
         }
+        if let swap = record.swap, record.step != .switching, !record.isCancelled {
+            return DatabaseError(
+                .refused,
+                record.step == .naming
+                    ? "operation \(record.id) has already swapped the tables; to undo: \(swap.command)"
+                    : "operation \(record.id) is already being rolled back")
+        }
         if record.step == .swapping, groups[record.group]?.record.isLed == false {
             return DatabaseError(
                 .refused,
@@ -104,6 +111,7 @@ extension Controller {
             }
             let restless: [OperationRecord.Kind] = [
                 .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive, .reconcile,
+                .swapTables,
             ]
             guard !restless.contains(record.kind) else {
                 throw DatabaseError(
@@ -213,6 +221,7 @@ extension Controller {
             "restored a table; drop that with: "
                 + Shell.kvctl(
                     "table drop", record.restore.flatMap { tables[$0.table]?.name } ?? "NAME")
+        case .swapTables: "swapped two tables; swap them back with: " + (record.swap?.command ?? "")
         case .restore: "restored all metadata: there is nothing to undo"
         case .revive:
             "recovered group \(record.group) from quorum loss and cannot be reversed: writes "

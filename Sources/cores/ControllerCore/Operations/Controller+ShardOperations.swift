@@ -104,7 +104,9 @@ extension Controller {
                         + "\(present.epoch), but the plan is for group \(planned.group) and epoch "
                         + "\(planned.epoch)")
             }
-            if let running = operations.working(on: planned.id) {
+            if let running = operations.working(on: planned.id)
+                ?? operations.swapping(planned.table)
+            {
                 throw isWorkedOn("shard \(planned.id)", running)
             }
         }

@@ -8,6 +8,9 @@ extension Controller {
     public func wayBack(of id: OperationID) -> String? {
         guard let record = storedOperation(id)?.record, record.step != .proposed else { return nil }
         guard record.kind != .reconcile else { return nil }
+        if let swap = record.swap, record.step != .switching {
+            return record.step == .done && swap.isInEffect(in: tables) ? swap.command : nil
+        }
         guard record.isFinished else { return record.isCancelled ? nil : "kvctl ops cancel \(id)" }
         guard record.step == .done else { return nil }
         if record.kind == .transfer, let former = nodes[record.old.node]?.record.name {

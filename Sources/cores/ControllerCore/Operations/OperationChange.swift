@@ -22,6 +22,8 @@ struct OperationChange: Sendable {
     /// Of a table that is being restored, and that table where it is new: no map shows them.
     var hidden: [Shard] = []
     var hiddenTable: Table?
+    /// Both tables of a swap, with the names under which they resume service.
+    var swappedTables: [Table] = []
     var newGroups: [GroupRecord] = []
     var usesIDs = false
 
@@ -35,6 +37,7 @@ struct OperationChange: Sendable {
             transaction.changes.append(.delete(key: StoreKey.shard(shard.id)))
         }
         if let hiddenTable { transaction.put(hiddenTable) }
+        for table in swappedTables { transaction.put(table) }
         for shard in hidden { transaction.put(shard) }
         for group in newGroups { transaction.put(group) }
         for replica in retired {

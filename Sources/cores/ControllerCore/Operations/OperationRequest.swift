@@ -33,6 +33,8 @@ public enum OperationRequest: Hashable, Sendable {
     case restoreTable(RestoreRequest)
     /// Compares what it has of a table with the live one; nil: the one that was tried longest ago.
     case drill(table: String?)
+    /// The two tables exchange their names.
+    case swapTables(String, String)
     case split(SplitRequest)
     case move(ShardID, to: MoveTarget)
     /// The shard takes in its right neighbour.
@@ -83,6 +85,7 @@ extension OperationRequest {
         case .restoreTable(let restore):
             "restore of table \(restore.source.name) as \(restore.name)"
         case .drill(let table): "restore drill" + (table.map { " with table \($0)" } ?? "")
+        case .swapTables(let name, let other): "swap of tables \(name) and \(other)"
         case .split(let split): "split of table \(split.table)"
         case .move(let shard, _): "move of shard \(shard)"
         case .merge(let shard): "merge of shard \(shard)"

@@ -77,6 +77,8 @@ public struct OperationRecord: Hashable, Sendable {
         case drill = 17
         /// Behind a revival: groups and map are brought to agree on the shards. Not stored below level 5.
         case reconcile = 18
+        /// Two tables exchange their names: `switching`, then `naming` or `declining`. Format version 6.
+        case swapTables = 19
 
         /// Whether it brings one new replica into a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }
@@ -168,6 +170,8 @@ public struct OperationRecord: Hashable, Sendable {
     var end: LogEnd?
     /// Of `restoreTable` and `drill`.
     public internal(set) var restore: TableRestore?
+    /// Of `swapTables`.
+    public internal(set) var swap: TableSwap?
 
     /// What operations have as origin and reason that an operator asked for.
     static let operatorOrigin = "operator"
@@ -225,6 +229,7 @@ public struct OperationRecord: Hashable, Sendable {
         writer.write(endedAt)
         end?.encode(into: &writer)
         restore?.encode(into: &writer)
+        swap?.encode(into: &writer)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -252,6 +257,8 @@ public struct OperationRecord: Hashable, Sendable {
         guard !reader.isAtEnd else { return }
         if kind.restoresTable {
             restore = try TableRestore(from: &reader)
+        } else if kind == .swapTables {
+            swap = try TableSwap(from: &reader)
         } else {
             end = try LogEnd(from: &reader)
         }

@@ -11,6 +11,8 @@ extension MetadataRecovery {
         ids.shard = nextShard()
         tables = olderTables
         for table in (isBookNewer ? book?.tables : nil) ?? [] where table.quorum == nil {
+            // The nodes may have missed a swap that the backup has.
+            guard table.renamedAt >= tables[table.id]?.renamedAt ?? 0 else { continue }
             tables.set(table, for: table.id)
         }
         var owned = SortedRecords<TableID, [Claim]>()
@@ -285,7 +287,12 @@ extension MetadataRecovery {
     /// What was under way in the older state ends; moves that the groups are in the midst of go on.
     mutating func settleOperations() {
         for var record in base.operations {
-            if !record.isFinished {
+            if !record.isFinished, let swap = record.swap,
+                tables[swap.first.id]?.name == swap.second.name
+            {
+                // The names were exchanged, so `_keys` has to follow.
+                record.step = .naming
+            } else if !record.isFinished {
                 // A backup that holds the record of its own making did keep what it was to keep.
                 let isKept = record.kind == .backup
                 record.step = isKept ? .done : .failed

@@ -21,6 +21,8 @@ struct HintedHandoffRule: Rule {
     /// At most one change for each group.
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         guard cluster.now - cluster.actingSince >= cluster.settings.takeOverGrace else { return [] }
+        // A swap may be storing new placements.
+        guard cluster.operations.fencedTables.isEmpty else { return [] }
         var search = FreeNodeSearch(cluster)
         return cluster.groups.select { !$0.record.isLed }.compactMap { group in
             // Changes of owners go first.

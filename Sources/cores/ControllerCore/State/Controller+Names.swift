@@ -83,7 +83,9 @@ extension Controller {
     }
 
     /// Claims the names of tables that are there, as far as the groups serve that judge them; returns the commands.
-    mutating func claimAgain(_ named: some Sequence<Table>, for id: OperationID) -> [UInt64] {
+    mutating func claimAgain(_ named: some Sequence<Table>, target: (TableID) -> Outbox.Target)
+        -> [UInt64]
+    {
         let homes = homes
         return named.compactMap { table in
             guard let home = homes.first(where: { $0.holds(table.name) }),
@@ -91,7 +93,7 @@ extension Controller {
             else { return nil }
             return outbox.command(
                 leader, .write(operation(.claim(table.id, into: .none), on: table.name, in: home)),
-                .reclaimed(id, table.id))
+                target(table.id))
         }
     }
 
@@ -114,7 +116,9 @@ extension Controller {
         _ action: RecordUpdate.Action, on name: String, in home: Shard
     ) -> Bytes {
         var update = ByteWriter()
-        RecordUpdate(action).encode(into: &update)
+        var stale = TableID.none
+        if case .claim(let table, _) = action { stale = tables.claims.holder(ofNameOf: table) }
+        RecordUpdate(action, gone: stale).encode(into: &update)
         var flags: OperationFlags = []
         if case .claim(_, into: let shard) = action, shard != .none, level >= .sixth {
             flags = .keepsSequencer
@@ -135,6 +139,10 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         let retryAt = now + settings.commandRetryDelay
+        // A restored `_keys` may be from the other side of a swap.
+        let isRepeated =
+            level >= .sixth && tables.procedures[id]?.operation != OperationID.none
+            && tables.claims.shouldRepeat(named, after: outcome.error)
         var refusal: DatabaseError?
         tables.update(id) { procedure in
             guard procedure.phase == .naming,
@@ -146,7 +154,7 @@ extension Controller {
             }
             procedure.names[index].command = 0
             procedure.names[index].sendAgainAt = retryAt
-            guard id == named, !procedure.isDrop else { return }
+            guard id == named, !procedure.isDrop, !isRepeated else { return }
             switch error.code {
             case .wrongKind, .tableExists, .isTable, .refused, .tableNotFound: refusal = error
             default: break

@@ -68,7 +68,9 @@ extension Controller {
             }
             if isNew {
                 owners.show(id)
-                if table.state == .active { outbox.publish(.owners(id, status.placement)) }
+                if table.state == .active, !operations.fencedTables.contains(table.id) {
+                    outbox.publish(.owners(id, status.placement))
+                }
             }
             guard there.isEmpty, !isComing else { continue }
             if isAway { owners.sleep(id) } else { owners.rest(id) }

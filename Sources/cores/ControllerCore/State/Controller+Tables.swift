@@ -220,7 +220,7 @@ extension Controller {
         }
         guard let procedure = tables.procedures[id] else {
             guard let table = tables[id] else { return }
-            if let running = operations.working(on: id) {
+            if let running = operations.working(on: id), !running.permitsDrop {
                 return outbox.answer(waiter.request, isWorkedOn("table \(name)", running))
             }
             return beginDrop(

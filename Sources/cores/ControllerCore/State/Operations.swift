@@ -50,6 +50,11 @@ public struct OperationStatus: Sendable {
     var marks: SortedRecords<GroupID, GroupWatermark>?
     /// Of a reconciliation; nil until it is taken up.
     var reconciliation: ReconciliationProgress?
+    /// Of a table swap; nil until the step has stored its shards.
+    var swap: SwapProgress?
+
+    /// An aborted swap that only waits for a group must not prevent dropping the tables of a lost group.
+    var permitsDrop: Bool { swap != nil && record.step == .declining }
 
     /// Whether an operation on shards has left its first step, or is leaving it.
     var hasBegun: Bool {
@@ -122,8 +127,20 @@ struct Operations: RecordOwner, Sendable {
     func working(on shard: ShardID) -> OperationStatus? { latest { $0.work?.names(shard) == true } }
 
     func working(on table: TableID) -> OperationStatus? {
-        latest { $0.work?.table == table || $0.restore?.table == table }
+        latest { $0.work?.table == table || $0.restore?.table == table } ?? swapping(table)
     }
+
+    func swapping(_ table: TableID) -> OperationStatus? {
+        latest { $0.swap?.includes(table) == true }
+    }
+
+    /// Tables whose new epochs routers must not learn yet.
+    var fencedTables: [TableID] {
+        open.filter { $0.record.step == .switching }.flatMap { $0.record.swap?.ids ?? [] }
+    }
+
+    /// An unsafe quorum recovery, or the reconciliation after it.
+    var quorumRecovery: OperationStatus? { latest { $0.kind == .revive || $0.kind == .reconcile } }
 
     private func latest(where matches: (OperationRecord) -> Bool) -> OperationStatus? {
         for id in openIDs.reversed() {
@@ -185,6 +202,7 @@ struct Operations: RecordOwner, Sendable {
             if status.record.step != record.step {
                 ended =
                     [status.command] + status.progress.sent + (status.restore?.commands ?? [])
+                ended += status.swap?.commands ?? []
             }
         }
         return ended
@@ -223,6 +241,7 @@ struct Operations: RecordOwner, Sendable {
             status.restore = nil
             status.marks = nil
             status.reconciliation = nil
+            status.swap = nil
         }
         index(record)
         return requests

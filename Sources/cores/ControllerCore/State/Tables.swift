@@ -78,6 +78,7 @@ public struct Tables: RecordOwner, Sendable {
     /// Requests that wait until enough nodes are there, while the cluster starts.
     private(set) var parked: [(waiter: TableProcedure.Waiter, request: TableRequest)] = []
     var lingering = LingeringTables()
+    var claims = StaleClaims()
 
     /// As the store has them. Procedures that it shows unfinished are taken up; the shards of a table that is
     /// being dropped are marked by the table alone.

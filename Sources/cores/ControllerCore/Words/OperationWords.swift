@@ -27,6 +27,7 @@ extension OperationRecord.Kind: DisplayNamed {
         case .backupData: "data backup"
         case .verifyData: "verify data backup"
         case .restoreTable: "restore table"
+        case .swapTables: "swap tables"
         case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill,
             .revive:
             "\(self)"

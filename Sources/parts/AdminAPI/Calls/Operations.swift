@@ -141,6 +141,8 @@ public struct OperationView: Codable, Sendable {
     public var formerCopy: FormerCopyView?
     /// Set for table restores and restore drills.
     public var restore: RestoreView?
+    /// The two names of a table swap.
+    public var tables: [String]?
     /// The kvctl command that would undo it now.
     public var undo: String?
 

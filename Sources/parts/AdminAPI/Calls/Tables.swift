@@ -87,6 +87,21 @@ extension API {
         }
     }
 
+    public struct SwapTables: PlannableRequest {
+        public typealias Response = StartedView
+        public typealias Plan = PlanDocument
+        public static let endpoint = Endpoint(
+            "table.swap", .admin, .plans, "Exchange the names of two tables atomically")
+
+        public var table: String
+        public var with: String
+
+        public init(table: String, with: String) {
+            self.table = table
+            self.with = with
+        }
+    }
+
     public struct DropTable: APIRequest {
         public typealias Response = NothingView
         public static let endpoint = Endpoint(

@@ -11,6 +11,7 @@ struct OperationMetrics: Sendable {
     static let kinds: [OperationRecord.Kind] = [
         .replaceReplica, .addReplica, .replaceNode, .drain, .transfer, .split, .move, .merge,
         .rebalance, .backup, .verifyBackup, .backupData, .verifyData, .restoreTable, .drill,
+        .swapTables,
     ]
     static let results: [OperationRecord.Step] = [.done, .cancelled, .failed]
     /// Groups and shards whose load is told.

@@ -52,6 +52,12 @@ extension API.Move: PlacementRequest {
     }
 }
 
+extension API.SwapTables: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .swapTables(table, with)
+    }
+}
+
 extension API.Merge: PlacementRequest {
     func operation(in server: ControllerServer) -> OperationRequest {
         .merge(ShardID(shard))

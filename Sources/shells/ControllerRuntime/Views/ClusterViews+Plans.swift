@@ -56,6 +56,8 @@ extension ClusterViews {
             return document(try controller.plan(moveOf: shard, to: target, now: now), to: target)
         case .merge(let shard):
             return document(try controller.plan(mergeOf: shard, now: now), to: nil)
+        case .swapTables(let name, let other):
+            return document(try SwapPlan(name, with: other, in: controller))
         default: preconditionFailure("internal error: cannot plan \(request)")
         }
     }
@@ -69,6 +71,33 @@ extension ClusterViews {
         return PlanBasis(
             cluster: hex(controller.cluster), shards: shards.compactMap(state),
             groups: groups.map { state($0.status, withLeader: $0.isLed) })
+    }
+
+    // MARK: Tables
+
+    private func document(_ plan: SwapPlan) -> PlanDocument {
+        let (first, second) = (plan.swap.first, plan.swap.second)
+        let shards = [first, second].map { table in plan.shards.filter { $0.table == table.id } }
+        let groups = shards.map { Set($0.map(\.group)) }
+        return PlanDocument(
+            request: API.SwapTables(table: first.name, with: second.name),
+            // One shard identifies each table, so the plan cannot be applied twice.
+            basis: PlanBasis(
+                cluster: hex(controller.cluster),
+                shards: shards.compactMap(\.first).compactMap(state)),
+            madeAt: wallClock,
+            summary: "exchanges the names of tables \(first.name) and \(second.name)",
+            warning: first.quorum == nil && groups[0].count == 1 && groups[0] != groups[1]
+                ? "\(first.name) will be in other groups, and a transaction cannot span groups"
+                : nil,
+            steps: [
+                "requests to both tables wait in the routers",
+                "table \(second.id) (\(count(shards[1].count, "shard"))) becomes \(first.name), and "
+                    + "table \(first.id) (\(count(shards[0].count, "shard"))) becomes \(second.name)",
+                "the requests continue by name; permissions and quotas stay with the names",
+            ], pause: "one write in each group of the tables, and one to the metadata", bytes: 0,
+            seconds: 0,
+            groups: [], nodes: [], skipped: [])
     }
 
     // MARK: Replicas

@@ -76,6 +76,7 @@ extension ClusterViews {
         case .verifyBackup: addReads(of: record, to: &view)
         case .backupData, .verifyData: addReads(of: record, to: &view)
         case .restoreTable, .drill: addRestore(status, to: &view)
+        case .swapTables: view.tables = record.swap.map { [$0.first.name, $0.second.name] }
         case .transfer, .restore, .revive, .reconcile: break
         }
         // A copy that is held rests for the sake of nobody.

@@ -30,6 +30,9 @@ extension PlanBasis {
                 changes.append("shard \(shard.id) no longer exists")
                 continue
             }
+            if current.table != shard.table {
+                changes.append("table \(shard.table) is now named \(current.table)")
+            }
             if current.group != shard.group {
                 changes.append(
                     "shard \(shard.id) went from group \(shard.group) to group \(current.group)")

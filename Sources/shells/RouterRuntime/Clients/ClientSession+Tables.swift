@@ -277,7 +277,9 @@ extension ClientSession {
         for group in groups where distinct.last != group { distinct.append(group) }
         let table = named.table
         reply { writer in
-            writer.map(pairs: 8 + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
+            let wasSwapped = table.renamedAt != 0
+            writer.map(
+                pairs: (wasSwapped ? 9 : 8) + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
             writer.bulk("name")
             writer.bulk(table.name)
             writer.bulk("id")
@@ -299,12 +301,16 @@ extension ClientSession {
             writer.bulk("groups")
             writer.array(count: distinct.count)
             for group in distinct { writer.integer(Int64(group.rawValue)) }
-            guard let quorum = table.quorum else {
+            if let quorum = table.quorum {
+                writer.pairs(of: quorum)
+            } else {
                 writer.bulk("acks")
                 writer.bulk(table.acks.description)
-                return
             }
-            writer.pairs(of: quorum)
+            if wasSwapped {
+                writer.bulk("swapped-at")
+                writer.integer(Int64(clamping: table.renamedAt))
+            }
         }
     }
 }

@@ -14,6 +14,7 @@ extension AdminVerb {
             AdminVerb(API.ListTables.self, ControllerServer.listTables),
             AdminVerb(API.DescribeTable.self, ControllerServer.describeTable),
             AdminVerb(API.CreateTable.self, ControllerServer.createTable),
+            AdminVerb(API.SwapTables.self, ControllerServer.startPlanned),
             AdminVerb(API.DropTable.self, ControllerServer.dropTable),
             AdminVerb(API.Replace.self, ControllerServer.startPlanned),
             AdminVerb(API.AddReplica.self, ControllerServer.startPlanned),

@@ -1,0 +1,52 @@
+// The stored part of a table swap.
+
+import KVBase
+import ShardCore
+
+public struct TableSwap: Hashable, Sendable {
+    /// The two tables as they were before the swap.
+    public let first: Table
+    public let second: Table
+    /// Above the epochs of all their shards. Quorum tables raise the epochs of their placements instead.
+    let epoch: Epoch
+
+    var ids: [TableID] { [first.id, second.id] }
+
+    func includes(_ table: TableID) -> Bool { table == first.id || table == second.id }
+
+    /// The two tables after the swap. `time`: Unix milliseconds.
+    func exchanged(at time: UInt64) -> [Table] {
+        [(first, second), (second, first)].map { own, other in
+            var table = own
+            table.name = other.name
+            // It grants a permission, and permissions belong to names.
+            table.isConvertedHash = other.isConvertedHash
+            table.renamedAt = max(time, first.renamedAt + 1, second.renamedAt + 1)
+            return table
+        }
+    }
+
+    /// Whether each table has the other's name.
+    func isInEffect(in tables: Tables) -> Bool {
+        tables.id(named: first.name) == second.id && tables.id(named: second.name) == first.id
+    }
+
+    /// Swaps the tables, or swaps them back.
+    public var command: String {
+        Shell.kvctl("table swap", first.name, second.name)
+    }
+}
+
+extension TableSwap {
+    func encode(into writer: inout ByteWriter) {
+        first.encode(into: &writer)
+        second.encode(into: &writer)
+        writer.write(epoch)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        first = try Table(from: &reader)
+        second = try Table(from: &reader)
+        epoch = try reader.read()
+    }
+}
