@@ -11,12 +11,9 @@ extension ClientError {
     fileprivate var redisCode: Substring { message.prefix { $0 != " " } }
 }
 
-/// Connects again, and asks again, where that can help: a file is on its way for hours, and daemons restart.
+/// Commands address tables by name, and a missing table reads as empty. So the result of a call counts
+/// only if the same router still has the same table afterwards.
 final class TableConnection {
-    /// What passes by itself is waited for so long.
-    private static let patienceSeconds = 60.0
-    private static let pauseMilliseconds = 200
-
     let cluster: Cluster
     /// Its name.
     let table: Bytes
@@ -26,61 +23,22 @@ final class TableConnection {
     private(set) var keepsConflicts = false
     /// The name no longer refers to the table that the transfer began with.
     private(set) var isTableGone = false
-    private var router: RouterConnection?
-    private let signals = SignalWatch()
-    private var hasReportedQuota = false
+    private lazy var session = RouterSession(
+        cluster, connect: { [unowned self] () throws(Failure) in try connect() },
+        verify: { [unowned self] (router) throws(Failure) in try identifyTable(at: router) })
 
     /// Throws at once when no router answers, or there is no such table.
     init(_ table: String, _ cluster: Cluster) throws(Failure) {
         self.table = Bytes(table.utf8)
         self.cluster = cluster
-        router = try connect()
+        try session.reach()
     }
 
-    /// What `body` returns. It is called again after an error that passes by itself, on a new connection.
-    /// A quota is waited for without a time limit, on the same connection: `body` must have read all its replies.
-    ///
-    /// Commands address tables by name, and a missing table reads as empty. So a result counts only if the
-    /// same router still has the same table afterwards.
+    /// Retries as `RouterSession.call` does.
     func call<Result>(
         _ body: (RouterConnection) throws(ClientError) -> Result
     ) throws(Failure) -> Result {
-        var troubledSince: UInt64?
-        while true {
-            let failure: Failure
-            do throws(Failure) {
-                let router = try reach()
-                let result: Result
-                do throws(ClientError) {
-                    result = try body(router)
-                } catch {
-                    guard error.isOverQuota else { throw Failure(error) }
-                    try waitForQuota(error)
-                    try identifyTable(at: router)
-                    troubledSince = nil
-                    continue
-                }
-                try identifyTable(at: router)
-                return result
-            } catch {
-                failure = error
-            }
-            // A router goes on trying for about as long as its clients wait. What was sent to it must not come behind
-            // what is sent next.
-            let isOnItsWay = router != nil && failure.code != .unhealthy
-            let pause = isOnItsWay ? Int(min(cluster.timeout, 60) * 1_000) : Self.pauseMilliseconds
-            // There may be replies on it that nobody waits for any more.
-            router = nil
-            let now = Deadline.now()
-            let since = troubledSince ?? now
-            troubledSince = since
-            guard [.unreachable, .unhealthy, .timeout].contains(failure.code),
-                Double(now - since) / 1e9 < Self.patienceSeconds
-            else { throw failure }
-            if signals.waitForStop(milliseconds: pause) {
-                throw Failure(.interrupted, "interrupted while retrying: \(failure.message)")
-            }
-        }
+        try session.call(body)
     }
 
     /// Throws if the table has been dropped or replaced.
@@ -115,21 +73,6 @@ final class TableConnection {
         try call { (router) throws(ClientError) in
             _ = try router.call(command, deadline: cluster.deadline)
         }
-    }
-
-    private func waitForQuota(_ refusal: ClientError) throws(Failure) {
-        if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
-        hasReportedQuota = true
-        if signals.waitForStop(milliseconds: Self.pauseMilliseconds) {
-            throw Failure(.interrupted, "interrupted while throttled by a quota")
-        }
-    }
-
-    private func reach() throws(Failure) -> RouterConnection {
-        if let router { return router }
-        let new = try connect()
-        router = new
-        return new
     }
 
     private func connect() throws(Failure) -> RouterConnection {
