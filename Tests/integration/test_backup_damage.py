@@ -146,7 +146,7 @@ def test_verify_finds_a_missing_object_that_no_catalog_lists(site):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("damage", ["missing", "flipped"])
-@pytest.mark.parametrize("options", [(), ("--leaderless", "--vranges", "2")], ids=["led", "quorum"])
+@pytest.mark.parametrize("options", [(), ("--consistency", "quorum", "--vranges", "2")], ids=["led", "quorum"])
 def test_a_restore_stops_at_a_break_or_skips_it(site, target, damage, options):
     site.work("table", "create", "carts", *options)
     site.wait_for_first_pages()
