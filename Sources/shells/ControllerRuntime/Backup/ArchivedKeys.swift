@@ -1,0 +1,255 @@
+// The Redis keys that matched a pattern at a recovery point, read from the data backup in key order.
+
+import AdminAPI
+import BackupCore
+import DataBackup
+import EventLoop
+import KVBase
+import RecordFiles
+import ShardCore
+import ValueCore
+
+/// Calls block. After an error, the next call reloads the catalog and continues at the same record.
+struct ArchivedKeys {
+    struct Query: Sendable {
+        var pattern: GlobPattern
+        var moment: Sequencer
+        /// The recovery point was given as a time, not as a record's sequencer.
+        var isTime: Bool
+        var cluster: UInt64
+        /// The live cluster has `_keys`, so a catalog without it is out of date.
+        var hasKeyspace: Bool
+    }
+
+    private struct Scan {
+        var table: Table
+        /// The keys not read yet.
+        var range: KeyRange
+        var reader: StateReader?
+    }
+
+    private struct Catalog {
+        var coverage: Coverage
+        /// At the recovery point.
+        var tables: [Table]
+    }
+
+    /// Of records per read, and of lines per page.
+    private static let batchBytes = 256 << 10
+
+    private let query: Query
+    private let archive: DataArchive
+    private var catalog: Catalog?
+    private var hasBegun = false
+    private var keyspace: Scan?
+    /// Matching records of `_keys`.
+    private var matches: ArraySlice<RecordChange> = []
+    /// Tables to read before the next of `matches`.
+    private var tables: [Scan] = []
+    /// The page being built.
+    private var lines: Bytes = []
+    private var omitted: [String] = []
+
+    init(_ query: Query, in archive: DataArchive) {
+        self.query = query
+        self.archive = archive
+    }
+
+    /// Does a bounded amount of work, and returns a page if that completes one.
+    mutating func advance(mayRead: (Bytes) -> Bool) throws(DatabaseError) -> KeyPageView? {
+        do throws(DatabaseError) {
+            try step(mayRead)
+        } catch {
+            // Compaction may have replaced an object, or another may cover for a damaged one.
+            catalog = nil
+            throw error
+        }
+        var page = KeyPageView()
+        page.isLast = keyspace == nil && matches.isEmpty && tables.isEmpty
+        guard page.isLast || lines.count >= Self.batchBytes else { return nil }
+        page.lines = String(decoding: exchange(&lines, with: []), as: UTF8.self)
+        page.omitted = exchange(&omitted, with: [])
+        return page
+    }
+
+    private var time: Timestamp { Timestamp(query.moment) }
+
+    private mutating func step(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
+        if !hasBegun {
+            try begin(mayRead)
+            hasBegun = true
+        } else if !tables.isEmpty {
+            try readTable(mayRead)
+        } else if let record = matches.first {
+            if mayRead(record.key) { try add(record) }
+            matches.removeFirst()
+        } else if var scan = keyspace.take() {
+            var hasEnded = false
+            defer { keyspace = hasEnded ? nil : scan }
+            let records = try read(&scan)
+            hasEnded = records.isEmpty
+            matches = records.filter { query.pattern.matches($0.key) }[...]
+        }
+    }
+
+    private mutating func begin(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
+        let catalog = try loadedCatalog()
+        if let table = catalog.tables.first(where: { $0.name == Table.ofNames }) {
+            keyspace = Scan(table: table, range: Self.range(ofPrefix: Bytes(query.pattern.prefix)))
+            return
+        }
+        guard !query.hasKeyspace || !catalog.coverage.archive.entries(named: Table.ofNames).isEmpty
+        else { throw Self.missing(Table.ofNames) }
+        // Until its first string or inline hash, a cluster has only tables.
+        for table in catalog.tables.sorted(by: { $0.name < $1.name }) {
+            let key = Bytes(table.name.utf8)
+            if query.pattern.matches(key), mayRead(key) { enqueue(table) }
+        }
+    }
+
+    private static func range(ofPrefix prefix: Bytes) -> KeyRange {
+        let end = prefix.lastIndex { $0 < 0xFF }.map { Bytes(prefix[..<$0]) + [prefix[$0] + 1] }
+        return KeyRange(start: prefix, end: end)
+    }
+
+    // MARK: Entries
+
+    private mutating func add(_ record: RecordChange) throws(DatabaseError) {
+        let time = time
+        var claim: TableID?
+        let entry = try Self.withValue(of: record) { (value) throws(DatabaseError) -> KeyEntry? in
+            guard !value.isOver(at: time) else { return nil }
+            switch value.kind {
+            case .string:
+                return KeyEntry(
+                    key: record.key, .string(Bytes(value.content)), expires: value.deadline.finite)
+            case .hash:
+                let hash = try InlineHash(value)
+                var (stored, fields) = (hash.fields(at: time), [KeyEntry.Field]())
+                while let field = try stored.next() {
+                    fields.append(KeyEntry.Field(Bytes(field.name), field.value))
+                }
+                return KeyEntry(key: record.key, .hash(fields), expires: hash.deadline.finite)
+            case .table:
+                claim = try value.table()
+                return nil
+            }
+        }
+        if let entry { KeyLine.append(entry, to: &lines) }
+        if let claim { try follow(claim, named: String(decoding: record.key, as: UTF8.self)) }
+    }
+
+    private mutating func follow(_ claim: TableID, named name: String) throws(DatabaseError) {
+        let catalog = try loadedCatalog()
+        // Claims lag behind a swap. Any other mismatch means that the catalog is out of date.
+        if let table = catalog.tables.first(where: { $0.name == name }),
+            table.id == claim || table.renamedAt != 0
+        {
+            return enqueue(table)
+        }
+        // A claim can outlive its table.
+        let wasDropped = catalog.coverage.archive.entries(named: name).contains {
+            $0.table.id == claim && $0.until ?? .highest <= query.moment
+        }
+        guard wasDropped else { throw Self.missing(name) }
+    }
+
+    private mutating func enqueue(_ table: Table) {
+        guard table.partitioning == .range, table.engine == .lsm, table.acks == .majority else {
+            return omitted.append(table.name)
+        }
+        tables.append(Scan(table: table, range: .all))
+    }
+
+    private mutating func readTable(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
+        var scan = tables.removeFirst()
+        var hasEnded = false
+        defer { if !hasEnded { tables.insert(scan, at: 0) } }
+        let (key, time) = (Bytes(scan.table.name.utf8), time)
+        guard mayRead(key) else {
+            throw DatabaseError(.refused, "read permission on \(scan.table.name) was revoked")
+        }
+        let records = try read(&scan)
+        var fields: [KeyEntry.Field] = []
+        for record in records {
+            try Self.withValue(of: record) { value in
+                if !value.isOver(at: time) { fields.append(KeyEntry.Field(record.key, value)) }
+            }
+        }
+        hasEnded = records.isEmpty
+        KeyLine.append(KeyEntry(key: key, .table(fields, hasMore: !hasEnded)), to: &lines)
+    }
+
+    /// Throws `.refused`, which is final: a retry would continue after the invalid record.
+    private static func withValue<Result>(
+        of record: RecordChange, _ body: (StoredValue) throws(DatabaseError) -> Result
+    ) throws(DatabaseError) -> Result {
+        do throws(DatabaseError) {
+            return try (record.record ?? []).withRawBytes { (bytes) throws(DatabaseError) in
+                var reader = ByteReader(bytes)
+                let flags = try reader.readUInt8()
+                return try body(try StoredValue(flags: flags, try reader.readRaw(reader.remaining)))
+            }
+        } catch {
+            throw DatabaseError(
+                .refused,
+                "the backup has an invalid record of table \(record.table): \(error.message)")
+        }
+    }
+
+    // MARK: Records
+
+    /// Empty at the end.
+    private mutating func read(_ scan: inout Scan) throws(DatabaseError) -> [RecordChange] {
+        if scan.reader == nil { scan.reader = StateReader(archive, try plan(scan)) }
+        var reader = scan.reader.take()!
+        let records = try reader.next(Self.batchBytes)
+        scan.reader = reader
+        if let last = records.last { scan.range.start = last.key + [0] }
+        return records
+    }
+
+    private mutating func plan(_ scan: Scan) throws(DatabaseError) -> RestorePlan {
+        let coverage = try loadedCatalog().coverage
+        let clock =
+            query.isTime
+            ? EventLoop.wallClockNanoseconds() + ControllerServer.clockDifferenceMax : nil
+        let ahead = clock.flatMap {
+            coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: query.moment)
+        }
+        if ahead == nil, let plan = try? coverage.plan(scan.table.id, scan.range, at: query.moment)
+        {
+            return plan
+        }
+        // Throws the cause and the nearest recovery points. It is too slow to run for each of many tables.
+        _ = try RestoreInquiry(
+            table: scan.table.name, moment: query.moment, name: scan.table.name, keys: scan.range,
+            cluster: query.cluster, groups: 1, clock: clock
+        ).plan(in: coverage.archive)
+        throw Self.missing(scan.table.name)
+    }
+
+    private mutating func loadedCatalog() throws(DatabaseError) -> Catalog {
+        if let catalog { return catalog }
+        let known = try archive.load()
+        let loaded = Catalog(coverage: Coverage(known), tables: known.tables(at: query.moment))
+        catalog = loaded
+        return loaded
+    }
+
+    private static func missing(_ table: String) -> DatabaseError {
+        DatabaseError(
+            .unavailable,
+            "the backup has no table \(table) at that point in time; see: kvctl data-backup list")
+    }
+}
+
+extension Timestamp {
+    fileprivate var finite: UInt64? { self == .never ? nil : milliseconds }
+}
+
+extension KeyEntry.Field {
+    fileprivate init(_ name: Bytes, _ value: StoredValue) {
+        self.init(name: name, value: Bytes(value.content), expires: value.deadline.finite)
+    }
+}

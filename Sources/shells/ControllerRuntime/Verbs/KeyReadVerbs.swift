@@ -1,0 +1,63 @@
+// `keys.read` and `keys.page`: Redis keys from the data backup, for kvctl.
+
+import AdminAPI
+import BackupCore
+import ControllerCore
+import DataBackup
+import KVBase
+import RPC
+import SecurityCore
+import ShardCore
+import Trust
+
+extension ControllerServer {
+    func openKeyRead(_ call: APICall<API.OpenKeyRead>) throws(DatabaseError) {
+        let keeper = try dataKeeper()
+        guard let controller else { throw notActing }
+        let permissions = try keyPermissions(of: call.caller)
+        let moment = try moment(call.request.at)
+        try checkHasCome(moment)
+        let query = ArchivedKeys.Query(
+            pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)), moment: moment,
+            isTime: Sequencer(call.request.at) == nil, cluster: controller.cluster,
+            hasKeyspace: controller.tables.elements.contains { $0.name == Table.ofNames })
+        try keeper.keyReads.open(
+            query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id
+        ) { permissions?.cover(.read, on: $0) ?? true }
+        // Makes idle groups upload a watermark beyond the recovery point.
+        step(.markLogs)
+        auditAnswer(nil, call.token, of: call.caller.id, done: "keys as of \(moment.utc)")
+        call.succeed(
+            KeyReadView(
+                moment: "\(moment)", isRestricted: permissions?.everywhere.contains(.read) == false)
+        )
+    }
+
+    func takeKeyPage(_ call: APICall<API.NextKeyPage>) throws(DatabaseError) {
+        let permissions = try keyPermissions(of: call.caller)
+        call.succeed(
+            try dataKeeper().keyReads.takePage(for: call.caller.id) {
+                permissions?.cover(.read, on: $0) ?? true
+            })
+    }
+
+    /// No role grants access to records, so a user's own rules apply. Anonymous callers have those of the user
+    /// `default`. Nil: unrestricted.
+    private func keyPermissions(
+        of caller: any AdminCaller
+    ) throws(DatabaseError) -> CompiledPermissions? {
+        guard sessions[caller.id] != nil, case .peer(let peer) = caller.principal else {
+            throw DatabaseError(.refused, "keys cannot be read over HTTP; use kvctl keys")
+        }
+        switch peer {
+        case .nobody:
+            return keyring.state.user(named: User.defaultName).map {
+                CompiledPermissions($0.isEnabled ? $0.rules : [])
+            }
+        case .member(let identity) where identity.kind == .user:
+            return CompiledPermissions(keyring.state.user(named: identity.name)?.rules ?? [])
+        case .member, .joiner:
+            throw DatabaseError(.refused, "only a user can read keys; log in with kvctl login")
+        }
+    }
+}
