@@ -98,6 +98,9 @@ package.targets += [
     system("CZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
     system("CZstd", pkgConfig: "libzstd", apt: "libzstd-dev"),
     system("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev"),
+    system("CExpat", pkgConfig: "expat", apt: "libexpat1-dev"),
+    system("CJansson", pkgConfig: "jansson", apt: "libjansson-dev"),
+    .systemLibrary(name: "CGlibcExtras", path: "Sources/C/CGlibcExtras"),
 ]
 
 // Source of this repository: one text, which is written into finished programs; the pages of the console; what
@@ -159,9 +162,12 @@ package.targets += libraries(
             "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
             "MetadataCore", "ReplicatedLog",
         ],
-        "HTTPClient": ["KVBase", "CCurl"],
+        "HTTPClient": ["KVBase", "Threads", "CCurl"],
         "EtcdMetadata": ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"],
-        "ObjectStore": ["KVBase", "Checksum", "Cryptography", "HTTPClient"],
+        "ObjectStore": [
+            "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "CExpat", "CJansson",
+            "CGlibcExtras",
+        ],
         "MetadataBackup": [
             "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
             "DataBackup",
@@ -299,7 +305,8 @@ package.targets += tests([
     ],
     "HTTPClientTests": ["KVBase", "HTTPClient", "TestKit"],
     "MetadataBackupTests": [
-        "KVBase", "Checksum", "ObjectStore", "MetadataBackup", "DataBackup", "TestKit",
+        "KVBase", "HTTPClient", "Checksum", "ObjectStore", "MetadataBackup", "DataBackup",
+        "TestKit",
     ],
     "DataBackupTests": [
         "QuorumCore",

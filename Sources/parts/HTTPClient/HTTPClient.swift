@@ -9,14 +9,17 @@ public final class HTTPClient: Sendable {
     private let security: HTTPSecurity
     /// Handles that no request uses, each with its open connections.
     private let idle = Mutex<[TransferHandle]>([])
-    private static let idleHandlesMax = 4
+    private let idleConnectionsMax: Int
 
     /// libcurl asks for one call before any thread uses it.
     private static let isReady: Bool = curl_global_init(Int(CURL_GLOBAL_DEFAULT)) == CURLE_OK
 
-    public init(_ security: HTTPSecurity = HTTPSecurity()) throws(DatabaseError) {
+    public init(_ security: HTTPSecurity = HTTPSecurity(), idleConnectionsMax: Int = 4)
+        throws(DatabaseError)
+    {
         guard Self.isReady else { throw DatabaseError(.unavailable, "cannot initialize libcurl") }
         self.security = security
+        self.idleConnectionsMax = idleConnectionsMax
     }
 
     /// Answers of any status are answers. `.unavailable`: there was none, or it was too long; whether
@@ -80,7 +83,7 @@ public final class HTTPClient: Sendable {
             throw DatabaseError(.unavailable, "cannot create a libcurl handle")
         }
         defer {
-            idle.withLock { if $0.count < Self.idleHandlesMax { $0.append(handle) } }
+            idle.withLock { if $0.count < idleConnectionsMax { $0.append(handle) } }
         }
         do throws(HTTPFailure) {
             return try handle.run(request, security, abort: abort, receive: receive, progress)

@@ -12,11 +12,9 @@ public struct HTTPSecurity: Sendable {
     /// PEM files of the client's own certificate and key.
     public var certificateFile: String?
     public var keyFile: String?
-    /// For HTTP basic authentication, or, with `signature`, the access key and the secret key.
+    /// For HTTP basic authentication.
     public var user: String?
     public var password: String?
-    /// AWS Signature Version 4, as `aws:amz:REGION:SERVICE`; nil: requests are not signed.
-    public var signature: String?
     /// By the proxies that the environment names, as `https_proxy` does. Those lead out of a network, not to a
     /// neighbour.
     public var usesProxies = true
@@ -44,6 +42,8 @@ public struct HTTPRequest: Sendable {
     public var connectTimeout: Duration = .seconds(5)
     /// From the connection's start to the last byte; nil: none, as a stream needs it.
     public var timeout: Duration? = .seconds(60)
+    /// Fails a transfer that moves less than 4 KiB in this time, whatever its size.
+    public var stallTimeout: Duration?
     /// A longer answer is an error. Of a stream only answers outside 200...299 count.
     public var responseBytesMax = 64 << 20
 
@@ -60,6 +60,8 @@ public struct HTTPResponse: Sendable {
     public var body: Bytes
     /// The server's clock, in seconds since 1970, if it told it.
     public var date: UInt64?
+    /// Whether it has an ETag header.
+    public var hasEntityTag = false
 
     public var isSuccess: Bool { (200..<300).contains(status) }
 }

@@ -3,12 +3,17 @@
 import CCurl
 import Glibc
 import KVBase
+import Threads
 
 /// Used by one thread at a time; libcurl's handles may move between threads.
 final class TransferHandle: @unchecked Sendable {
     /// The only part that another thread may touch, and only by `curl_multi_wakeup`.
     private let multi: OpaquePointer
     private let easy: OpaquePointer
+    /// libcurl's detailed message for the last failure.
+    private let detail: UnsafeMutablePointer<CChar>
+    /// A transfer that moves fewer bytes counts as stalled.
+    private static let progressBytesMin = 4_096
 
     /// Only to be woken: outlives no handle, as wakers are removed when a run ends.
     private struct Wakeable: @unchecked Sendable {
@@ -23,11 +28,13 @@ final class TransferHandle: @unchecked Sendable {
         }
         self.multi = OpaquePointer(multi)
         self.easy = OpaquePointer(easy)
+        detail = .allocate(capacity: Int(CURL_ERROR_SIZE))
     }
 
     deinit {
         curl_easy_cleanup(UnsafeMutableRawPointer(easy))
         curl_multi_cleanup(UnsafeMutableRawPointer(multi))
+        detail.deallocate()
     }
 
     /// What libcurl's callback writes to during one request.
@@ -75,6 +82,7 @@ final class TransferHandle: @unchecked Sendable {
         }
         defer { curl_slist_free_all(list) }
         curl_easy_reset(handle)
+        detail.pointee = 0
         var codes = options(request, security, headers: list)
         codes += [
             rk_curl_set_pointer(
@@ -95,10 +103,14 @@ final class TransferHandle: @unchecked Sendable {
                 // Nil would mean: ask a callback for the body.
                 let start = bytes.baseAddress ?? UnsafeRawPointer(handle)
                 _ = rk_curl_set_pointer(handle, CURLOPT_POSTFIELDS, start)
-                return transfer(abort) { progress(Int(rk_curl_sent(handle))) }
+                return transfer(abort, stall: request.stallTimeout) {
+                    progress(Int(rk_curl_sent(handle)))
+                }
             }
         } else {
-            ended = transfer(abort) { progress(Int(rk_curl_received(handle))) }
+            ended = transfer(abort, stall: request.stallTimeout) {
+                progress(Int(rk_curl_received(handle)))
+            }
         }
         return try withExtendedLifetime(answer) { () throws(HTTPFailure) in
             guard let ended else {
@@ -111,9 +123,12 @@ final class TransferHandle: @unchecked Sendable {
                         + " \(request.responseBytesMax) bytes")
             }
             guard ended == CURLE_OK || answer.isEnough else { throw failure(ended, request) }
+            var tag: UnsafeMutablePointer<curl_header>?
             return HTTPResponse(
                 status: rk_curl_status(handle), body: answer.body,
-                date: UInt64(exactly: rk_curl_date(handle)))
+                date: UInt64(exactly: rk_curl_date(handle)),
+                hasEntityTag: curl_easy_header(handle, "ETag", 0, UInt32(CURLH_HEADER), -1, &tag)
+                    == CURLHE_OK)
         }
     }
 
@@ -125,12 +140,14 @@ final class TransferHandle: @unchecked Sendable {
         var codes: [CURLcode] = [
             rk_curl_set_text(handle, CURLOPT_URL, request.url),
             rk_curl_set_number(handle, CURLOPT_NOSIGNAL, 1),
+            // Otherwise a timeout or an abort waits for a stalled DNS lookup. Its thread ends by itself.
+            rk_curl_set_number(handle, CURLOPT_QUICK_EXIT, 1),
+            rk_curl_set_pointer(handle, CURLOPT_ERRORBUFFER, detail),
             rk_curl_set_number(handle, CURLOPT_HTTP_VERSION, Int(CURL_HTTP_VERSION_1_1)),
             rk_curl_set_text(handle, CURLOPT_PROTOCOLS_STR, "http,https"),
             rk_curl_set_number(
                 handle, CURLOPT_CONNECTTIMEOUT_MS, Self.milliseconds(request.connectTimeout)),
-            // Waiting for leave to send a long body would only cost a second with servers that never give
-            // it. To leave the header out would not do: libcurl signs it all the same.
+            // Waiting for "100 Continue" costs a second with servers that never send it.
             rk_curl_set_number(handle, CURLOPT_EXPECT_100_TIMEOUT_MS, 1),
             // A stream is silent for long; a dead peer must be noticed nevertheless.
             rk_curl_set_number(handle, CURLOPT_TCP_KEEPALIVE, 1),
@@ -153,7 +170,6 @@ final class TransferHandle: @unchecked Sendable {
             (CURLOPT_SSLKEY, security.keyFile),
             (CURLOPT_USERNAME, security.user),
             (CURLOPT_PASSWORD, security.password),
-            (CURLOPT_AWS_SIGV4, security.signature),
             (CURLOPT_NOPROXY, security.usesProxies ? nil : "*"),
         ]
         for (option, text) in texts {
@@ -173,7 +189,7 @@ final class TransferHandle: @unchecked Sendable {
     }
 
     /// Nil when aborted. `step`: something may have been sent or received.
-    private func transfer(_ abort: HTTPAbort?, _ step: () -> Void) -> CURLcode? {
+    private func transfer(_ abort: HTTPAbort?, stall: Duration?, _ step: () -> Void) -> CURLcode? {
         let multiHandle = UnsafeMutableRawPointer(multi)
         let easyHandle = UnsafeMutableRawPointer(easy)
         let wakeable = Wakeable(multi: multi)
@@ -185,6 +201,8 @@ final class TransferHandle: @unchecked Sendable {
             return CURLE_OUT_OF_MEMORY
         }
         defer { curl_multi_remove_handle(multiHandle, easyHandle) }
+        let pollMilliseconds = Int32(min(1_000, stall.map(Self.milliseconds) ?? .max))
+        var progress = (bytes: 0, at: Instant.monotonic)
         while abort?.isAborted != true {
             var running: Int32 = 0
             guard curl_multi_perform(multiHandle, &running) == CURLM_OK else {
@@ -193,7 +211,20 @@ final class TransferHandle: @unchecked Sendable {
             step()
             var result = CURLE_OK
             if rk_curl_is_done(multiHandle, &result) != 0 { return result }
-            guard curl_multi_poll(multiHandle, nil, 0, 1_000, nil) == CURLM_OK else {
+            if let stall {
+                let bytes = Int(rk_curl_sent(easyHandle) + rk_curl_received(easyHandle))
+                // The counts restart when libcurl replaces a connection that the server has closed.
+                if abs(bytes - progress.bytes) >= Self.progressBytesMin {
+                    progress = (bytes, .monotonic)
+                }
+                guard
+                    Instant.monotonic - progress.at
+                        < .milliseconds(UInt64(Self.milliseconds(stall)))
+                else {
+                    return CURLE_OPERATION_TIMEDOUT
+                }
+            }
+            guard curl_multi_poll(multiHandle, nil, 0, pollMilliseconds, nil) == CURLM_OK else {
                 return CURLE_OUT_OF_MEMORY
             }
         }
@@ -212,6 +243,11 @@ final class TransferHandle: @unchecked Sendable {
         let number = rk_curl_errno(UnsafeMutableRawPointer(easy))
         if code == CURLE_COULDNT_CONNECT, number != 0 {
             reason += ": " + String(cString: strerror(number))
+        } else if cause != .timeout, code != CURLE_COULDNT_CONNECT, detail.pointee != 0,
+            strcmp(detail, reason) != 0
+        {
+            // The details of those two contain durations, which would make each failure a new one in logs.
+            reason += ": " + String(cString: detail)
         }
         return HTTPFailure(cause, "\(Self.origin(request.url)): \(reason)")
     }

@@ -1,12 +1,11 @@
-// From the words of a setting or a flag to a store: a directory, or
-// `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE`.
+// Opens the store that a setting or a flag names: a directory or an S3 URL.
 
 import Glibc
 import KVBase
 
 public enum ObjectStoreLocation {
     /// Opens the store that `text` names. Keys of S3 come from the file `credentials`, or from
-    /// where `S3Keys` finds them; without any it throws `.unauthenticated`.
+    /// where `CredentialSource` finds them; without any it throws `.unauthenticated`.
     ///
     /// A directory is made when it is first used, with `creates`, if its parent exists.
     public static func open(
@@ -27,51 +26,10 @@ public enum ObjectStoreLocation {
             }
             return DirectoryStore(path: text, creates: creates)
         }
-        return try S3Store(try settings(text)) { () throws(DatabaseError) in
-            try S3Keys.find(credentials)
-        }
+        return try S3Store(try settings(text), try S3Credentials(file: credentials))
     }
 
     public static func settings(_ text: String) throws(DatabaseError) -> S3Store.Settings {
-        let parts = text.dropFirst(5).split(separator: "?", maxSplits: 1)
-        let path = (parts.first ?? "").split(
-            separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
-        guard let bucket = path.first, !bucket.isEmpty else {
-            throw DatabaseError(.invalidRequest, "invalid S3 URL: '\(text)' names no bucket")
-        }
-        var prefix = path.count > 1 ? String(path[1]) : ""
-        if !prefix.isEmpty, !prefix.hasSuffix("/") { prefix += "/" }
-        var endpoint: String?
-        var region = "us-east-1"
-        var authority: String?
-        for option in parts.count > 1 ? parts[1].split(separator: "&") : [] {
-            let pair = option.split(separator: "=", maxSplits: 1).map(String.init)
-            guard pair.count == 2 else {
-                throw DatabaseError(
-                    .invalidRequest, "invalid S3 URL: option '\(option)' in '\(text)' has no value")
-            }
-            switch pair[0] {
-            case "endpoint": endpoint = pair[1]
-            case "region": region = pair[1]
-            case "ca": authority = pair[1]
-            default:
-                throw DatabaseError(
-                    .invalidRequest,
-                    "invalid S3 URL: option '\(pair[0])' in '\(text)' is not one of endpoint, region, ca"
-                )
-            }
-        }
-        var url = endpoint ?? "https://s3.\(region).amazonaws.com"
-        guard url.hasPrefix("http://") || url.hasPrefix("https://") else {
-            throw DatabaseError(
-                .invalidRequest,
-                "the endpoint in '\(text)' must begin with http:// or https://"
-            )
-        }
-        while url.hasSuffix("/") { url.removeLast() }
-        var settings = S3Store.Settings(
-            endpoint: url, bucket: String(bucket), prefix: prefix, region: region)
-        settings.authorityFile = authority
-        return settings
+        try S3Store.Settings(text)
     }
 }

@@ -1,4 +1,4 @@
-// What an error of an object store asks for.
+// Classifies the failures of S3 requests.
 // Source: "Error responses" of the Amazon S3 API reference.
 
 import HTTPClient
@@ -6,60 +6,67 @@ import KVBase
 
 struct S3Error: Error {
     enum Remedy {
-        /// Ask again after a while.
+        /// Retry after a pause.
         case again
-        /// Ask again if there are other keys now.
+        /// Retry if the credentials have changed.
         case newKeys
         /// There is no such object.
         case missing
-        /// Asking again changes nothing: an operator has to see to it.
+        /// The object is in an archive storage class.
+        case archived
+        /// Needs an operator.
         case none
     }
 
     var remedy: Remedy
-    /// Status, code and sentence.
     var message: String
 
-    private static let passing: Set<String> = [
-        "InternalError", "OperationAborted", "RequestTimeout", "ServiceUnavailable", "SlowDown",
+    private static let transient: Set<String> = [
+        "BadDigest", "IncompleteBody", "InternalError", "OperationAborted", "RequestTimeout",
+        "ServiceUnavailable", "SlowDown",
     ]
-    /// Keys of a role end, and others take their place in the file.
-    private static let unproven: Set<String> = [
+    private static let expired: Set<String> = [
         "ExpiredToken", "InvalidAccessKeyId", "InvalidToken", "TokenRefreshRequired",
     ]
 
-    /// No answer at all.
-    init(_ error: DatabaseError) {
-        remedy = .again
-        message = error.message
+    init(_ remedy: Remedy, _ message: String) {
+        self.remedy = remedy
+        self.message = message
     }
 
-    /// An answer that is no success.
-    init(_ answer: HTTPResponse, from endpoint: String) {
-        let text = String(decoding: answer.body.prefix(4_096), as: UTF8.self)
-        let code = S3Store.elements("Code", of: text).first ?? ""
-        let words = ([code] + S3Store.elements("Message", of: text)).filter { !$0.isEmpty }
+    /// Nil for a success. A server that fails after sending status 200 puts the error in the body.
+    init?(_ response: HTTPResponse, from endpoint: String) {
+        let status = response.status
+        // A part of an object may begin with any bytes, and a whole one with its format's magic number.
+        guard status != 206 else { return nil }
+        let document = XMLElements(response.body.prefix(4_096))
+        guard !response.isSuccess || document.root == "Error" else { return nil }
+        let code = document["Code"] ?? ""
+        let words = [code, document["Message"] ?? ""].filter { !$0.isEmpty }
         message =
-            "\(endpoint) answers \(answer.status)"
+            "\(endpoint) answers \(status)"
             + (words.isEmpty ? "" : " (\(words.joined(separator: ": ")))")
-        // Who changes a secret may keep its name: to the store that is no more than a wrong signature.
-        remedy =
-            if Self.unproven.contains(code) || [401, 403].contains(answer.status) {
-                .newKeys
-            } else if answer.status >= 500 || [408, 429].contains(answer.status)
-                || Self.passing.contains(code)
-            {
-                .again
-            } else {
-                answer.status == 404 && code != "NoSuchBucket" ? .missing : .none
-            }
+        if code == "InvalidObjectState" {
+            remedy = .archived
+            message += ": restore the object from its archive storage class first"
+        } else if Self.expired.contains(code) || [401, 403].contains(status) {
+            // A new secret for the same access key shows only as a wrong signature.
+            remedy = .newKeys
+        } else if response.isSuccess || status >= 500 || [408, 429].contains(status)
+            || Self.transient.contains(code)
+        {
+            remedy = .again
+        } else {
+            remedy = status == 404 && code != "NoSuchBucket" ? .missing : .none
+        }
     }
 
-    /// For whoever asked for `what`. Only what is missing is a fault of what was stored.
+    /// Only a missing object is a fault of the stored data.
     func failure(_ what: String) -> DatabaseError {
         let code: ErrorCode =
             switch remedy {
             case .again: .unavailable
+            case .archived: .refused
             case .newKeys, .none: .refused
             case .missing: .storageFailed
             }

@@ -35,7 +35,7 @@ import Testing
         #expect(server.connections.withLock { $0 } == 1)
     }
 
-    @Test func aSignatureAndBasicAuthenticationAreSent() throws {
+    @Test func basicAuthenticationIsSent() throws {
         let server = LoopbackServer { request, responder in
             responder.answer("200 OK", request.header("Authorization") ?? "none")
         }
@@ -45,12 +45,20 @@ import Testing
         security.password = "secret"
         let basic = try HTTPClient(security).perform(HTTPRequest("GET", server.url))
         #expect(String(decoding: basic.body, as: UTF8.self) == "Basic dXNlcjpzZWNyZXQ=")
-        security.signature = "aws:amz:here:s3"
-        let signed = try HTTPClient(security).perform(HTTPRequest("GET", server.url))
-        let text = String(decoding: signed.body, as: UTF8.self)
-        #expect(text.hasPrefix("AWS4-HMAC-SHA256 Credential=user/"))
-        #expect(text.contains("/here/s3/aws4_request"))
-        #expect(!text.contains("secret"))
+    }
+
+    @Test func aStalledTransferTimesOut() {
+        let server = LoopbackServer { _, responder in
+            responder.send("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf")
+            responder.waitForEnd()
+        }
+        defer { server.close() }
+        var request = HTTPRequest("GET", server.url)
+        (request.timeout, request.stallTimeout) = (nil, .milliseconds(20))
+        let error = #expect(throws: HTTPFailure.self) {
+            try HTTPClient.performOnce(request, HTTPSecurity())
+        }
+        #expect(error?.cause == .timeout)
     }
 
     @Test func anAnswerThatIsTooLongIsAnError() throws {

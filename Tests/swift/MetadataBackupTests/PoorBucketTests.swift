@@ -60,7 +60,8 @@ import Testing
     @Test func namesAreReadHoweverTheyAreWritten() throws {
         let server = LoopbackServer { _, responder in
             responder.answer(
-                "200 OK", Self.listing("", "a&#39;b/1&amp;lt;", "a&#x27;b/2", "a&apos;b/3&none;"))
+                "200 OK",
+                Self.listing("", "a&#39;b/1&amp;lt;", "a&#x27;b/2", "a&apos;b/3<![CDATA[&none;]]>"))
         }
         defer { server.close() }
         #expect(try store(at: server, prefix: "a'b").list() == ["1&lt;", "2", "3&none;"])

@@ -309,7 +309,13 @@ final class DataBackupManager {
         clocks.store = archive.store.clock.map { $0 * 1_000_000_000 }
         if let time = clocks.now {
             let horizon = Sequencer(endOf: time - min(time, keep))
-            let refused = try archive.deleteSurplus(&known, before: min(horizon, inUse ?? .highest))
+            var refused = 0
+            do throws(DatabaseError) {
+                refused = try archive.deleteSurplus(&known, before: min(horizon, inUse ?? .highest))
+            } catch {
+                // Without a new catalogue, the objects deleted so far would count as missing.
+                obstacle = obstacle ?? error
+            }
             if refused > 0 {
                 summary.retentionProblem =
                     "the backup destination refused to delete \(refused) expired objects"

@@ -1,0 +1,3 @@
+// Expat, imported only by ObjectStore.
+#pragma once
+#include <expat.h>

@@ -1,0 +1,135 @@
+// Sends S3 requests, with timeouts, retries and credential renewal.
+
+import Glibc
+import HTTPClient
+import KVBase
+import Synchronization
+import Threads
+
+final class S3Client: Sendable {
+    /// The status for a range that lies outside the object.
+    static let emptyRange = 416
+
+    /// More than any object this product stores.
+    private static let objectBytesMax = 4 << 30
+    /// The first pause before a retry. It doubles, with jitter so that nodes do not retry together.
+    private static let pauseMin = Nanoseconds.milliseconds(100)
+    /// No retry starts later than this.
+    private static let retryTime = Nanoseconds.seconds(15)
+    /// The same for an endpoint that has never responded, which is probably a wrong one.
+    private static let firstRetryTime = Nanoseconds.seconds(4)
+    /// A stalled request is soon sent again, on another connection, and then waits long enough for a
+    /// slow server. The first limit is above the connect timeout, which gets no such second attempt.
+    private static let stallSeconds = (first: 6, second: 60)
+    /// An upload gets extra time at this rate: socket buffers and the server's write hide its progress.
+    private static let bytesPerSecondMin = 256 << 10
+
+    private let settings: S3Store.Settings
+    private let credentials: S3Credentials
+    private let http: HTTPClient
+    private let aborting = HTTPAbort()
+    private let hasResponded = Atomic(false)
+    private let date = Mutex<UInt64?>(nil)
+
+    init(_ settings: S3Store.Settings, _ credentials: S3Credentials, connections: Int)
+        throws(DatabaseError)
+    {
+        self.settings = settings
+        self.credentials = credentials
+        var security = HTTPSecurity()
+        security.authorityFile = settings.authorityFile
+        http = try HTTPClient(security, idleConnectionsMax: connections)
+    }
+
+    /// The server's time at its last response, in seconds since 1970.
+    var clock: UInt64? { date.withLock { $0 } }
+
+    func abort() { aborting.abort() }
+
+    /// All requests are idempotent. `read` may reject a successful response, and so cause a retry.
+    func send<Value>(
+        _ request: S3Request, progress: (Int) -> Void = { _ in },
+        read: (HTTPResponse) throws(S3Error) -> Value
+    ) throws(S3Error) -> Value {
+        let began = Instant.monotonic
+        var pause = Self.pauseMin
+        var (hasStalled, hasRenewed) = (false, false)
+        while true {
+            let keys = try currentKeys()
+            let stall =
+                (hasStalled ? Self.stallSeconds.second : Self.stallSeconds.first)
+                + (request.body?.count ?? 0) / Self.bytesPerSecondMin
+            let sent = Instant.monotonic
+            let failure: S3Error
+            do throws(S3Error) {
+                return try read(try attempt(request, keys, stall: stall, progress))
+            } catch {
+                failure = error
+            }
+            let now = Instant.monotonic
+            let end =
+                began
+                + (hasResponded.load(ordering: .relaxed) ? Self.retryTime : Self.firstRetryTime)
+            switch failure.remedy {
+            case .again where !hasStalled && now - sent >= .seconds(UInt64(stall)):
+                hasStalled = true
+            case .again where now + pause < end:
+                guard sleep(until: now + pause + Nanoseconds(.random(in: 0...pause.count / 2)))
+                else { throw failure }
+                pause = pause * 2
+            // Only once: a credential process may return new keys each time.
+            case .newKeys where !hasRenewed:
+                hasRenewed = true
+                try renew(keys, after: failure)
+            default: throw failure
+            }
+        }
+    }
+
+    private func attempt(
+        _ request: S3Request, _ keys: S3Keys, stall: Int, _ progress: (Int) -> Void
+    ) throws(S3Error) -> HTTPResponse {
+        var signed = request.signed(with: keys, settings, now: time(nil))
+        if request.method == "GET", request.name != nil {
+            signed.responseBytesMax = Self.objectBytesMax
+        }
+        signed.timeout = nil
+        signed.stallTimeout = .seconds(stall)
+        let response: HTTPResponse
+        do throws(DatabaseError) {
+            response = try http.perform(signed, abort: aborting, progress: progress)
+        } catch {
+            throw S3Error(.again, error.message)
+        }
+        hasResponded.store(true, ordering: .relaxed)
+        date.withLock { $0 = response.date ?? $0 }
+        let isRanged = request.headers.contains { $0.name == "Range" }
+        if isRanged, response.status == Self.emptyRange { return response }
+        if let failure = S3Error(response, from: settings.endpoint) { throw failure }
+        return response
+    }
+
+    private func currentKeys() throws(S3Error) -> S3Keys {
+        do throws(DatabaseError) {
+            return try credentials.current(abort: aborting)
+        } catch {
+            throw S3Error(error.code == .unavailable ? .again : .none, error.message)
+        }
+    }
+
+    /// Throws the failure unless there are different keys now.
+    private func renew(_ keys: S3Keys, after failure: S3Error) throws(S3Error) {
+        do throws(DatabaseError) {
+            if try credentials.replacing(keys, abort: aborting) != keys { return }
+        } catch {
+            throw S3Error(failure.remedy, "\(failure.message); \(error.message)")
+        }
+        throw failure
+    }
+
+    /// False if aborted.
+    private func sleep(until end: Instant) -> Bool {
+        while !aborting.isAborted, Instant.monotonic < end { usleep(20_000) }
+        return !aborting.isAborted
+    }
+}
