@@ -16,9 +16,11 @@ extension Archive {
     /// slow to repeat for each fold.
     public func folds(before horizon: Sequencer) -> [[ChangeSet]] {
         let superseded = superseded
+        let now = min(horizon, newest)
         let candidates = sets.filter {
             $0.last <= horizon && !unusable.contains($0.name) && !superseded.contains($0.name)
                 && $0.parts.reduce(0) { $0 + $1.bytes } < Self.foldedBytesMax
+                && !$0.isTooOldToFold(at: now)
         }
         return Set(candidates.map(\.level)).sorted().flatMap { level in
             let alike = candidates.filter { $0.level == level }.map { (last: $0.last, set: $0) }

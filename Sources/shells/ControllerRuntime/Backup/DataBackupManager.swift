@@ -22,6 +22,8 @@ final class DataBackupManager {
         var bytes: UInt64 = 0
         /// Keys that cannot be had as they are now.
         var holes: [BackupHole] = []
+        /// Restorable keys that need new pages, so that their deleted records can expire.
+        var renewals: [BackupHole] = []
         /// Why not everything that is too old was deleted; nil when it was, or nothing is.
         var retentionProblem: String?
         /// What nodes have stored and this machine does not find; nil when all is there.
@@ -47,6 +49,7 @@ final class DataBackupManager {
     let place: DataBackupDestination
     let jobs = BackupJobs()
     let threads: BackgroundJobs
+    let keyReads: KeyReads
     let verifications: BackupVerifications<DataVerificationView>
     private let upkeep: BackgroundJobs
     let metrics: DataBackupMetrics
@@ -75,6 +78,7 @@ final class DataBackupManager {
         self.place = place
         self.metrics = metrics
         threads = BackgroundJobs(loop)
+        keyReads = KeyReads(loop)
         verifications = BackupVerifications("data-verify", loop, note: metrics.verified)
         upkeep = BackgroundJobs(loop)
     }
@@ -82,6 +86,7 @@ final class DataBackupManager {
     func close() {
         verifications.stop()
         place.store.abort()
+        keyReads.close()
         threads.close()
         verifications.close()
         upkeep.close()
@@ -90,6 +95,7 @@ final class DataBackupManager {
     /// Of another controller's time nothing counts.
     func standDown() {
         verifications.stop()
+        keyReads.endAll()
         metrics.standDown()
         plans = [:]
         summary = nil
@@ -156,7 +162,7 @@ final class DataBackupManager {
         plans = plans.filter { now - $0.value.at < Self.planTime }
         let inUse =
             (plans.values.flatMap(\.requests).map(\.records.moment)
-            + [controller.oldestMomentInUse].compactMap { $0 }).min()
+            + [controller.oldestMomentInUse, keyReads.moments.min()].compactMap { $0 }).min()
         let operations = waiting.map { (operation: $0.operation, since: $0.since ?? now) }
         waiting = []
         let streams = controller.backedUpStreams
@@ -185,7 +191,8 @@ final class DataBackupManager {
                 (summary, problem) = (found, nil)
                 // Nodes store an object a second each: what they bring in the meantime may be more than a round.
                 if found.hasMore { nextAt = now }
-                if !found.holes.isEmpty { holes(found.holes) }
+                let due = found.holes + found.renewals
+                if !due.isEmpty { holes(due) }
             case .failure(let error):
                 problem = error.message
                 // The next round does not wait for the nodes, and so succeeds.
@@ -357,6 +364,8 @@ final class DataBackupManager {
                 ? [BackupHole(table: table.id, range: .all, known: known, isCut: true)] : []
         }
         summary.holes += ofStreams
+        summary.renewals = BackupHole.renewals(
+            in: coverage, of: present, streams, now: clocks.now, keep: keep)
         return summary
     }
 
