@@ -236,6 +236,7 @@ package.targets += programs([
         "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
         "OperatorClient",
         "SecurityCore", "SecurityFiles", "Compression", "Deflate", "RecordFiles", "AdminAPI",
+        "BackupCore",
     ],
     "kvbench": [
         "KVBase", "BuildInfo", "Threads", "Cryptography", "Deflate", "RESP", "EventLoop", "Metrics",

@@ -4,6 +4,13 @@ import KVBase
 import QuorumCore
 import ShardCore
 
+extension Table {
+    /// When a swap gave the table its name.
+    fileprivate var swapTime: Sequencer? {
+        renamedAt == 0 ? nil : Sequencer(endOf: renamedAt * 1_000_000 + 999_999)
+    }
+}
+
 extension Archive {
     /// Records the tables that exist at `moment`, and ends the lifetime of dropped or renamed ones.
     /// Returns false if nothing changed.
@@ -12,18 +19,18 @@ extension Archive {
         let since = tables.isEmpty ? .zero : moment
         var isNew = false
         var known: Set<TableID> = []
-        let names = Dictionary(present.map { ($0.id, $0.name) }, uniquingKeysWith: { $1 })
+        let current = Dictionary(present.map { ($0.id, $0) }, uniquingKeysWith: { $1 })
         for place in tables.indices where tables[place].until == nil {
             let entry = tables[place].table
-            if names[entry.id] == entry.name {
+            if current[entry.id]?.name == entry.name {
                 known.insert(entry.id)
             } else {
-                tables[place].until = moment
+                tables[place].until = current[entry.id]?.swapTime ?? moment
                 isNew = true
             }
         }
         for table in present where !known.contains(table.id) {
-            tables.append(TableEntry(table: table, since: since))
+            tables.append(TableEntry(table: table, since: table.swapTime ?? since))
             isNew = true
         }
         noteCreations()
@@ -38,7 +45,7 @@ extension Archive {
             let entry = tables[place]
             // Later names of a table are not of its creation.
             guard let creation = creations.removeValue(forKey: entry.table.id),
-                creation < entry.since
+                creation < entry.since, entry.table.swapTime == nil
             else { continue }
             tables[place].since = creation
             for other in tables.indices where tables[other].table.name == entry.table.name {
@@ -51,7 +58,7 @@ extension Archive {
     }
 
     /// When the last shard of each table was made.
-    private var creations: [TableID: Sequencer] {
+    var creations: [TableID: Sequencer] {
         var creations: [TableID: Sequencer] = [:]
         for event in sets.lazy.flatMap(\.runs).flatMap(\.events) {
             let table: TableID

@@ -28,6 +28,7 @@ extension Controller {
                 operationOutcome(id, outcome, now: now, into: &effects)
             case .restored(let id, let shard):
                 restoredOutcome(id, shard, outcome, now: now, into: &effects)
+            case .source(let target): restoreSources.observe(outcome, of: target)
             case .marked(let id, let group): markOutcome(id, group, outcome, now: now)
             case .reconciled(let id, let group):
                 reconciliationOutcome(id, group, outcome, now: now)

@@ -46,6 +46,7 @@ public struct Controller: Sendable {
     var formations = GroupFormations()
     public internal(set) var leftovers: PendingDeletions
     public internal(set) var dataBackup = DataBackup()
+    public internal(set) var restoreSources = RestoreSources()
     public internal(set) var security: Security
     var desk = PendingSecurityWork()
     public internal(set) var quotas: Quotas
@@ -181,6 +182,7 @@ public struct Controller: Sendable {
             handle(request, body, now: now, into: &effects)
         case .backupEnded(let id, let result):
             backupEnded(id, result, now: now, into: &effects)
+        case .restoreSource(let event): restoreSources.handle(event, operations, nodes, &outbox)
         case .markLogs: markLogs()
         case .backupHoles(let holes): renewPages(of: holes)
         case .audit(let entry): audit(entry, into: &effects)

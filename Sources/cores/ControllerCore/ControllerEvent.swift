@@ -57,6 +57,7 @@ public enum ControllerEvent: Sendable {
     case backupEnded(OperationID, Result<String, DatabaseError>)
     /// All groups are to log a mark, so that the backup of the data is soon complete up to now.
     case markLogs
+    case restoreSource(RestoreSources.Event)
     /// What the newest look at the backup of the data found, every few minutes.
     case backupHoles([BackupHole])
     /// To be stored before what follows; made with the present `auditHead`.

@@ -61,6 +61,7 @@ struct Outbox: Sendable {
         case operation(OperationID)
         /// A shard of a table that the operation restores.
         case restored(OperationID, ShardID)
+        case source(RestoreSources.Target)
         /// The mark that a backup of the data waits for.
         case marked(OperationID, GroupID)
         /// What the group holds, or a command that repairs that.

@@ -56,7 +56,7 @@ extension SimulatedFleet {
             if nodes[place].replicas[id]?.replica == replica { nodes[place].replicas.remove(id) }
         case .shard(let group, let command): return carryOut(command, in: group)
         case .createShard, .dropShard, .holdCopy, .setAside, .write, .mark, .renewPages, .hold,
-            .refill, .tellShards, .holdFill, .fillFrom:
+            .refill, .tellShards, .holdFill, .fillFrom, .readFrom, .probeSource:
             break
         }
         return (nil, .zero)

@@ -60,6 +60,11 @@ public struct NodeCommand: Hashable, Sendable {
         /// To a new replica: the nodes that it should copy its group from. Not durable, so the controller repeats it.
         /// Nodes of level 5 do not know it.
         case fillFrom(GroupID, ReplicaID, sources: [NodeID])
+        /// To the node that restores a shard: the backup to read. Not durable, so the controller repeats it. The
+        /// outcome has the current read error, of which `storageFailed` is permanent. Format version 6.
+        case readFrom(ShardID, RestoreSource)
+        /// Check that this node can read an object of the backup. Format version 6.
+        case probeSource(RestoreSource, object: String)
     }
 
     /// How long one `holdCopy`, `holdFill` or `refill` holds.
@@ -213,6 +218,14 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(UInt8(26))
                 writer.write(group)
                 writer.write(replica)
+            case .readFrom(let shard, let source):
+                writer.write(UInt8(28))
+                writer.write(shard)
+                source.encode(into: &writer)
+            case .probeSource(let source, let object):
+                writer.write(UInt8(29))
+                source.encode(into: &writer)
+                writer.write(object)
             case .fillFrom(let group, let replica, let sources):
                 writer.write(UInt8(27))
                 writer.write(group)
@@ -286,6 +299,10 @@ public struct NodeCommands: Hashable, Sendable {
                     sources: try reader.readList(elementBytesMin: 4) {
                         (reader) throws(DatabaseError) in try reader.read()
                     })
+            case 28: action = .readFrom(try reader.read(), try RestoreSource(from: &reader))
+            case 29:
+                action = .probeSource(
+                    try RestoreSource(from: &reader), object: try reader.readString())
             case let kind:
                 throw DatabaseError(.malformed, "protocol error: unknown node command type \(kind)")
             }
@@ -376,6 +393,8 @@ extension NodeCommand {
                 + 4 * (placement.sets.joined().count + placement.substitutes.count)
         case .refill(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
         case .fillFrom(_, _, let sources): 64 + 4 * sources.count
+        case .readFrom(_, let source): 64 + source.encodedBytes
+        case .probeSource(let source, let object): 64 + source.encodedBytes + object.utf8.count
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
         case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark,

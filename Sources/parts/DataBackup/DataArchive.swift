@@ -10,7 +10,7 @@ import Synchronization
 /// A data backup destination and its encryption keys.
 public final class DataBackupDestination: Sendable {
     public let store: any ObjectStore
-    private let keys: ArchiveKeys
+    let keys: ArchiveKeys
     private let clock: @Sendable () -> UInt64
     /// By cluster. One for all who ask: it remembers what it has looked at.
     private let archives = Mutex<[UInt64: DataArchive]>([:])

@@ -1,122 +1,239 @@
-// `restore --data`: all tables, users and settings of a lost cluster into an empty one that runs.
+// `backup restore` and `restore --data`: a lost cluster's tables, users and settings into a running one.
 
 import AdminAPI
+import BackupCore
 import ControllerCore
 import KVBase
 import MetadataBackup
 import OperatorClient
+import RESP
 import SecurityCore
 import ShardCore
 
 extension Command {
-    static let dataFlags: [Flag] = [
-        .toggle(
-            "data",
-            "restore all tables of a lost cluster into a running, empty one; --from is its metadata backup"
-        ),
-        .option(
-            "cluster", "ID",
-            "with --data: the lost cluster's ID (from `kvctl status`), if the backup holds several"),
+    static let dataFlags: [Flag] =
+        [
+            .toggle(
+                "data",
+                "restore a whole lost cluster into a running one, like `kvctl backup restore`")
+        ] + siteFlags
+
+    static let siteFlags: [Flag] = [
+        BackupSource.dataFlag,
+        .option("cluster", "ID", "the lost cluster's ID, if the data backup holds several"),
+        .option("replicas", "N", "give restored tables at most N replicas: 1, 3 or 5"),
+        .toggle("skip-gaps", "also restore the writes after a gap; implies --incomplete"),
     ]
 
+    static let siteRestore = Command(
+        path: ["backup", "restore"],
+        summary: "restore a lost cluster into a running one without tables",
+        details: """
+            Restores tables, Redis keys, users, revocations, quotas and settings. The backup is only read.
+            The controllers and all nodes read it, with the credentials and key of this command.
+            Nothing changes unless all checks pass. An interrupted restore continues when repeated.
+            """,
+        flags: BackupSource.flags + siteFlags + [
+            .option("at", "TIME", "a point in time or an age; default: the latest recovery point"),
+            .toggle(
+                "incomplete", "restore what is possible, and exit with 5 if anything is missing"),
+            .toggle("dry-run", "run all checks, and change nothing"),
+        ],
+        examples: [
+            "backup restore --from /mnt/backup --key backup.key --dry-run",
+            "backup restore --from s3://backups/prod --credentials read-only.ini",
+        ],
+        run: { (invocation) throws(Failure) in
+            guard invocation.has("from") || invocation.has("data-from") else {
+                throw invocation.usage("--from is missing: the lost cluster's backup.destination")
+            }
+            return try restoreCluster(invocation)
+        })
+
     static func restoreCluster(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let cluster = try Cluster(invocation)
-        let carried = try carriedOver(invocation)
-        let request = API.PlanClusterRestore(
-            cluster: invocation.string("cluster") ?? carried?.cluster,
+        try ClusterRestore(invocation).run()
+    }
+}
+
+private struct ClusterRestore {
+    private let invocation: Invocation
+    private let cluster: Cluster
+    /// Nil: the data backup is at the new cluster's own destination.
+    private let access: RestoreAccess?
+    private var request: API.PlanClusterRestore
+    private var inherited: InheritedMetadata?
+    private var metadataProblem: String?
+
+    private var acceptsLoss: Bool { invocation.has("incomplete") || invocation.has("skip-gaps") }
+
+    init(_ invocation: Invocation) throws(Failure) {
+        self.invocation = invocation
+        cluster = try Cluster(invocation)
+        request = API.PlanClusterRestore(
+            cluster: invocation.string("cluster"),
             at: invocation.has("at") ? try invocation.dataMoment() : nil,
             dryRun: invocation.has("dry-run"))
-        let (job, plan) = try BackupJob.onData(request, cluster)
-        let mayGoOn = plan.problems.isEmpty || invocation.has("incomplete")
-        if invocation.has("dry-run") || !mayGoOn {
-            print(plan, invocation, ClusterRestoreReport.plan)
-            guard !mayGoOn else { return .ok }
-            Terminal.say(
-                "kvctl: nothing is restored: some tables cannot be restored; use --incomplete to skip them"
-            )
-            return .refused
+        if let text = invocation.string("replicas") {
+            guard let count = Int(text), [1, 3, 5].contains(count) else {
+                throw invocation.usage("--replicas takes 1, 3 or 5, not '\(text)'")
+            }
+            request.replicas = count
         }
-        if let carried { try take(carried, cluster) }
-        var operations: [UInt32] = []
-        // An earlier attempt that was interrupted has restored some.
-        var present: [String] = []
-        for table in plan.tables {
+        let source = try BackupSource(invocation)
+        access = source.flatMap { RestoreAccess($0) }
+        (request.from, request.secret) = (access?.location, try access?.secrets())
+        request.skipGaps = invocation.has("skip-gaps")
+        if let source, source.hasMetadata { try readMetadata(source.archive) }
+        request.replaceKeys = try hasEmptyKeyspace()
+    }
+
+    private mutating func readMetadata(_ archive: BackupArchive) throws(Failure) {
+        let time = request.at.flatMap { UInt64($0.trimmingPrefix("time:")) }
+        let point = if let time { BackupPoint.time(time) } else { try invocation.moment() }
+        let state: BackupState
+        let metadata: InheritedMetadata
+        do throws(Failure) {
+            state = try failing { () throws(DatabaseError) in
+                try archive.state(at: point, now: Clock.now)
+            }
+            metadata = try failing { () throws(DatabaseError) in
+                try InheritedMetadata(state.records)
+            }
+        } catch {
+            let problem = "users, revocations and settings cannot be restored: \(error.message)"
+            guard acceptsLoss, !invocation.has("data") else { throw Failure(error.code, problem) }
+            metadataProblem = problem
+            return
+        }
+        let objects = try failing { () throws(DatabaseError) in try archive.catalog().objects }
+        let end: UInt64 = if case .time(let time) = point { time } else { .max }
+        // A later log that does not continue the state reveals a missing object.
+        if let later = objects.first(where: { $0.to > state.revision && $0.at <= end }),
+            later.kind == .log, later.from > state.revision.next()
+        {
+            metadataProblem =
+                "the metadata backup lacks the revisions between \(state.revision) and \(later.from): "
+                + "users, revocations and settings are as of \(Clock.text(state.at))"
+        }
+        inherited = metadata
+        request.settings = metadata.settings.map { .init(name: $0.name, value: $0.value) }
+        request.cluster = request.cluster ?? metadata.cluster
+        // Table IDs mean nothing in another cluster's data.
+        guard request.cluster == metadata.cluster else { return }
+        var writer = ByteWriter()
+        metadata.tables(asOf: state.at).encode(into: &writer)
+        request.tables = HexText.encode(writer.take())
+    }
+
+    /// Whether `_keys` exists but certainly holds nothing, as after a health check's SET and DEL.
+    private func hasEmptyKeyspace() throws(Failure) -> Bool {
+        guard
+            try cluster.call(API.ListTables()).tables.contains(where: { $0.name == Table.ofNames }),
+            let router = try? cluster.router()
+        else { return false }
+        func reply(_ words: String...) -> RESPReply? {
+            try? router.call(words.map { Bytes($0.utf8) }, deadline: cluster.deadline)
+        }
+        guard let name = reply("ACL", "WHOAMI")?.text else { return false }
+        // DBSIZE counts only the keys that the user may read.
+        let user = try cluster.call(API.ListUsers()).users.first { $0.name == name }
+        let readsAll = user?.rules.contains {
+            $0.pattern == "*" && TablePermissions($0.rights)?.contains(.read) == true
+        }
+        return readsAll != false && reply("DBSIZE") == .integer(0)
+    }
+
+    func run() throws(Failure) -> ExitCode {
+        let isDry = invocation.has("dry-run")
+        let renewal = isDry ? nil : try access?.startRenewal(invocation)
+        defer { renewal?.stop() }
+        let (job, reply) = try BackupJob.onData(request, cluster)
+        var plan = reply.body
+        guard plan.source == request.from ?? "" else {
+            throw Failure(
+                .refused, "the controller is too old to restore from a separate source: upgrade it")
+        }
+        if let metadataProblem {
+            plan.problems.append(BackupFindingView(name: "metadata", problem: metadataProblem))
+        } else if inherited == nil {
+            plan.notes.append("users, revocations and settings need the metadata backup (--from)")
+        }
+        let mayProceed = plan.problems.isEmpty || acceptsLoss
+        guard isDry || !mayProceed else { return try restore(plan, job: job) }
+        Command.print(JSONValue(encoding: plan), invocation) { ClusterRestoreReport.plan(plan, $1) }
+        guard !mayProceed else { return exitCode(plan) }
+        Terminal.say(
+            "kvctl: nothing is restored, because the result would be incomplete; --incomplete restores "
+                + "the tables as listed, and --skip-gaps adds the writes after a gap")
+        return .refused
+    }
+
+    private func restore(_ planned: ClusterRestoreView, job: UInt64) throws(Failure) -> ExitCode {
+        var plan = planned
+        if request.replaceKeys == true, try !hasEmptyKeyspace() {
+            throw Failure(
+                .refused, "nothing is restored: clients are writing to the cluster; stop them first"
+            )
+        }
+        if let inherited { try MetadataInheritance.apply(inherited, to: cluster) }
+        var operations = plan.running.map { (table: $0.table, id: $0.operation) }
+        let skipped = Set(plan.present + plan.running.map(\.table))
+        var isRefused = false
+        for table in plan.tables.map(\.table) where !skipped.contains(table) {
             do throws(ClientError) {
                 let started = try cluster.controllers.call(
-                    API.RestoreTable(job: job, table: table.table),
-                    deadline: cluster.deadline)
-                if let operation = started.body.operation { operations.append(operation.id) }
+                    API.RestoreTable(job: job, table: table), deadline: cluster.deadline)
+                if let operation = started.body.operation {
+                    operations.append((table, operation.id))
+                }
             } catch {
-                guard error.kind == .answered(.tableExists) else { throw Failure(error) }
-                present.append(table.table)
+                guard error.kind == .answered(.tableExists) else {
+                    throw Failure(
+                        Failure(error).code,
+                        "the restore stopped at table \(table): \(error.message); repeat the command to continue"
+                    )
+                }
+                plan.present.append(table)
+                isRefused = true
             }
         }
         // The restores run concurrently, so waiting for them in turn takes no longer.
-        var ended: [APIReply<OperationView>] = []
-        for id in operations {
-            ended.append(try OperationWatch(cluster, id).run())
-        }
-        let failed = ended.map(\.body).filter { $0.step != "done" }
-        let (users, settings) = (carried?.users.count ?? 0, carried?.settings.count ?? 0)
-        let outcome: [String: JSONValue] = [
-            "present": .array(present.map(JSONValue.string)),
-            "operations": .array(ended.map(\.json)),
-            "users": .integer(Int64(users)), "settings": .integer(Int64(settings)),
-        ]
-        print(JSONValue.object(plan.json.fields.merging(outcome) { $1 }), invocation) {
-            _, palette in
-            var lines = ClusterRestoreReport.plan(plan.body, palette)
-            lines += present.map {
-                palette.warning("table \($0) already exists and was not changed")
+        var ended: [JSONValue] = []
+        var restored = 0
+        for (table, id) in operations {
+            let operation = try OperationWatch(cluster, id).run()
+            ended.append(operation.json)
+            if operation.body.step == "done" {
+                restored += 1
+            } else {
+                let problem = "table \(table), operation \(id): \(operation.body.outcome)"
+                plan.problems.append(BackupFindingView(name: table, problem: problem))
             }
-            lines += failed.map { palette.bad("operation \($0.id): \($0.outcome)") }
-            lines.append(
-                "\(Quantity.of(ended.count - failed.count, "table")), \(Quantity.of(users, "user")) and "
-                    + "\(Quantity.of(settings, "setting")) were restored")
-            return lines
         }
-        return !failed.isEmpty ? .failure : present.isEmpty ? .ok : .refused
+        plan.running = []
+        report(plan, ended, restored: restored)
+        return restored < ended.count ? .failure : isRefused ? .refused : exitCode(plan)
     }
 
-    /// Nil without a backup of the metadata.
-    private static func carriedOver(_ invocation: Invocation) throws(Failure) -> InheritedMetadata?
-    {
-        guard let source = try BackupSource(invocation) else { return nil }
-        let moment = try invocation.moment()
-        return try failing { () throws(DatabaseError) in
-            try InheritedMetadata(try source.archive.state(at: moment, now: Clock.now).records)
-        }
+    private func exitCode(_ plan: ClusterRestoreView) -> ExitCode {
+        // Scripts for 0.3 rely on these codes.
+        if invocation.has("data") { return plan.present.isEmpty ? .ok : .refused }
+        return plan.problems.isEmpty ? .ok : .unhealthy
     }
 
-    private static func take(_ carried: InheritedMetadata, _ cluster: Cluster) throws(Failure) {
-        for setting in carried.settings {
-            try cluster.call(API.SetSetting(name: setting.name, value: setting.value))
-        }
-        for quota in carried.quotas {
-            func limit(_ resource: QuotaResource) -> String {
-                quota.limits[resource] == 0 ? "none" : "\(quota.limits[resource])"
-            }
-            try cluster.call(
-                API.SetQuota(
-                    kind: quota.subject.kind.name, name: quota.subject.name,
-                    requests: limit(.requests), bytes: limit(.bytes)))
-        }
-        guard !carried.users.isEmpty else { return }
-        let present = try cluster.call(API.ListUsers()).users.map(\.name)
-        for user in carried.users {
-            let rules = user.rules.map {
-                [String(decoding: $0.pattern.bytes, as: UTF8.self), $0.rights.text]
-            }
-            let secrets = user.passwords.map { HexText.encode($0) }
-            try cluster.call(
-                API.ChangeUser(
-                    name: user.name, isNew: !present.contains(user.name), enabled: user.isEnabled,
-                    role: user.role?.name ?? "none", rules: rules,
-                    password: secrets.isEmpty ? "none" : "only", secret: secrets.first))
-            for secret in secrets.dropFirst() {
-                try cluster.call(
-                    API.ChangeUser(name: user.name, password: "beside", secret: secret))
-            }
+    private func report(_ plan: ClusterRestoreView, _ operations: [JSONValue], restored: Int) {
+        let (users, settings) = (inherited?.users.count ?? 0, inherited?.settings.count ?? 0)
+        var fields = JSONValue(encoding: plan).fields
+        fields["operations"] = .array(operations)
+        fields["users"] = .integer(Int64(users))
+        fields["settings"] = .integer(Int64(settings))
+        fields["revocations"] = .integer(Int64(inherited?.revocations.count ?? 0))
+        let summary =
+            "\(Quantity.of(restored, "table")), \(Quantity.of(users, "user")) and "
+            + "\(Quantity.of(settings, "setting")) were restored"
+            + (plan.problems.isEmpty ? "" : "; the restore is incomplete")
+        Command.print(JSONValue.object(fields), invocation) {
+            ClusterRestoreReport.plan(plan, $1) + [summary]
         }
     }
 }
@@ -138,11 +255,13 @@ enum ClusterRestoreReport {
                 palette.warning("table \(entry.table) may lack \($0)")
             }
         }
+        let notes =
+            plan.notes + plan.present.map { "table \($0) already exists and was not changed" }
+        let warnings = lacks + notes.map { palette.warning($0) }
         return [
             "cluster \(plan.cluster), last backed up at "
                 + Clock.text(plan.newest)
-        ] + table.lines(palette) + lacks
+        ] + table.lines(palette) + warnings
             + plan.problems.map { palette.bad($0.problem) }
     }
-
 }

@@ -47,12 +47,13 @@ extension Command {
         """
     private static let dataDetails = """
 
-        If the nodes are lost too, start an empty cluster with the lost cluster's data-backup.to, and use
-        --data. Each table is restored to its latest recovery point, or to --at; --from also restores users
-        and settings. --data ignores --into, --name, --peers and the metadata backend flags.
+        If the nodes are lost too, use `kvctl backup restore`, or its older form --data, which by default
+        reads the records from the new cluster's data-backup.to.
+        --data ignores --into, --name, --peers and the metadata backend flags.
         """
 
     static let restoreCommands: [Command] = [
+        siteRestore,
         Command(
             path: ["restore"],
             summary:
@@ -82,8 +83,8 @@ extension Command {
 
     private static func restore(_ invocation: Invocation) throws(Failure) -> ExitCode {
         guard !invocation.has("data") else { return try restoreCluster(invocation) }
-        guard !invocation.has("cluster") else {
-            throw invocation.usage("--cluster requires --data")
+        if let flag = siteFlags.first(where: { invocation.has($0.name) }) {
+            throw invocation.usage("--\(flag.name) requires --data")
         }
         guard let source = try BackupSource(invocation) else {
             throw invocation.usage("--from is missing; if there is no backup, use kvctl recover")

@@ -48,6 +48,7 @@ final class ControllerServer: LoopService {
     private(set) var backup: BackupManager?
     /// Likewise of the data.
     private(set) var dataBackup: DataBackupManager?
+    private(set) lazy var siteRestores = SiteRestores(self)
     /// Not behind the snapshots: nobody acts until this one is done.
     private let jobs: BackgroundJobs
     let maps: MapFeed
@@ -218,6 +219,7 @@ final class ControllerServer: LoopService {
         keyring.close()
         backup?.close()
         dataBackup?.close()
+        siteRestores.close()
         moves.migration?.close()
         moves.jobs?.close()
         jobs.close()
@@ -513,6 +515,7 @@ final class ControllerServer: LoopService {
 
     func closed(_ session: ControllerSession) {
         sessions[session.id] = nil
+        dataBackup?.keyReads.end(session.id)
         quotaFeed.remove(session.id)
         step(.connectionClosed(session.id))
     }

@@ -186,7 +186,7 @@ extension ClusterSimulation {
             memberships[group] = Members(voters: voters.map(\.replica))
             return elect(group, replica, term, at: index)
         case .refill(let shard, let replica, _, _): return refill(shard, replica, at: index)
-        case .setAside, .renewPages, .fillFrom: return nil
+        case .setAside, .renewPages, .fillFrom, .readFrom, .probeSource: return nil
         case .write(let operation): return write(operation, at: index)
         case .mark(let group):
             if nodes[index].replicas.contains(where: { $0.group.id == group && !$0.group.isLed }) {

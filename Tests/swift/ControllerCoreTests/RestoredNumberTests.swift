@@ -77,7 +77,7 @@ import Testing
         simulation.request(2, .drop(name: "own"))
         simulation.run(for: .seconds(3))
         simulation.operate(3, .restoreTable(Self.wanted(number)))
-        simulation.run(for: .seconds(1))
-        #expect(Golden.mismatch(simulation.refusal(3), "reused ID") == nil)
+        simulation.run(for: .seconds(8))
+        #expect(Self.numbers(simulation) == ["t\(number)": number + 1], "\(simulation.refusal(3))")
     }
 }

@@ -62,7 +62,9 @@ import Testing
         let request = try Self.inquiry(nil).plan(in: Self.archive)
         #expect(request.cuts == [Bytes("m".utf8)])
         #expect(request.moments == [Self.at(90), Self.at(50)])
-        let all = RestoreInquiry.all(of: 5, in: Self.archive, at: nil, groups: 2)
+        let all = RestoreInquiry.all(
+            from: RestoreSource(cluster: 5), RestoreAssessment(Self.archive, at: nil), at: nil,
+            groups: 2)
         #expect(all.problems.isEmpty && all.requests.map(\.name) == ["t"])
         #expect(all.requests.first?.keepsID == true)
     }

@@ -165,6 +165,16 @@ import Testing
                 NodeCommand(id: 20, action: .holdFill(GroupID(4), ReplicaID(9))),
                 NodeCommand(
                     id: 21, action: .fillFrom(GroupID(4), ReplicaID(9), sources: [NodeID(2)])),
+                NodeCommand(
+                    id: 22,
+                    action: .readFrom(
+                        ShardID(2),
+                        RestoreSource(
+                            cluster: 7, location: "s3://b",
+                            secrets: .init(
+                                credentials: .init(access: "a", secret: "s", token: "t"), keys: "k"),
+                            skipsGaps: true))),
+                NodeCommand(id: 23, action: .probeSource(RestoreSource(cluster: 7), object: "o")),
             ])
         let duty = BackupDuty(
             group: GroupID(4), number: 5, stored: LogIndex(6), storedTerm: Term(7))

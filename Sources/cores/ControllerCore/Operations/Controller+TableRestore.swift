@@ -31,11 +31,14 @@ extension Controller {
         {
             throw objection
         }
-        guard tables.id(named: wanted.name) == nil else {
+        guard level >= .sixth || wanted.location.isEmpty && !wanted.skipsGaps else {
             throw DatabaseError(
-                .tableExists,
-                "table \(wanted.name) already exists: restore it under another name")
+                .refused,
+                "restoring table \(wanted.name) from a separate source or across gaps needs format "
+                    + "version 6, but the cluster is at \(level.rawValue): see kvctl upgrade status"
+            )
         }
+        let replaced = try tableReplaced(by: wanted)
         let ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
         guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
             throw DatabaseError(
@@ -44,16 +47,18 @@ extension Controller {
         // Users who may write to the new name never owned the hash.
         if table.name != wanted.name { table.isConvertedHash = false }
         table.name = wanted.name
+        table.renamedAt = 0
         let nextTable = ids.table
-        if wanted.keepsID {
-            guard isFree(table.id) else {
-                throw DatabaseError(
-                    .refused,
-                    "ID \(table.id) of table \(table.name) was already used in this cluster; a "
-                        + "restore of all tables needs an empty cluster")
-            }
+        if wanted.keepsID, isFree(table.id) {
             ids.table = max(ids.table, table.id.rawValue + 1)
         } else {
+            // Older nodes restore the claims in `_keys`, which refer to the lost cluster's IDs.
+            guard !wanted.keepsID || level >= .sixth else {
+                throw DatabaseError(
+                    .refused,
+                    "ID \(table.id) of table \(table.name) was already used in this cluster; assigning "
+                        + "another needs format version 6: see kvctl upgrade status")
+            }
             table.id = IDAllocators.take(&ids.table)
         }
         let record = OperationRecord(
@@ -62,20 +67,50 @@ extension Controller {
         var change = OperationChange(record: record, usesIDs: true)
         change.record.restore = TableRestore(
             records: wanted.records, source: wanted.source.name, table: table.id,
-            // Without a leader the backup has each record once for each replica.
-            bytes: wanted.bytes / UInt64(table.quorum == nil ? 1 : max(1, table.replicas)))
+            bytes: wanted.tableBytes)
         change.record.restore?.proofs = wanted.moments.map { ShardRestorePoint(floor: $0) }
+        change.record.restore?.location = wanted.location
+        change.record.restore?.needsSecrets = wanted.secrets != .empty
+        change.record.restore?.skipsGaps = wanted.skipsGaps
         do throws(DatabaseError) {
             try hide(table, ranges, in: &change)
         } catch {
             // The cluster is as empty as it was.
             ids.table = nextTable
-            throw error
+            guard wanted.keepsID else { throw error }
+            let lacksNodes = error.code == .refused && level >= .fourth
+            throw DatabaseError(
+                error.code,
+                "table \(table.name) cannot be restored: \(error.message)"
+                    + (lacksNodes ? "; add nodes, or restore fewer replicas with --replicas" : ""))
         }
+        if let replaced {
+            let own = shards.elements.filter { $0.table == replaced.id }
+            beginDrop(replaced, shards: own, [], into: &effects)
+            // The drop has released the name.
+            tables.reserve(table)
+        }
+        restoreSources.keep(wanted.secrets, for: record.id)
         begin(
             change, request: request,
             "restores table \(wanted.source.name) as \(wanted.name)", now: now, into: &effects)
-        operations.update(record.id) { $0.expectedRecords = wanted.recordCount }
+    }
+
+    /// Nil if the name is free. Throws if its table must stay.
+    private func tableReplaced(by wanted: RestoreRequest) throws(DatabaseError) -> Table? {
+        guard let id = tables.id(named: wanted.name) else { return nil }
+        if id == wanted.replaces, tables.isActive(id), operations.working(on: id) == nil {
+            return tables[id]
+        }
+        let remedy =
+            if !wanted.keepsID {
+                "restore it under another name"
+            } else if tables.isHidden(id) {
+                "another restore is filling it; see kvctl ops list"
+            } else {
+                "to discard its records, run " + Shell.kvctl("table drop", wanted.name)
+            }
+        throw DatabaseError(.tableExists, "table \(wanted.name) already exists: \(remedy)")
     }
 
     /// Numbers rise. One that a restore gave up again, or that a drill had, was never seen by anybody.
@@ -138,6 +173,7 @@ extension Controller {
         _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
     ) {
         guard let work = status.record.restore else { return }
+        if status.record.step != .copying { restoreSources.end(status.record.id) }
         switch status.record.step {
         case .reading: pumpLiveTable(status, work, now: now, into: &effects)
         case .copying: pumpParts(status, work, now: now, into: &effects)
@@ -170,6 +206,7 @@ extension Controller {
             let progress = RestoreProgress(parts, countsRecords: parts.count == own.count)
             operations.update(id) { $0.restore = progress }
         }
+        holdParts(of: id, now: now)
         takeUpParts(id, perGroup: Self.partsPerGroupMax, most: Self.partsMax, now: now)
         var whole: [Shard] = []
         for part in operations[id]?.restore?.parts ?? [] {
@@ -250,6 +287,11 @@ extension Controller {
     ) -> PartState {
         guard table.quorum == nil else { return refill(part, shard, table, record, work, now: now) }
         let id = record.id
+        var obstacle: DatabaseError?
+        if part.phase == .taking || part.phase == .copying, let leader = serving(shard.group) {
+            obstacle = order(leader, toRead: shard, work, of: id, now: now)
+            if let obstacle, obstacle.code == .storageFailed { return .isWrong(obstacle.message) }
+        }
         switch (part.phase, part.isConfirmed) {
         case (.taking, false):
             tell(part, shard, take(shard, table, work, part.proof), of: id, now: now)
@@ -261,7 +303,7 @@ extension Controller {
                 tell(part, shard, .holdCopy(shard.group, shard.id), of: id, now: now)
             } else if let report = shards.copies[shard.id] {
                 // A note that says nothing any more is worse than none.
-                operations.note(report.problem, of: id)
+                operations.note(obstacle?.message ?? report.problem, of: id)
                 if report.isWhole { enter(.verifying, part.shard, of: id, now: now) }
             } else if serving(shard.group) == nil {
                 operations.note("group \(shard.group) has no serving leader", of: id)
@@ -269,6 +311,7 @@ extension Controller {
                 // It may have been finished for a controller before this one.
                 enter(.verifying, part.shard, of: id, now: now)
             }
+        case (.verifying, _) where operations.isHeldBack(record): break
         case (.verifying, false): verify(part, shard, of: id, now: now)
         case (.verifying, true):
             return compare(
@@ -313,7 +356,15 @@ extension Controller {
             }
             return .goesOn
         }
-        let reader = readers[Int(shard.id.rawValue) % readers.count]
+        // A live reader that is replaced would send the same pages until its order expires.
+        let reader =
+            readers.first { $0.replica == part.reader }
+            ?? readers[Int(shard.id.rawValue) % readers.count]
+        operations.update(id) { $0.restore?.update(shard.id) { $0.reader = reader.replica } }
+        if let obstacle = order(reader.node, toRead: shard, work, of: id, now: now) {
+            if obstacle.code == .storageFailed { return .isWrong(obstacle.message) }
+            operations.note(obstacle.message, of: id)
+        }
         var records = work.records
         if let proof = part.proof { records.moment = proof.floor }
         tell(
@@ -321,6 +372,14 @@ extension Controller {
             .refill(shard.id, reader.replica, from: records, awaited: live.map(\.replica)),
             to: reader.node, of: id, now: now)
         return .goesOn
+    }
+
+    /// See `RestoreSources.order`.
+    private mutating func order(
+        _ node: NodeID, toRead shard: Shard, _ work: TableRestore, of id: OperationID, now: Instant
+    ) -> DatabaseError? {
+        guard level >= .sixth else { return nil }
+        return restoreSources.order(node, toRead: shard.id, work, of: id, &outbox, now: now)
     }
 
     /// Of a RANGE table only some keys are restored, and this shard has none of them.
@@ -586,7 +645,9 @@ extension Controller {
         for status in operations.open where [.copying, .naming].contains(status.record.step) {
             guard let table = status.record.restore?.table, !tables.isActive(table),
                 shards.elements.contains(where: {
-                    $0.table == table && $0.group == group && $0.state == .active
+                    // Neither are the finished pages of a quorum shard.
+                    $0.table == table && $0.group == group
+                        && ($0.state == .active || owners[$0.id] != nil)
                 })
             else { continue }
             guard !status.isStoring else {
@@ -655,6 +716,7 @@ extension Controller {
         _ record: OperationRecord, as step: OperationRecord.Step, _ outcome: String, now: Instant,
         into effects: inout ControllerEffects
     ) {
+        restoreSources.end(record.id)
         if let work = record.restore, let table = tables[work.table], table.state == .restoring {
             var own = shards.elements.filter { $0.table == table.id }
             // The group may have finished the copy, which nobody here heard of: it drops up to this epoch.

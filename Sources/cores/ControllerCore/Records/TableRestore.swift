@@ -16,12 +16,23 @@ public struct RestoreRequest: Hashable, Sendable {
     public var moments: [Sequencer]
     /// Of the records, about.
     public var bytes: UInt64
-    /// It gets the id that it had, if that is free: names in a table of names go by it.
+    /// Part of a site restore: the table keeps its ID if that is free.
     public var keepsID: Bool
     /// Else it is sloppy or weak, and so many replicas were away that they alone may have had some write.
     public var hasEveryWrite = true
-    /// `RestorePlan.recordCount`; 0 if unknown.
-    public var recordCount: UInt64 = 0
+    /// Of the keys and values that are read; nil if unknown. `bytes` are compressed.
+    public var uncompressedBytes: UInt64?
+
+    /// The expected size of one replica. The backup of a quorum table has each record once per replica.
+    public var tableBytes: UInt64 {
+        (uncompressedBytes ?? bytes) / UInt64(source.quorum == nil ? 1 : max(1, source.replicas))
+    }
+    /// As in `RestoreSource`.
+    public var location = ""
+    public var secrets = RestoreSource.Secrets.empty
+    public var skipsGaps = false
+    /// An empty table of the same name, which is dropped as the restore starts.
+    public var replaces: TableID?
 
     public init(
         records: ArchivedRecords, source: Table, name: String, cuts: [Bytes] = [],
@@ -78,6 +89,10 @@ public struct TableRestore: Hashable, Sendable {
     public var bytes: UInt64
     /// In the order of the hidden shards; none where all have one moment.
     var proofs: [ShardRestorePoint] = []
+    /// As in `RestoreSource`, from format version 6 on. The secrets themselves are never stored.
+    var location = ""
+    var needsSecrets = false
+    var skipsGaps = false
 
     func encode(into writer: inout ByteWriter) {
         records.encode(into: &writer)
@@ -85,6 +100,10 @@ public struct TableRestore: Hashable, Sendable {
         writer.write(table)
         writer.write(bytes)
         writer.write(list: proofs) { writer, proof in proof.encode(into: &writer) }
+        guard !location.isEmpty || skipsGaps else { return }
+        writer.write(location)
+        writer.write(needsSecrets)
+        writer.write(skipsGaps)
     }
 
     init(records: ArchivedRecords, source: String, table: TableID, bytes: UInt64) {
@@ -102,5 +121,9 @@ public struct TableRestore: Hashable, Sendable {
         proofs = try reader.readList(elementBytesMin: ShardRestorePoint.encodedBytes) {
             (reader) throws(DatabaseError) in try ShardRestorePoint(from: &reader)
         }
+        guard !reader.isAtEnd else { return }
+        location = try reader.readString()
+        needsSecrets = try reader.readBool()
+        skipsGaps = try reader.readBool()
     }
 }

@@ -1,4 +1,4 @@
-// Metadata other than tables that a new cluster inherits from a lost one.
+// Metadata that a new cluster inherits from a lost one.
 
 import KVBase
 import SecurityCore
@@ -10,7 +10,11 @@ public struct InheritedMetadata: Sendable {
     /// That can be changed at run time.
     public var settings: [(name: String, value: String)]
     public var users: [User]
+    public var revocations: [Revocation]
     public var quotas: [Quota]
+    /// In any state.
+    public var tables: [Table]
+    public var nextTable: TableID
 
     /// Throws as `DurableState`.
     public init(_ records: [MetadataRecord]) throws(DatabaseError) {
@@ -18,6 +22,9 @@ public struct InheritedMetadata: Sendable {
         cluster = hex(state.cluster)
         settings = state.settings.filter { RuntimeSetting.named($0.name) != nil }
         users = state.security.state.users
+        revocations = state.security.state.revocations
         quotas = state.quotas
+        tables = state.tables
+        nextTable = TableID(state.ids.table)
     }
 }

@@ -17,7 +17,7 @@ extension API {
         /// The key range to restore; `to` is exclusive.
         public var from: String?
         public var to: String?
-        /// No restore will follow, so the backup is not compacted in preparation.
+        /// No restore will follow, so the objects are read and checked instead of compacted.
         public var dryRun: Bool?
 
         public init(
@@ -43,13 +43,73 @@ extension API {
         public var cluster: String?
         /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. By default the latest recovery points.
         public var at: String?
-        /// No restore will follow, so the backup is not compacted in preparation.
+        /// No restore will follow. The checks are the same.
         public var dryRun: Bool?
+        /// The data backup, as an absolute path or `s3://` URL; admins only. By default this cluster's destination.
+        public var from: String?
+        public var secret: RestoreSecrets?
+        /// The tables of the metadata backup: `MetadataTables` in hexadecimal.
+        public var tables: String?
+        /// Runtime settings that the caller will apply first.
+        public var settings: [Setting]?
+        /// No table gets more replicas: 1, 3 or 5.
+        public var replicas: Int?
+        /// Also restore the changes after a gap.
+        public var skipGaps: Bool?
+        /// Drop this cluster's `_keys`, which the caller has found empty.
+        public var replaceKeys: Bool?
+
+        public struct Setting: Codable, Sendable {
+            public var name: String
+            public var value: String
+
+            public init(name: String, value: String) {
+                self.name = name
+                self.value = value
+            }
+        }
 
         public init(cluster: String? = nil, at: String? = nil, dryRun: Bool? = nil) {
             self.cluster = cluster
             self.at = at
             self.dryRun = dryRun
+        }
+    }
+
+    public struct SupplyRestoreSecrets: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "cluster.restore.secrets", .admin, .reads,
+            "Renew the credentials and keys of running restores, which a failover discards")
+
+        public var from: String
+        public var secret: RestoreSecrets
+
+        public init(from: String, secret: RestoreSecrets) {
+            self.from = from
+            self.secret = secret
+        }
+    }
+
+    public struct RestoreRevocations: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "cluster.restore.revocations", .admin, .changes,
+            "Apply the certificate revocations of a lost cluster", isInternal: true)
+
+        public struct Entry: Codable, Sendable {
+            public var kind: String
+            public var name: String
+            /// Covers certificates issued until then, in milliseconds since 1970.
+            public var through: UInt64
+        }
+
+        public var revocations: [Entry]
+
+        public init(_ revocations: [Revocation]) {
+            self.revocations = revocations.map {
+                Entry(kind: $0.identity.kind.rawValue, name: $0.identity.name, through: $0.through)
+            }
         }
     }
 
@@ -67,6 +127,17 @@ extension API {
             self.table = table
         }
     }
+}
+
+/// Access to the source of a restore. Never stored, logged or audited.
+public struct RestoreSecrets: Codable, Sendable {
+    public var accessKeyId: String?
+    public var secretAccessKey: String?
+    public var sessionToken: String?
+    /// The lines of the key file.
+    public var encryptionKeys: String?
+
+    public init() {}
 }
 
 public struct RestorePlanView: Codable, Sendable {
@@ -114,8 +185,25 @@ public struct ClusterRestoreView: Codable, Sendable {
     /// The latest write to the backup, in milliseconds since 1970.
     public var newest: UInt64
     public var tables: [RestorePlanView]
-    /// Tables that cannot be restored.
+    /// What the restore would lack. A table that is also in `tables` can be restored in part.
     public var problems: [BackupFindingView]
+    /// The argument `from`; empty without it.
+    public var source = ""
+    /// Tables that exist already, and are not changed.
+    public var present: [String] = []
+    /// Tables that an earlier attempt is still restoring.
+    public var running: [RunningRestore] = []
+    public var notes: [String] = []
+
+    public struct RunningRestore: Codable, Sendable {
+        public var table: String
+        public var operation: UInt32
+
+        public init(table: String, operation: UInt32) {
+            self.table = table
+            self.operation = operation
+        }
+    }
 
     public init(
         cluster: String, newest: UInt64, tables: [RestorePlanView], problems: [BackupFindingView]

@@ -7,8 +7,10 @@ import DataBackup
 import EventLoop
 import Glibc
 import KVBase
+import MetadataBackup
 import ObjectStore
 import RPC
+import SecurityCore
 import ShardCore
 import WireProtocol
 
@@ -22,6 +24,7 @@ extension ControllerServer {
 
     /// Called twice a second.
     func keepDataBackup() {
+        siteRestores.expire()
         guard let keeper = dataBackup, let controller, controller.isActing else { return }
         keeper.keep(
             controller, clocks: retentionClocks, now: loop.now,
@@ -115,7 +118,7 @@ extension ControllerServer {
 
     // MARK: Verbs
 
-    private func dataKeeper() throws(DatabaseError) -> DataBackupManager {
+    func dataKeeper() throws(DatabaseError) -> DataBackupManager {
         guard let dataBackup else { throw Self.hasNoDataBackup }
         return dataBackup
     }
@@ -144,7 +147,7 @@ extension ControllerServer {
     }
 
     func showDataJob(_ call: APICall<API.ShowDataBackupJob>) throws(DatabaseError) {
-        call.succeed(try dataKeeper().jobs.view(call.request.job))
+        call.succeed(try siteRestores.jobs.view(call.request.job))
     }
 
     func listDataBackup(_ call: APICall<API.ListDataBackup>) throws(DatabaseError) {
@@ -189,7 +192,7 @@ extension ControllerServer {
         call.succeed(startedJob: id)
     }
 
-    private func checkHasCome(_ moment: Sequencer) throws(DatabaseError) {
+    func checkHasCome(_ moment: Sequencer) throws(DatabaseError) {
         // Clocks differ a little.
         guard moment.time <= EventLoop.wallClockNanoseconds() + 1_000_000_000 else {
             throw DatabaseError(.invalidRequest, "\(moment.utc) is in the future")
@@ -220,41 +223,62 @@ extension ControllerServer {
         let (id, progress) = try keeper.jobs.add(call.context.verb)
         let isDry = call.context.isDry
         let isTime = Sequencer(arguments.at) == nil
-        keeper.threads.run("plan-restore") { () throws(DatabaseError) in
-            try Self.plan(inquiry, isTime: isTime, in: archive, progress)
+        // Names tables that are newer than the catalog.
+        let live = MetadataTables(Array(controller.tables.elements), nextID: .none, asOf: .highest)
+        keeper.threads.run("plan-restore") { () throws(DatabaseError) -> RestoreRequest in
+            let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
+            guard isDry else { return request }
+            // In a real run the nodes find damaged objects, as they read them.
+            let assessment = try archive.assess(
+                at: moment,
+                select: { known in
+                    known.adopt(live, at: moment)
+                    return .table(inquiry.table, keys: inquiry.keys)
+                }, progress.goOn)
+            return assessment.isComplete ? request : try inquiry.plan(in: assessment.archive)
         } _: { [unowned self] result in
             guard case .success(let request) = result, !isDry,
                 request.bytes >= DataBackupManager.foldBytesMin
-            else { return planned(result, id) }
+            else { return planned(result, id, isDry: isDry) }
             keeper.change("fold") {
                 archive.foldAll()
             } _: { [unowned self] _ in
-                planned(result, id)
+                planned(result, id, isDry: isDry)
             }
         }
         call.succeed(startedJob: id)
     }
 
-    private func planned(_ result: Result<RestoreRequest, DatabaseError>, _ job: UInt64) {
-        if case .success(let request) = result {
+    private func planned(
+        _ result: Result<RestoreRequest, DatabaseError>, _ job: UInt64, isDry: Bool
+    ) {
+        var result = result
+        if case .success(let request) = result, let controller, controller.isActing {
+            var rehearsal = RestoreRehearsal(controller, now: loop.now)
+            if isDry, case .refused(let error) = rehearsal.start(request) {
+                result = .failure(error)
+            }
             dataBackup?.note(plan: [request], of: job, now: loop.now)
         }
         dataBackup?.jobs.end(
             job,
             result.map { request in
-                let seconds = controller?.secondsToRestore(bytes: request.bytes)
+                let seconds = controller?.secondsToRestore(bytes: request.tableBytes)
                 return JSONValue(encoding: RestorePlanView(request, seconds: seconds))
             })
     }
 
     /// Waits for what is on its way. `isTime`: the moment is one by the clock.
     private static func plan(
-        _ inquiry: RestoreInquiry, isTime: Bool, in archive: DataArchive, _ progress: JobProgress
+        _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, in archive: DataArchive,
+        _ progress: JobProgress
     ) throws(DatabaseError) -> RestoreRequest {
         var inquiry = inquiry
+        inquiry.objects = archive
         let end = EventLoop.monotonicNow() + planPatience
         while true {
-            let known = try archive.load { progress.set(done: $0, total: $1) }
+            var known = try archive.load { progress.set(done: $0, total: $1) }
+            known.adopt(live, at: inquiry.moment)
             // Clocks of nodes differ a little, and nothing that was found is of later than now.
             if isTime { inquiry.clock = EventLoop.wallClockNanoseconds() + clockDifferenceMax }
             do throws(DatabaseError) {
@@ -268,69 +292,30 @@ extension ControllerServer {
         }
     }
 
-    private static let planPatience = Nanoseconds.seconds(10)
-    private static let clockDifferenceMax: UInt64 = 2_000_000_000
+    static let planPatience = Nanoseconds.seconds(10)
+    static let clockDifferenceMax: UInt64 = 2_000_000_000
 
-    /// All tables of a cluster that was lost, each as new as it can be had, or as they were at one moment.
-    func planClusterRestore(_ call: APICall<API.PlanClusterRestore>) throws(DatabaseError) {
-        let keeper = try dataKeeper()
-        guard let controller else { throw notActing }
-        let moment = try call.request.at.map(moment)
-        let wanted = try call.request.cluster.map { (text) throws(DatabaseError) in
-            guard let cluster = UInt64(hex: text) else {
+    func restoreRevocations(_ call: APICall<API.RestoreRevocations>) throws(DatabaseError) {
+        let revocations = try call.request.revocations.map { (entry) throws(DatabaseError) in
+            guard let kind = Identity.Kind(rawValue: entry.kind), Identity.isValidName(entry.name),
+                entry.through < CertificateSerial.issuedAt(.max)
+            else {
                 throw DatabaseError(
-                    .invalidRequest, "the cluster ID must be 16 hexadecimal digits, not '\(text)'")
+                    .invalidRequest, "invalid revocation of \(entry.kind) '\(entry.name)'")
             }
-            return cluster
+            return Revocation(identity: Identity(kind, entry.name), through: entry.through)
         }
-        let (own, groups, place) = (controller.cluster, controller.groups.count, keeper.place)
-        let isDry = call.context.isDry
-        let (id, progress) = try keeper.jobs.add(call.context.verb)
-        keeper.threads.run("plan-restore") { () throws(DatabaseError) in
-            let cluster = try Self.lostCluster(in: place, wanted, own: own)
-            let archive = place.archive(of: cluster)
-            // Nobody else looks after what a lost cluster stored.
-            if !isDry { archive.foldAll() }
-            let known = try archive.load { progress.set(done: $0, total: $1) }
-            let found = RestoreInquiry.all(of: cluster, in: known, at: moment, groups: groups)
-            let view = ClusterRestoreView(
-                cluster: hex(cluster), newest: known.newest.time / 1_000_000,
-                tables: found.requests.map { RestorePlanView($0, seconds: nil) },
-                problems: found.problems.map {
-                    BackupFindingView(name: $0.table, problem: $0.problem)
-                })
-            return (found.requests, JSONValue(encoding: view))
-        } _: { [unowned self] result in
-            if case .success(let found) = result {
-                keeper.note(plan: found.0, of: id, now: loop.now)
-            }
-            keeper.jobs.end(id, result.map { $0.1 })
-        }
-        call.succeed(startedJob: id)
-    }
-
-    private static func lostCluster(
-        in place: DataBackupDestination, _ wanted: UInt64?, own: UInt64
-    ) throws(DatabaseError) -> UInt64 {
-        let others = try place.clusters().filter { $0 != own }
-        if let wanted, others.contains(wanted) { return wanted }
-        guard wanted == nil, others.count == 1, let only = others.first else {
-            let found = others.map { hex($0) }.joined(separator: ", ")
-            throw DatabaseError(
-                .refused,
-                others.isEmpty
-                    ? "\(place.store.description) holds no backup of another cluster: set data-backup.to to "
-                        + "the backup destination of the lost cluster"
-                    : "\(place.store.description) holds backups of the clusters \(found): choose one with --cluster"
-            )
-        }
-        return only
+        step(
+            .securityRequest(operationRequest(from: call.caller, call.token), .inherit(revocations))
+        )
     }
 
     /// Starts what was planned: what an operator saw is what is done.
     func restoreTable(_ call: APICall<API.RestoreTable>) throws(DatabaseError) {
         let job = call.request.job
-        let plans = try dataKeeper().plan(of: job)
+        let plans =
+            try siteRestores.requests(of: job, for: call.caller.principal) ?? dataBackup?.plan(
+                of: job) ?? []
         // Of several tables one at a time.
         let wanted = call.request.table
         guard let request = plans.first(where: { wanted == nil || $0.source.name == wanted }) else {
@@ -360,7 +345,7 @@ extension ControllerServer {
     }
 
     /// `time:MILLISECONDS`, with all that happened in it, `ago:MILLISECONDS` by the clock here, or a sequencer.
-    private func moment(_ text: String) throws(DatabaseError) -> Sequencer {
+    func moment(_ text: String) throws(DatabaseError) -> Sequencer {
         if text.hasPrefix("time:"), let millis = UInt64(text.dropFirst(5)), millis < 1 << 43 {
             return Sequencer(endOf: millis * 1_000_000 + 999_999)
         }

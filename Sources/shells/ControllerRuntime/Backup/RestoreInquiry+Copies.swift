@@ -2,6 +2,7 @@
 
 import BackupCore
 import ControllerCore
+import DataBackup
 import KVBase
 import ShardCore
 
@@ -19,6 +20,7 @@ extension RestoreInquiry {
         }
         var moments: [Sequencer] = []
         var hasEveryWrite = true
+        var plans: [RestorePlan] = []
         // Both for look-up only. Several virtual ranges lie in one object.
         var bytes: [String: UInt64] = [:]
         var ahead: [TableID: Bool] = [:]
@@ -45,6 +47,7 @@ extension RestoreInquiry {
                 hasEveryWrite = false
             }
             moments.append(time)
+            plans += found.copies.map(\.plan)
             for plan in found.copies.map(\.plan) {
                 for page in plan.pieces.compactMap(\.page) { bytes[page.name] = page.bytes }
                 for part in plan.changes { bytes["\(part.name) \(part.table)"] = part.bytes }
@@ -56,6 +59,7 @@ extension RestoreInquiry {
             source: source, name: name, moments: moment == nil ? moments : [],
             bytes: bytes.values.reduce(0, +))
         request.hasEveryWrite = hasEveryWrite
+        request.uncompressedBytes = objects.flatMap(RestoreSize(of: plans).bytes)
         return request
     }
 

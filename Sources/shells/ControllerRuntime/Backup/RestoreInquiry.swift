@@ -2,6 +2,7 @@
 
 import BackupCore
 import ControllerCore
+import DataBackup
 import KVBase
 import ShardCore
 
@@ -20,6 +21,8 @@ struct RestoreInquiry: Sendable {
     var groups: Int
     /// How late it is, in nanoseconds since 1970, where the moment is a time. Nil: it is a sequencer.
     var clock: UInt64?
+    /// Without them a plan has only the compressed size.
+    var objects: DataArchive?
 
     private static let shardsPerGroup = 4
     /// As they are stored. Smaller shards restore no faster.
@@ -75,7 +78,7 @@ struct RestoreInquiry: Sendable {
                 cluster: cluster, table: source.id,
                 moment: moment ?? plan.moments.upperBound, keys: keys), source: source, name: name,
             cuts: cuts, moments: moments, bytes: plan.bytes)
-        request.recordCount = plan.recordCount
+        request.uncompressedBytes = objects.flatMap(RestoreSize(of: [plan]).bytes)
         return request
     }
 
@@ -167,30 +170,29 @@ struct RestoreInquiry: Sendable {
 
     // MARK: All tables
 
-    /// All tables of a lost cluster, in order of their ids, and why some cannot be had.
+    /// All tables of a lost cluster in order of ID, and what they lack. An incomplete table is planned up
+    /// to its break, unless the source skips gaps.
     static func all(
-        of cluster: UInt64, in archive: Archive, at moment: Sequencer?, groups: Int
+        from source: RestoreSource, _ assessment: RestoreAssessment, at moment: Sequencer?,
+        groups: Int, objects: DataArchive? = nil
     ) -> (requests: [RestoreRequest], problems: [(table: String, problem: String)]) {
-        let coverage = Coverage(archive)
+        let coverage = Coverage(assessment.archive)
+        let skipping = source.skipsGaps ? Coverage(assessment.archive, skipsGaps: true) : coverage
         var requests: [RestoreRequest] = []
-        var problems: [(table: String, problem: String)] = []
-        let present = archive.tables(at: moment)
-        let unfinished = archive.unfinished(among: present)
-        for table in present.sorted(by: { $0.id < $1.id }) {
-            guard !unfinished.contains(table.id) else {
-                problems.append(
-                    (
-                        table.name,
-                        "table \(table.name) comes from an unfinished restore or drill, and may lack records"
-                    ))
-                continue
+        var problems = assessment.problems.map { (table: $0.name, problem: $0.problem) }
+        for found in assessment.tables where found.gaps.first?.reason != .unfinished {
+            let (table, skipsGaps) = (found.table, source.skipsGaps && !found.isComplete)
+            var inquiry = RestoreInquiry(
+                table: table.name, moment: moment, name: table.name, cluster: source.cluster,
+                groups: groups, objects: objects)
+            if !found.isComplete, !skipsGaps, moment != nil || found.recoveryPoint == nil {
+                guard let latest = found.latestRestorable else { continue }
+                inquiry.moment = table.quorum == nil ? latest : latest.lastWholeMillisecond
             }
-            let inquiry = RestoreInquiry(
-                table: table.name, moment: moment, name: table.name, cluster: cluster,
-                groups: groups)
             do throws(DatabaseError) {
-                var request = try inquiry.plan(table, coverage)
-                request.keepsID = true
+                var request = try inquiry.plan(table, skipsGaps ? skipping : coverage)
+                (request.keepsID, request.skipsGaps) = (true, skipsGaps)
+                (request.location, request.secrets) = (source.location, source.secrets)
                 requests.append(request)
             } catch {
                 problems.append((table.name, error.message))
@@ -241,15 +243,6 @@ struct RestoreInquiry: Sendable {
                 + gap.message + keys(of: gap, source.partitioning)
                 + (moments.isEmpty
                     ? "" : "; it can be restored at " + moments.joined(separator: " and at ")))
-    }
-}
-
-extension Sequencer {
-    /// The latest time to ask for where a backup leads up to here: a time means all of its millisecond.
-    var lastWholeMillisecond: Sequencer {
-        let start = time - time % 1_000_000
-        let isEnd = time - start == 999_999 && self == Sequencer(endOf: time)
-        return isEnd || start == 0 ? self : Sequencer(endOf: start - 1)
     }
 }
 

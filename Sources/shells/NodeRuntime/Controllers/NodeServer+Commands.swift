@@ -100,6 +100,12 @@ extension NodeServer {
         case .refill(let shard, let replica, let records, let awaited):
             finishCommand(
                 waiter, error: refills.goOn(with: shard, replica, from: records, awaited: awaited))
+        case .readFrom(let shard, let source):
+            finishCommand(waiter, error: restores.order(shard, from: source))
+        case .probeSource(let source, let object):
+            restores.sources.probe(source, object) { [unowned self] in
+                finishCommand(waiter, error: $0)
+            }
         case .tellShards(let group): tellShards(of: group, waiter)
         }
     }

@@ -11,8 +11,12 @@ import Synchronization
 final class ArchiveListing: Sendable {
     private let archive: DataArchive
     private let coverage = Mutex<Coverage?>(nil)
+    private let skipsGaps: Bool
 
-    init(_ archive: DataArchive) { self.archive = archive }
+    init(_ archive: DataArchive, skipsGaps: Bool = false) {
+        self.archive = archive
+        self.skipsGaps = skipsGaps
+    }
 
     /// Opens the records of a range of routed keys. Nothing is given where some would be missing.
     func open(
@@ -59,16 +63,19 @@ final class ArchiveListing: Sendable {
             {
                 return copies
             }
-            let found = Coverage(try archive.load())
+            let found = Coverage(try archive.load(), skipsGaps: skipsGaps)
             known = found
             let copies = found.copies(of: records.table, range, at: records.moment)
             guard copies.isEnough else {
                 // The next attempt finds what was put back meanwhile.
                 archive.forgetDamage()
-                throw DatabaseError(
-                    .unavailable,
-                    "the backup has too few replicas of table \(records.table) as they were at"
-                        + " \(records.moment.utc); kvctl data-backup verify shows what is damaged")
+                let unusable = found.archive.unusable.sorted()
+                let gap = CoverageGap(
+                    table: records.table, range: range,
+                    reason: unusable.isEmpty ? .tooFewReplicas : .unusable(unusable), known: nil,
+                    next: nil)
+                throw Self.failure(
+                    gap, latest: found.newest(of: records.table, range, until: records.moment))
             }
             return copies
         }
@@ -80,15 +87,25 @@ final class ArchiveListing: Sendable {
         // Whoever comes second waits for the look of the first.
         try coverage.withLock { (known) throws(DatabaseError) in
             if let plan = try? known?.plan(records.table, range, at: records.moment) { return plan }
-            let found = Coverage(try archive.load())
+            let found = Coverage(try archive.load(), skipsGaps: skipsGaps)
             known = found
             do throws(CoverageGap) {
                 return try found.plan(records.table, range, at: records.moment)
             } catch {
                 // The next attempt finds what was put back meanwhile.
                 if case .unusable = error.reason { archive.forgetDamage() }
-                throw DatabaseError(.unavailable, error.message)
+                let nearest = found.nearest(to: records.moment, records.table)
+                throw Self.failure(error, latest: nearest.before)
             }
         }
+    }
+
+    /// The code tells `BackupReadRetries` whether objects are lost or may still appear.
+    private static func failure(_ gap: CoverageGap, latest: Sequencer?) -> DatabaseError {
+        let remedy =
+            latest.map { "the latest restorable time is \($0.lastWholeMillisecond.utc)" }
+            ?? "there is no earlier restorable time"
+        let code: ErrorCode = if case .unusable = gap.reason { .malformed } else { .refused }
+        return DatabaseError(code, "\(gap.message); \(remedy)")
     }
 }

@@ -16,9 +16,6 @@ final class ArchiveReads {
     private static let chunkBytesMax = 2 << 20
     /// When nobody asked for so long the shard rests, went, or is led elsewhere.
     private static let idleTime = Nanoseconds.seconds(5)
-    /// After a failure, twice as long each time.
-    private static let retryMin = Nanoseconds.seconds(1)
-    private static let retryMax = Nanoseconds.seconds(60)
 
     private final class Reader {
         struct Work {
@@ -29,9 +26,7 @@ final class ArchiveReads {
             /// Of the newest question; the answer to an older one would not be taken.
             var token: UInt64 = 0
             var asked = Instant.origin
-            var failures = 0
-            var notBefore = Instant.origin
-            var problem = ""
+            var retries = BackupReadRetries()
 
             func isFor(_ owned: OwnedShard, of group: GroupID) -> Bool {
                 self.group == group && shard == owned.shard.id && epoch == owned.shard.epoch
@@ -49,18 +44,39 @@ final class ArchiveReads {
 
     private unowned let node: NodeServer
     private var readers: [Reader] = []
-    /// By cluster: what the backup has, for all readers.
-    private var listings: [UInt64: ArchiveListing] = [:]
+    let sources: ArchiveSources
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ node: NodeServer) {
+        self.node = node
+        sources = ArchiveSources(node)
+    }
 
-    /// Why nothing comes of the shard's records, or nothing.
+    /// Carries out `NodeCommand.Action.readFrom`, and returns its outcome.
+    func order(_ shard: ShardID, from source: RestoreSource) -> DatabaseError? {
+        func failure(_ code: ErrorCode, _ cause: String) -> DatabaseError {
+            DatabaseError(code, "node \(node.settings.name) cannot restore the records: \(cause)")
+        }
+        do throws(DatabaseError) {
+            try sources.order(shard, from: source)
+        } catch {
+            return failure(.unavailable, error.message)
+        }
+        if let damage = node.refills.damage(of: shard) { return failure(.storageFailed, damage) }
+        guard let retries = retries(of: shard), !retries.problem.isEmpty else { return nil }
+        return failure(retries.isPermanent ? .storageFailed : .unavailable, retries.problem)
+    }
+
+    private func retries(of shard: ShardID) -> BackupReadRetries? {
+        readers.first { $0.work?.shard == shard }?.work?.retries
+    }
+
+    /// Why the shard's records cannot be read; empty if they can.
     func problem(of shard: ShardID) -> String {
-        guard node.settings.dataBackup != nil else {
+        guard node.settings.dataBackup != nil || node.level >= .sixth else {
             return
                 "node \(node.settings.name) cannot restore the records: data-backup.to is not set on it"
         }
-        return readers.first { $0.work?.shard == shard }?.work?.problem ?? ""
+        return retries(of: shard)?.problem ?? ""
     }
 
     /// Has a chunk read, which then comes as the answer of another group does. To be asked again
@@ -76,7 +92,7 @@ final class ArchiveReads {
         }
         reader.work?.token = token
         reader.work?.asked = now
-        guard !reader.isBusy, now >= work.notBefore else { return }
+        guard !reader.isBusy, now >= work.retries.notBefore else { return }
         reader.isBusy = true
         let source = work.source
         let bytesMax = Int(bytesMax)
@@ -106,7 +122,7 @@ final class ArchiveReads {
             return nil
         }
         reader.work?.asked = node.now
-        guard !reader.isBusy, node.now >= work.notBefore else { return nil }
+        guard !reader.isBusy, node.now >= work.retries.notBefore else { return nil }
         let (task, source, bytesMax) = (
             TransferTask(), work.source, min(bytesMax, Self.chunkBytesMax)
         )
@@ -120,8 +136,7 @@ final class ArchiveReads {
             reader.work?.asked = node.now
             if case .failure(let error) = result { wait(for: error, reader) }
             guard case .success(let pulled) = result else { return completion(nil) }
-            reader.work?.failures = 0
-            reader.work?.problem = ""
+            reader.work?.retries = BackupReadRetries()
             if pulled.summary.end == .end {
                 reader.work = nil
                 reader.thread.submit { source.close() }
@@ -139,7 +154,9 @@ final class ArchiveReads {
         if let known = readers.first(where: { $0.work?.isFor(owned, of: group) == true }) {
             return known
         }
-        guard let place = node.settings.dataBackup else { return nil }
+        guard let listing = sources.listing(for: owned.shard.id, of: records.cluster) else {
+            return nil
+        }
         if !readers.contains(where: { $0.work == nil && !$0.isBusy }),
             readers.count < Self.readersMax,
             let thread = try? WorkerThread(name: "restore-\(readers.count + 1)")
@@ -147,14 +164,14 @@ final class ArchiveReads {
             readers.append(Reader(thread))
         }
         guard let free = readers.first(where: { $0.work == nil && !$0.isBusy }) else { return nil }
-        let listing =
-            listings[records.cluster] ?? ArchiveListing(place.archive(of: records.cluster))
-        listings[records.cluster] = listing
+        let isForeign = records.cluster != node.cluster.identity.cluster
         let isLed = node.replicas[group]?.isLed ?? true
         let whole = owned.shard.range
         free.work = Reader.Work(
             group: group, shard: owned.shard.id, epoch: owned.shard.epoch,
-            source: ArchivedShard(owned, keys: records.keys, isLed: isLed) {
+            source: ArchivedShard(
+                owned, keys: records.keys, isLed: isLed, omitsClaims: isLed && isForeign
+            ) {
                 (range) throws(DatabaseError) in
                 guard isLed else {
                     return try listing.openCopies(records, whole, from: range.start)
@@ -166,8 +183,7 @@ final class ArchiveReads {
 
     private func pass(_ chunk: ArchivedShard.Chunk, _ reader: Reader) {
         guard let work = reader.work else { return }
-        reader.work?.failures = 0
-        reader.work?.problem = ""
+        reader.work?.retries = BackupReadRetries()
         // If the last one cannot be logged it is read again.
         if chunk.to == nil { reader.work = nil }
         guard node.replicas[work.group]?.isLed ?? true else {
@@ -181,11 +197,9 @@ final class ArchiveReads {
 
     private func wait(for error: DatabaseError, _ reader: Reader) {
         guard var work = reader.work else { return }
-        let pause = Self.retryMin * (1 << UInt64(min(work.failures, 6)))
-        work.notBefore = node.now + min(pause, Self.retryMax)
-        work.failures += 1
-        if work.problem != error.message {
-            work.problem = error.message
+        let isNew = work.retries.problem != error.message
+        work.retries.fail(error, now: node.now)
+        if isNew {
             node.log.warning(
                 "a shard restore is delayed: cannot read from the backup yet",
                 [
@@ -208,13 +222,14 @@ final class ArchiveReads {
             reader.thread.submit { [source = work.source] in source.close() }
             reader.work = nil
         }
-        guard !listings.isEmpty, readers.allSatisfy({ $0.work == nil }) else { return }
-        for listing in listings.values { readers.first?.thread.submit { listing.forget() } }
-        listings.removeAll()
+        for listing in sources.expire(isReading: readers.contains { $0.work != nil || $0.isBusy }) {
+            readers.first?.thread.submit { listing.forget() }
+        }
     }
 
     /// The loop has ended, and whatever waits for the backup was told to end.
     func close() {
+        sources.close()
         for reader in readers { reader.work?.source.giveUp() }
         for reader in readers { reader.thread.close() }
     }

@@ -50,12 +50,18 @@ final class ArchivedShard: Sendable {
     private let prefix: Int
     /// The values that a quorum table keeps of a key may be more than one can be.
     private let isLed: Bool
+    /// Another cluster's claims in `_keys` hold its table IDs. Restored tables claim their names again.
+    private let omitsClaims: Bool
     private let open: Opening
     private let state = Mutex(State())
     private let result = Mutex<Result<Chunk, DatabaseError>?>(nil)
     private let isGivenUp = Atomic(false)
 
-    init(_ owned: OwnedShard, keys: KeyRange, isLed: Bool = true, open: @escaping Opening) {
+    init(
+        _ owned: OwnedShard, keys: KeyRange, isLed: Bool = true, omitsClaims: Bool = false,
+        open: @escaping Opening
+    ) {
+        self.omitsClaims = omitsClaims
         self.isLed = isLed
         range = owned.shard.range
         self.keys = keys
@@ -150,6 +156,9 @@ final class ArchivedShard: Sendable {
             else { return }
             guard let body = validBody(of: change) else {
                 damaged = change.table
+                return
+            }
+            if omitsClaims, body[0] & StoredValue.kindBits == ValueKind.table.rawValue << 2 {
                 return
             }
             value.removeAll()

@@ -194,6 +194,11 @@ final class RangeRefills {
 
     // MARK: Reports
 
+    /// Describes an invalid record in the backup of the shard.
+    func damage(of shard: ShardID) -> String? {
+        works[shard].flatMap { $0.damage.isEmpty ? nil : $0.damage }
+    }
+
     var reports: [CopyReport] {
         works.elements.compactMap { work in
             guard node.now < work.until, let (replica, held) = holding(work) else { return nil }

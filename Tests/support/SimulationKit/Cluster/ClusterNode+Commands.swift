@@ -62,7 +62,8 @@ extension ClusterNode {
             let shards = replica.store.state.holdings
             outcomes[outcomes.count - 1].shards = shards
             cluster.firstTold[group] = cluster.firstTold[group] ?? shards
-        case .setAside, .write, .mark, .renewPages, .hold, .refill, .holdFill, .fillFrom:
+        case .setAside, .write, .mark, .renewPages, .hold, .refill, .holdFill, .fillFrom, .readFrom,
+            .probeSource:
             refuse(waiter, "not part of this simulation")
         }
     }

@@ -353,6 +353,7 @@ extension Controller {
                 + (grant.name.map { ", \($0)" } ?? "") + byOperator
         case .withdraw(let number): "join token \(hex(number)) is revoked" + byOperator
         case .revoke(let identity): "the certificates of \(identity) are revoked" + byOperator
+        case .inherit: "the revocations of a lost cluster were restored" + byOperator
         case .exchange(let authority, _):
             "started the rotation to CA \(authority.number)" + byOperator
         case .endExchange: "the previous CA is no longer trusted" + byOperator

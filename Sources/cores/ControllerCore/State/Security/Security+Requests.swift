@@ -34,6 +34,7 @@ extension Security {
             let isMember = members.contains { $0.identity == identity }
             guard identity.kind != .controller || !isMember else { throw stillMember(identity) }
             revoke(identity, at: clock)
+        case .inherit(let revocations): try inherit(revocations)
         case .exchange(let authority, let lost): try begin(authority, lost)
         case .endExchange: try endExchange()
         case .change(let name, let change): try self.change(change, of: name)
@@ -146,6 +147,28 @@ extension Security {
         }
         // Also who is not known here: an authority of the operator's own may have signed for it.
         revoke(identity, through: through)
+    }
+
+    /// Keeps their original times, so certificates issued since stay valid.
+    private mutating func inherit(_ revocations: [Revocation]) throws(DatabaseError) {
+        var next = self
+        for revocation in revocations {
+            let identity = revocation.identity
+            var through = revocation.through
+            let holder = next.certificate(of: identity)
+            // A daemon of this cluster only shares the name, even if it joined before the revocation.
+            if let holder, identity.kind != .user {
+                through = min(through, max(holder.issuedAt, 1) - 1)
+            }
+            guard through > next.revokedThrough(identity) else { continue }
+            next.revoke(identity, through: through)
+            guard var holder else { continue }
+            holder.revokedThrough = through
+            next.set(holder)
+        }
+        // Enforces the size limit.
+        try change { $0.revocations = next.state.revocations }
+        self = next
     }
 
     /// A user who is gone or off is out at once, also with a certificate.

@@ -60,6 +60,8 @@ public enum SecurityRequest: Hashable, Sendable {
     case withdraw(UInt64)
     /// All certificates of the identity are void from now on.
     case revoke(Identity)
+    /// The revocations of a lost cluster, whose CA this one may share.
+    case inherit([Revocation])
     /// Rotates to this CA. `lost`: the numbers of CAs whose keys are lost.
     case exchange(CertificateAuthority, lost: Set<UInt32> = [])
     /// What the authority that leaves has signed counts no more.
@@ -140,6 +142,7 @@ extension SecurityRequest {
         case .issue(let grant): "a join token for a \(grant.kind.rawValue)"
         case .withdraw(let number): "the revocation of join token \(hex(number))"
         case .revoke(let identity): "the revocation of \(identity)"
+        case .inherit: "the revocations of a lost cluster"
         case .exchange: "a CA rotation"
         case .endExchange: "the completion of the CA rotation"
         case .change(let user, _): "a change of user \(user)"

@@ -1,0 +1,52 @@
+// Predicts whether restores would start, by starting them on a copy of the controller.
+
+import KVBase
+import ShardCore
+
+public struct RestoreRehearsal {
+    public enum Verdict: Equatable, Sendable {
+        case starts
+        /// An earlier attempt is restoring the same recovery point.
+        case running(OperationID)
+        /// An earlier attempt has restored it.
+        case restored
+        case refused(DatabaseError)
+    }
+
+    private var controller: Controller
+    private let now: Instant
+
+    /// `settings`: runtime settings that will be applied before the restores start.
+    public init(
+        _ controller: Controller, settings: [(name: String, value: String)] = [], now: Instant
+    ) {
+        self.controller = controller
+        self.now = now
+        _ = self.controller.adopt(settings)
+    }
+
+    /// Takes the requests before it into account.
+    public mutating func start(_ request: RestoreRequest) -> Verdict {
+        if request.keepsID, let earlier = earlierAttempt(request) {
+            return earlier.isFinished ? .restored : .running(earlier.id)
+        }
+        var effects = ControllerEffects()
+        do throws(DatabaseError) {
+            try controller.restore(request, RequestID(0), now: now, into: &effects)
+            return .starts
+        } catch {
+            return .refused(error)
+        }
+    }
+
+    private func earlierAttempt(_ request: RestoreRequest) -> OperationRecord? {
+        guard let table = controller.tables.id(named: request.name),
+            let record = controller.operations.elements.last(where: {
+                $0.record.restore?.table == table
+            })?.record, let work = record.restore, work.records == request.records,
+            work.proofs.map(\.floor) == request.moments, work.skipsGaps == request.skipsGaps,
+            record.step != .copying || work.location == request.location
+        else { return nil }
+        return record
+    }
+}

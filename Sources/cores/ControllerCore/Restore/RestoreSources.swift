@@ -1,0 +1,105 @@
+// Tells nodes which backup to read for a restore, and collects their read errors.
+
+import KVBase
+import ShardCore
+
+/// In memory only, so secrets must be supplied again after a failover.
+public struct RestoreSources: Sendable {
+    public enum Event: Sendable {
+        /// Replaces the secrets of the running restores that read this location.
+        case supply(RestoreSource.Secrets, location: String)
+        /// Asks every live node to read `object`. The caller chooses the ID.
+        case probe(UInt64, RestoreSource, object: String)
+        case endProbe(UInt64)
+    }
+
+    public struct Probe: Sendable {
+        public let node: String
+        fileprivate let command: UInt64
+        /// Nil until the node responds.
+        public fileprivate(set) var result: Result<Void, DatabaseError>?
+    }
+
+    enum Target: Sendable {
+        case order(OperationID, ShardID)
+        case probe(UInt64)
+    }
+
+    /// The latest `readFrom` command for a shard, and the latest response.
+    private struct Order: Sendable {
+        var node = NodeID.none
+        var command: UInt64 = 0
+        var repeatAt = Instant.origin
+        var error: DatabaseError?
+    }
+
+    private static let orderInterval = Nanoseconds.seconds(1)
+
+    /// All for look-up only.
+    private var secrets: [OperationID: RestoreSource.Secrets] = [:]
+    private var orders: [OperationID: [ShardID: Order]] = [:]
+    private var probes: [UInt64: [Probe]] = [:]
+
+    public func probe(_ id: UInt64) -> [Probe]? { probes[id] }
+
+    mutating func handle(
+        _ event: Event, _ operations: Operations, _ nodes: Nodes, _ outbox: inout Outbox
+    ) {
+        switch event {
+        case .supply(let secrets, let location):
+            for record in operations.open.map(\.record)
+            where record.step == .copying && record.restore?.location == location {
+                keep(secrets, for: record.id)
+            }
+        case .probe(let id, let source, let object):
+            probes[id] = nodes.elements.filter(\.isLive).map { node in
+                let command = outbox.command(
+                    node.record.id, .probeSource(source, object: object), .source(.probe(id)))
+                return Probe(node: node.record.name, command: command)
+            }
+        case .endProbe(let id):
+            for probe in probes.removeValue(forKey: id) ?? [] { outbox.forget(probe.command) }
+        }
+    }
+
+    mutating func keep(_ secrets: RestoreSource.Secrets, for id: OperationID) {
+        if secrets != .empty { self.secrets[id] = secrets }
+    }
+
+    /// The operation no longer reads.
+    mutating func end(_ id: OperationID) { (secrets[id], orders[id]) = (nil, nil) }
+
+    /// Repeats the order when it is due. Returns why the shard cannot be read: `storageFailed` is permanent.
+    mutating func order(
+        _ node: NodeID, toRead shard: ShardID, _ work: TableRestore, of id: OperationID,
+        _ outbox: inout Outbox, now: Instant
+    ) -> DatabaseError? {
+        guard !work.needsSecrets || secrets[id] != nil else {
+            return DatabaseError(
+                .unavailable,
+                "waiting for the credentials and key of \(work.location), which a controller "
+                    + "failover discards: repeat the kvctl backup restore command")
+        }
+        var order = orders[id]?[shard] ?? Order()
+        guard order.node != node || now >= order.repeatAt else { return order.error }
+        let source = RestoreSource(
+            cluster: work.records.cluster, location: work.location,
+            secrets: secrets[id] ?? .empty, skipsGaps: work.skipsGaps)
+        outbox.forget(order.command)
+        order.command = outbox.command(node, .readFrom(shard, source), .source(.order(id, shard)))
+        (order.node, order.repeatAt) = (node, now + Self.orderInterval)
+        orders[id, default: [:]][shard] = order
+        return order.error
+    }
+
+    mutating func observe(_ outcome: CommandOutcome, of target: Target) {
+        switch target {
+        case .order(let id, let shard): orders[id]?[shard]?.error = outcome.error
+        case .probe(let id):
+            guard let index = probes[id]?.firstIndex(where: { $0.command == outcome.id }) else {
+                return
+            }
+            probes[id]?[index].result = outcome.error.map { .failure($0) } ?? .success(())
+        }
+    }
+}

@@ -1,0 +1,83 @@
+// What a cluster needs in order to read the data backup named on the command line.
+
+import AdminAPI
+import DataBackup
+import FoundationEssentials
+import Glibc
+import KVBase
+import ObjectStore
+import OperatorClient
+import Synchronization
+import Threads
+
+struct RestoreAccess: Sendable {
+    final class Renewal {
+        fileprivate final class Flag: Sendable {
+            let isSet = Atomic(false)
+        }
+
+        fileprivate let stopped = Flag()
+        fileprivate var thread: NamedThread?
+
+        func stop() {
+            stopped.isSet.store(true, ordering: .relaxed)
+            thread?.join()
+        }
+    }
+
+    private static let tickMicroseconds: UInt32 = 50_000
+    private static let supplyTicks = 40
+    /// Rarer, because it can run a `credential_process`.
+    private static let reloadTicks = 600
+
+    let location: String
+    private let credentials: String?
+    private let keys: ArchiveKeys
+
+    init?(_ source: BackupSource) {
+        guard let path = source.dataLocation else { return nil }
+        location = path.contains("://") ? path : URL(filePath: path).standardizedFileURL.path
+        credentials = source.credentials
+        keys = source.keys
+    }
+
+    /// Resolves the credentials here: daemons must not run a command from a request.
+    func secrets() throws(Failure) -> RestoreSecrets {
+        var secrets = RestoreSecrets()
+        secrets.encryptionKeys = keys.text
+        guard location.hasPrefix("s3://") else { return secrets }
+        let found = try failing { () throws(DatabaseError) in try S3Keys.find(credentials) }
+        secrets.accessKeyId = found.access
+        secrets.secretAccessKey = found.secret
+        secrets.sessionToken = found.token
+        return secrets
+    }
+
+    /// Keeps supplying the secrets, because credentials expire and a failover discards them.
+    func startRenewal(_ invocation: Invocation) throws(Failure) -> Renewal? {
+        guard !keys.isEmpty || location.hasPrefix("s3://") else { return nil }
+        // Only the new thread uses this connection.
+        nonisolated(unsafe) let cluster = try Cluster(invocation)
+        let renewal = Renewal()
+        let body: @Sendable () -> Void = { [stopped = renewal.stopped] in
+            // Signals belong to the main thread.
+            var signals = sigset_t()
+            sigfillset(&signals)
+            pthread_sigmask(SIG_BLOCK, &signals, nil)
+            var current: RestoreSecrets?
+            for tick in 0... {
+                if tick % Self.reloadTicks == 0 { current = (try? secrets()) ?? current }
+                if tick % Self.supplyTicks == 0, let current {
+                    // The main thread reports an unreachable controller.
+                    _ = try? cluster.call(API.SupplyRestoreSecrets(from: location, secret: current))
+                }
+                guard !stopped.isSet.load(ordering: .relaxed) else { return }
+                usleep(Self.tickMicroseconds)
+            }
+        }
+        renewal.thread = try failing { () throws(DatabaseError) in
+            try NamedThread(name: "restore-secrets", body)
+        }
+        return renewal
+    }
+}

@@ -1,0 +1,250 @@
+// Plans restores of lost clusters, and holds the plans until they are started.
+
+import AdminAPI
+import BackupCore
+import ControllerCore
+import DataBackup
+import EventLoop
+import KVBase
+import SecurityCore
+import ShardCore
+
+/// Needs no backup destination of this cluster. Confined to the event loop thread.
+final class SiteRestores {
+    private struct Planned {
+        var requests: [RestoreRequest]
+        var needsAdmin: Bool
+        var usedAt: Instant
+    }
+
+    private static let planLifetime = Nanoseconds.seconds(600)
+    private static let probeTimeout = Nanoseconds.seconds(60)
+    private static let sourceBytesMax = 64 << 10
+
+    private unowned let server: ControllerServer
+    private let ownJobs = BackupJobs()
+    private var threads: BackgroundJobs?
+    /// Both by job.
+    private var reading: [UInt64: (location: String, source: SourceBackup, job: JobProgress)] = [:]
+    private var plans: [UInt64: Planned] = [:]
+
+    init(_ server: ControllerServer) { self.server = server }
+
+    /// All jobs that `data-backup.job` polls.
+    var jobs: BackupJobs { server.dataBackup?.jobs ?? ownJobs }
+
+    func close() {
+        stopReading()
+        threads?.close()
+    }
+
+    /// Called twice a second. Plans hold secrets, so they are not kept longer than needed.
+    func expire() {
+        let (now, isActive) = (server.loop.now, server.controller?.isActing == true)
+        plans = plans.filter { isActive && now - $0.value.usedAt < Self.planLifetime }
+        if !isActive { stopReading() }
+    }
+
+    private func stopReading() {
+        for entry in reading.values {
+            entry.job.stop()
+            entry.source.abort()
+        }
+    }
+
+    // MARK: Calls
+
+    func plan(_ call: APICall<API.PlanClusterRestore>) throws(DatabaseError) {
+        guard let controller = server.controller else { throw server.notActing }
+        let arguments = call.request
+        if arguments.from != nil {
+            try requireAdmin(call.caller.principal, to: "choose the source of a restore")
+        } else if server.dataBackup == nil {
+            throw DatabaseError(
+                .refused,
+                "the location of the data backup is unknown: name it with --data-from, or set data-backup.to"
+            )
+        }
+        var located = try Self.source(arguments.from ?? "", arguments.secret)
+        located.skipsGaps = arguments.skipGaps == true
+        let (source, options) = (located, try options(arguments, controller))
+        let opened = try SourceBackup(source, own: server.dataBackup?.place)
+        let (id, progress) = try jobs.add(call.context.verb)
+        reading[id] = (source.location, opened, progress)
+        threads = threads ?? BackgroundJobs(server.loop)
+        threads?.run("plan-restore") { () throws(DatabaseError) in
+            try SitePlan(opened.backup, source, options, progress)
+        } _: { [unowned self] result in
+            reading[id] = nil
+            switch result {
+            case .failure(let error): jobs.end(id, .failure(error))
+            case .success(let plan):
+                if let sample = plan.sample, server.controller?.level ?? .first >= .sixth {
+                    var source = plan.source
+                    source.secrets.credentials = opened.currentCredentials
+                    server.step(.restoreSource(.probe(id, source, object: sample)))
+                }
+                awaitProbe(id, plan, arguments, until: server.loop.now + Self.probeTimeout)
+            }
+        }
+        call.succeed(startedJob: id)
+    }
+
+    func supply(_ call: APICall<API.SupplyRestoreSecrets>) throws(DatabaseError) {
+        let source = try Self.source(call.request.from, call.request.secret)
+        for entry in reading.values where entry.location == source.location {
+            entry.source.renew(source.secrets.credentials)
+        }
+        server.step(.restoreSource(.supply(source.secrets, location: source.location)))
+        call.succeed(NothingView())
+    }
+
+    /// Nil unless the job planned a site restore.
+    func requests(of job: UInt64, for caller: Principal) throws(DatabaseError) -> [RestoreRequest]?
+    {
+        guard let plan = plans[job] else { return nil }
+        if plan.needsAdmin { try requireAdmin(caller, to: "start this restore") }
+        plans[job]?.usedAt = server.loop.now
+        return plan.requests
+    }
+
+    // MARK: Arguments
+
+    private func requireAdmin(_ caller: Principal, to action: String) throws(DatabaseError) {
+        let role: OperatorRole? =
+            switch caller {
+            case .peer(let peer): server.role(of: peer)
+            case .token(let token): token.role
+            }
+        guard role == .admin else {
+            throw DatabaseError(.refused, "permission denied: only an admin may \(action)")
+        }
+    }
+
+    private static func source(
+        _ location: String, _ given: RestoreSecrets?
+    ) throws(DatabaseError) -> RestoreSource {
+        var source = RestoreSource(cluster: 0, location: location)
+        if let given, !location.isEmpty {
+            source.secrets.keys = given.encryptionKeys ?? ""
+            source.secrets.credentials = RestoreSource.Credentials(
+                access: given.accessKeyId ?? "", secret: given.secretAccessKey ?? "",
+                token: given.sessionToken ?? "")
+        }
+        guard source.encodedBytes <= sourceBytesMax else {
+            throw DatabaseError(
+                .tooLarge, "the location, credentials and keys exceed \(sourceBytesMax) bytes")
+        }
+        return source
+    }
+
+    private func options(
+        _ arguments: API.PlanClusterRestore, _ controller: Controller
+    ) throws(DatabaseError) -> SitePlan.Options {
+        var options = SitePlan.Options(
+            ownCluster: controller.cluster, groups: controller.groups.count)
+        if let text = arguments.at { options.moment = try server.moment(text) }
+        if let text = arguments.cluster {
+            guard let cluster = UInt64(hex: text) else {
+                throw DatabaseError(
+                    .invalidRequest, "the cluster ID must be 16 hexadecimal digits, not '\(text)'")
+            }
+            options.cluster = cluster
+        }
+        if let replicas = arguments.replicas {
+            guard [1, 3, 5].contains(replicas) else {
+                throw DatabaseError(.invalidRequest, "replicas must be 1, 3 or 5, not \(replicas)")
+            }
+            options.replicasMax = UInt8(replicas)
+        }
+        guard let text = arguments.tables else { return options }
+        do throws(DatabaseError) {
+            options.metadata = try ByteReader.decode(try HexText.decode(text)) {
+                (reader) throws(DatabaseError) in try MetadataTables(from: &reader)
+            }
+        } catch {
+            throw DatabaseError(.invalidRequest, "invalid argument 'tables': \(error.message)")
+        }
+        return options
+    }
+
+    // MARK: Checks of this cluster
+
+    private func awaitProbe(
+        _ job: UInt64, _ plan: SitePlan, _ arguments: API.PlanClusterRestore, until end: Instant
+    ) {
+        let probes = server.controller?.restoreSources.probe(job) ?? []
+        if server.loop.now < end, probes.contains(where: { $0.result == nil }) {
+            server.loop.schedule(after: .milliseconds(20)) { [unowned self] in
+                awaitProbe(job, plan, arguments, until: end)
+            }
+            return
+        }
+        server.step(.restoreSource(.endProbe(job)))
+        jobs.end(
+            job,
+            Result { () throws(DatabaseError) in
+                for probe in probes { try Self.check(probe) }
+                return JSONValue(encoding: try rehearse(job, plan, arguments))
+            })
+    }
+
+    private static func check(_ probe: RestoreSources.Probe) throws(DatabaseError) {
+        let cause: String
+        switch probe.result {
+        case .success?: return
+        case .failure(let error)?: cause = error.message
+        case nil: cause = "the attempt timed out"
+        }
+        throw DatabaseError(
+            .refused,
+            "every node must be able to read the backup, but \(probe.node) cannot: \(cause)"
+        )
+    }
+
+    private func rehearse(
+        _ job: UInt64, _ plan: SitePlan, _ arguments: API.PlanClusterRestore
+    ) throws(DatabaseError) -> ClusterRestoreView {
+        guard let controller = server.controller, controller.isActing else {
+            throw server.notActing
+        }
+        var view = ClusterRestoreView(
+            cluster: hex(plan.source.cluster), newest: plan.newest.time / 1_000_000, tables: [],
+            problems: plan.problems.map { BackupFindingView(name: $0.table, problem: $0.problem) })
+        (view.source, view.notes) = (plan.source.location, plan.notes)
+        var requests = plan.requests
+        if arguments.replaceKeys == true,
+            let index = requests.firstIndex(where: { $0.name == Table.ofNames })
+        {
+            // First, so that little time passes after the caller has found it empty.
+            requests.insert(requests.remove(at: index), at: 0)
+            requests[0].replaces =
+                controller.tables.elements.first {
+                    $0.name == Table.ofNames && $0.state == .active
+                }?
+                .id
+        }
+        let settings = (arguments.settings ?? []).map { (name: $0.name, value: $0.value) }
+        var rehearsal = RestoreRehearsal(controller, settings: settings, now: server.loop.now)
+        for request in requests {
+            let name = request.source.name
+            switch rehearsal.start(request) {
+            case .starts: break
+            case .restored: view.present.append(name)
+            case .running(let id): view.running.append(.init(table: name, operation: id.rawValue))
+            case .refused(let error):
+                guard error.code == .tableExists else {
+                    view.problems.append(BackupFindingView(name: name, problem: error.message))
+                    continue
+                }
+                view.present.append(name)
+                view.problems.append(BackupFindingView(name: name, problem: error.message))
+            }
+            view.tables.append(RestorePlanView(request, seconds: nil))
+        }
+        let needsAdmin =
+            arguments.from != nil || arguments.replaceKeys == true || plan.usesCallersNames
+        plans[job] = Planned(requests: requests, needsAdmin: needsAdmin, usedAt: server.loop.now)
+        return view
+    }
+}

@@ -1,0 +1,97 @@
+// The backups from which this node restores shards, as ordered by the controller.
+
+import DataBackup
+import EventLoop
+import KVBase
+import ShardCore
+
+/// Confined to the event loop thread.
+final class ArchiveSources {
+    /// Orders hold secrets, so they expire unless the controller repeats them.
+    private static let orderLifetime = Nanoseconds.seconds(60)
+
+    private unowned let node: NodeServer
+    private var orders: [ShardID: (source: RestoreSource, at: Instant)] = [:]
+    /// By `RestoreSource.identity`. `foreign` is nil for this cluster's own backup.
+    private var opened: [RestoreSource: (listing: ArchiveListing, foreign: SourceBackup?)] = [:]
+    private var probeJobs: BackgroundJobs?
+    private var probed: [SourceBackup] = []
+
+    init(_ node: NodeServer) { self.node = node }
+
+    func order(_ shard: ShardID, from source: RestoreSource) throws(DatabaseError) {
+        _ = try open(source)
+        orders[shard] = (source, node.now)
+        opened[source.identity]?.foreign?.renew(source.secrets.credentials)
+    }
+
+    /// Nil while the source is unknown.
+    func listing(for shard: ShardID, of cluster: UInt64) -> ArchiveListing? {
+        if let order = orders[shard] { return try? open(order.source) }
+        // Below format version 6 there are no orders, and no other source than the destination.
+        guard cluster == node.cluster.identity.cluster || node.level < .sixth else { return nil }
+        return try? open(RestoreSource(cluster: cluster))
+    }
+
+    private func open(_ source: RestoreSource) throws(DatabaseError) -> ArchiveListing {
+        if let known = opened[source.identity] { return known.listing }
+        let archive: DataArchive
+        var foreign: SourceBackup?
+        if source.cluster == node.cluster.identity.cluster, let own = node.settings.dataBackup {
+            archive = own.archive(of: source.cluster)
+        } else {
+            let other = try SourceBackup(source, own: node.settings.dataBackup)
+            (archive, foreign) = (other.backup.archive(of: source.cluster), other)
+        }
+        let listing = ArchiveListing(archive, skipsGaps: source.skipsGaps)
+        opened[source.identity] = (listing, foreign)
+        return listing
+    }
+
+    func probe(
+        _ source: RestoreSource, _ object: String,
+        then completion: @escaping (DatabaseError?) -> Void
+    ) {
+        let backup: SourceBackup
+        do throws(DatabaseError) {
+            backup = try SourceBackup(source, own: node.settings.dataBackup)
+        } catch {
+            return completion(error)
+        }
+        probed.append(backup)
+        probeJobs = probeJobs ?? BackgroundJobs(node.loop)
+        probeJobs?.run("restore-probe") { () throws(DatabaseError) in
+            try backup.probe(object, of: source.cluster)
+        } _: { [unowned self] result in
+            probed.removeAll { $0 === backup }
+            if case .failure(let error) = result { completion(error) } else { completion(nil) }
+        }
+    }
+
+    /// Returns the listings that are no longer needed, to be freed on another thread.
+    func expire(isReading: Bool) -> [ArchiveListing] {
+        let now = node.now
+        orders = orders.filter { now - $0.value.at < Self.orderLifetime }
+        guard !isReading else { return [] }
+        // Listing another cluster's backup is expensive, so it is kept between its shards.
+        let ordered = Set(
+            orders.values.filter { now - $0.at < NodeCommand.holdTime }.map(\.source.identity))
+        let unused = opened.filter { $0.value.foreign == nil || !ordered.contains($0.key) }
+        for source in unused.keys { opened[source] = nil }
+        return unused.values.map(\.listing)
+    }
+
+    func close() {
+        for backup in probed + opened.values.compactMap(\.foreign) { backup.abort() }
+        probeJobs?.close()
+    }
+}
+
+extension RestoreSource {
+    /// Without the credentials, which can change during a restore.
+    fileprivate var identity: RestoreSource {
+        var source = self
+        source.secrets.credentials = Credentials()
+        return source
+    }
+}
