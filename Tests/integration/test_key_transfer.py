@@ -214,6 +214,26 @@ def test_concurrent_writes_are_never_overwritten(cluster):
 
 
 @pytest.mark.extended
+def test_an_import_stops_when_its_table_is_replaced(cluster):
+    client = cluster.redis()
+    with subprocess.Popen([BINARIES / "kvctl", "keys", "import", "-", "--dir", cluster.directory],
+                          stdin=subprocess.PIPE, text=True) as process:
+        print(lines(hash_of("l:t", "1", kind="table", more=True)), file=process.stdin, flush=True)
+        wait_for(lambda: client.hexists("l:t", "1"))
+        client.delete("l:t")
+        client.hset("l:t", "other", 1)
+        process.communicate(lines(hash_of("l:t", "2", kind="table")))
+    assert process.returncode == REFUSED and client.hkeys("l:t") == [b"other"]
+
+
+@pytest.mark.extended
+def test_a_dry_run_counts_the_tables_that_it_would_create(cluster):
+    tables = [hash_of(f"m:{number}", kind="table") for number in range(5000)]
+    result = cluster.kvctl("keys", "import", "-", "--dry-run", input=lines(*tables))
+    assert result.returncode == REFUSED and "m:49" in result.stderr, result
+
+
+@pytest.mark.extended
 def test_keys_in_two_groups_under_a_quota(own_cluster):
     cluster, entries = own_cluster, [string(f"i:{number:03}") for number in range(150)]
     cluster.redis().set("other", 1)
