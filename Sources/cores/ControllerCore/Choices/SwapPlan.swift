@@ -8,6 +8,8 @@ public struct SwapPlan: Sendable {
     public let swap: TableSwap
     /// Of both tables, in order of ID.
     public let shards: [Shard]
+    /// Of each table, as last counted; nil if a shard has not been counted yet.
+    public let recordCounts: [UInt64?]
 
     public init(_ name: String, with other: String, in cluster: Controller) throws(DatabaseError) {
         guard cluster.level >= .sixth else {
@@ -34,7 +36,16 @@ public struct SwapPlan: Sendable {
                 "operation \(recovery.record.id) is recovering from a quorum loss; retry when it is done"
             )
         }
-        shards = cluster.shards.elements.filter { $0.table == first.id || $0.table == second.id }
+        let shards = cluster.shards.elements.filter {
+            $0.table == first.id || $0.table == second.id
+        }
+        self.shards = shards
+        recordCounts = [first, second].map { table in
+            let counts = shards.filter { $0.table == table.id }.map {
+                cluster.shards.size(of: $0.id)?.records
+            }
+            return counts.contains(nil) ? nil : counts.compactMap { $0 }.reduce(0, +)
+        }
         let highest = shards.map(\.epoch).max() ?? Epoch.none
         swap = TableSwap(first: first, second: second, epoch: highest.next())
         for shard in shards + [name, other].compactMap(cluster.home) {
@@ -48,7 +59,9 @@ public struct SwapPlan: Sendable {
         guard name != Table.ofNames else {
             throw DatabaseError(.refused, "the internal table \(name) cannot be swapped")
         }
-        if let id = cluster.tables.id(named: name), let running = cluster.operations.working(on: id)
+        // A restore that only waits for its table to be backed up changes nothing more.
+        if let id = cluster.tables.id(named: name),
+            let running = cluster.operations.working(on: id), running.record.step != .writing
         {
             throw cluster.isWorkedOn("table \(name)", running)
         }

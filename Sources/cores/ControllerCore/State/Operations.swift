@@ -127,7 +127,7 @@ struct Operations: RecordOwner, Sendable {
     func working(on shard: ShardID) -> OperationStatus? { latest { $0.work?.names(shard) == true } }
 
     func working(on table: TableID) -> OperationStatus? {
-        latest { $0.work?.table == table || $0.restore?.table == table } ?? swapping(table)
+        swapping(table) ?? latest { $0.work?.table == table || $0.restore?.table == table }
     }
 
     func swapping(_ table: TableID) -> OperationStatus? {

@@ -3,7 +3,8 @@
 import KVBase
 import ValueCore
 
-/// A claim replaces that of a higher table ID only if it names it, which makes late commands harmless.
+/// A claim replaces that of a higher table ID only if it names it. A repeated claim cannot overtake that of a later
+/// swap: nodes execute commands in order, and reject them unless they lead the group.
 struct StaleClaims: Sendable {
     /// By the table that has the name in the metadata. For look-up only.
     private var holders: [TableID: TableID] = [:]

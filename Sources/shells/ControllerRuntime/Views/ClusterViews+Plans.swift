@@ -78,6 +78,9 @@ extension ClusterViews {
     private func document(_ plan: SwapPlan) -> PlanDocument {
         let (first, second) = (plan.swap.first, plan.swap.second)
         let shards = [first, second].map { table in plan.shards.filter { $0.table == table.id } }
+        let sizes = plan.recordCounts.map {
+            $0.map { "about " + count(Int(clamping: $0), "record") } ?? "not counted yet"
+        }
         let groups = shards.map { Set($0.map(\.group)) }
         return PlanDocument(
             request: API.SwapTables(table: first.name, with: second.name),
@@ -92,8 +95,8 @@ extension ClusterViews {
                 : nil,
             steps: [
                 "requests to both tables wait in the routers",
-                "table \(second.id) (\(count(shards[1].count, "shard"))) becomes \(first.name), and "
-                    + "table \(first.id) (\(count(shards[0].count, "shard"))) becomes \(second.name)",
+                "table \(second.id) (\(sizes[1])) becomes \(first.name), and "
+                    + "table \(first.id) (\(sizes[0])) becomes \(second.name)",
                 "the requests continue by name; permissions and quotas stay with the names",
             ], pause: "one write in each group of the tables, and one to the metadata", bytes: 0,
             seconds: 0,
