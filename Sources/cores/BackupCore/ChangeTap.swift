@@ -20,7 +20,7 @@ public struct ChangeTap: Sendable {
         public var objectBytes = 16 << 20
         /// With so much no object waits for its time.
         public var eagerBytes = 4 << 20
-        /// Between the beginnings of two objects.
+        /// Between the beginnings of two objects, unless the controller sets a longer interval.
         public var interval = Nanoseconds.seconds(1)
         /// What is older goes to disk: as long as it is in memory alone the log is kept.
         public var memoryTime = Nanoseconds.seconds(60)
@@ -74,6 +74,7 @@ public struct ChangeTap: Sendable {
     private var duties: [GroupID: BackupDuty] = [:]
     /// By number.
     private var spool: [UInt64: SpooledObject] = [:]
+    private var longerInterval: Nanoseconds?
     private var isSending = false
     /// The last shipment came from memory: what waits on disk is next, or under load it would wait for ever.
     private var isSpoolsTurn = false
@@ -120,8 +121,9 @@ public struct ChangeTap: Sendable {
         for group in groups.elements.map(\.group) where !known.contains(group) { forget(group) }
     }
 
-    /// `all` duties of the node.
-    public mutating func follow(_ all: [BackupDuty]) {
+    /// `all` duties of the node, and the time between uploads if it is not `Bounds.interval`.
+    public mutating func follow(_ all: [BackupDuty], interval: Nanoseconds? = nil) {
+        longerInterval = interval
         duties = [:]
         for duty in all { duties[duty.group] = duty }
         for group in groups.elements.map(\.group) {
@@ -190,7 +192,10 @@ public struct ChangeTap: Sendable {
     private mutating func newest(of due: [HeldChanges], at now: Instant) -> Shipment? {
         let ready = due.filter { $0.pieces[0].spooled == nil }
         let bytes = ready.reduce(0) { $0 + $1.byteCount }
-        guard !ready.isEmpty, now - lastSent >= bounds.interval || bytes >= bounds.eagerBytes else {
+        // A restore needs the range events of both sides of a move, so these are never held back.
+        let hasEvents = ready.contains { $0.pieces.contains { !$0.run.events.isEmpty } }
+        let interval = hasEvents ? bounds.interval : longerInterval ?? bounds.interval
+        guard !ready.isEmpty, now - lastSent >= interval || bytes >= bounds.eagerBytes else {
             return nil
         }
         lastSent = now

@@ -86,7 +86,7 @@ struct Outbox: Sendable {
     private var changes: [MapChange] = []
     private var nominations: [(group: GroupID, nomination: Nomination)] = []
     private var commands = SortedRecords<NodeID, (node: NodeID, list: [NodeCommand])>()
-    private var duties = SortedRecords<NodeID, [BackupDuty]>()
+    private var duties = SortedRecords<NodeID, (all: [BackupDuty], interval: Nanoseconds?)>()
     private var answers: [(RequestID, DatabaseError?)] = []
     private var operationAnswers: [(RequestID, Result<OperationID, DatabaseError>)] = []
 
@@ -136,8 +136,8 @@ struct Outbox: Sendable {
     }
 
     /// Tells a node all its duties with this step's batch.
-    mutating func tell(_ all: [BackupDuty], to node: NodeID) {
-        duties.set(all, for: node)
+    mutating func tell(_ all: [BackupDuty], interval: Nanoseconds?, to node: NodeID) {
+        duties.set((all, interval), for: node)
         answer(heartbeatOf: node)
     }
 
@@ -192,7 +192,7 @@ struct Outbox: Sendable {
                         connection,
                         NodeCommands(
                             controllerTerm: term, sequence: node.sequence, commands: list,
-                            duties: duties[id])))
+                            duties: duties[id]?.all, uploadInterval: duties[id]?.interval)))
             }
             commands = SortedRecords()
             duties = SortedRecords()

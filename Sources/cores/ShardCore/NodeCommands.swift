@@ -88,22 +88,26 @@ public struct NodeCommands: Hashable, Sendable {
     public var commands: [NodeCommand]
     /// All duties of the node, in order of group. Nil: nothing is said of them, and it keeps those that it has.
     public var duties: [BackupDuty]?
+    /// Time between uploads to the data backup; sent only with `duties`. Nil: one second.
+    public var uploadInterval: Nanoseconds?
 
     public init(
         controllerTerm: Term, sequence: UInt64, commands: [NodeCommand],
-        duties: [BackupDuty]? = nil
+        duties: [BackupDuty]? = nil, uploadInterval: Nanoseconds? = nil
     ) {
         self.controllerTerm = controllerTerm
         self.sequence = sequence
         self.commands = commands
         self.duties = duties
+        self.uploadInterval = uploadInterval
     }
 
     /// The same in as many messages as it takes for each to fit a frame.
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [NodeCommands] {
         var pieces = [
             NodeCommands(
-                controllerTerm: controllerTerm, sequence: sequence, commands: [], duties: duties)
+                controllerTerm: controllerTerm, sequence: sequence, commands: [], duties: duties,
+                uploadInterval: uploadInterval)
         ]
         var bytes = (duties?.count ?? 0) * BackupDuty.encodedBytes
         for command in commands {
@@ -235,6 +239,7 @@ public struct NodeCommands: Hashable, Sendable {
         }
         guard let duties else { return }
         writer.write(list: duties) { writer, duty in duty.encode(into: &writer) }
+        if let uploadInterval { writer.write(uploadInterval.count) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -312,6 +317,7 @@ public struct NodeCommands: Hashable, Sendable {
         duties = try reader.readList(elementBytesMin: BackupDuty.encodedBytes) {
             (reader) throws(DatabaseError) in try BackupDuty(from: &reader)
         }
+        if !reader.isAtEnd { uploadInterval = Nanoseconds(try reader.readUInt64()) }
     }
 }
 

@@ -42,8 +42,8 @@ public struct ArchiveKeys: Sendable {
         }
     }
 
-    /// Without a file nothing is encrypted. Errors name `setting` as the origin of the path.
-    public init(file: String?, setting: String = "data-backup.key") throws(DatabaseError) {
+    /// Without a file nothing is encrypted.
+    public init(file: String?) throws(DatabaseError) {
         guard let file else {
             self = .none
             return
@@ -56,7 +56,9 @@ public struct ArchiveKeys: Sendable {
             }
             try self.init(text: String(decoding: bytes, as: UTF8.self))
         } catch {
-            throw DatabaseError(error.code, "\(setting) = \"\(file)\": \(error.message)")
+            throw DatabaseError(
+                error.code,
+                "cannot use \"\(file)\" as backup.key or data-backup.key: \(error.message)")
         }
     }
 

@@ -1,5 +1,8 @@
 // Where the data and metadata backups are within one backup destination.
 
+import KVBase
+import ObjectStore
+
 /// The locations below `backup.destination`, as `ObjectStoreLocation` reads them.
 public struct BackupLayout: Hashable, Sendable {
     public let data: String
@@ -10,8 +13,15 @@ public struct BackupLayout: Hashable, Sendable {
         let query = destination.hasPrefix("s3://") ? destination.firstIndex(of: "?") : nil
         let path = destination[..<(query ?? destination.endIndex)]
         let options = destination[path.endIndex...]
-        let separator = path.hasSuffix("/") ? "" : "/"
+        // A URL without a bucket must stay invalid.
+        let separator = path.hasSuffix("/") && path != "s3://" ? "" : "/"
         data = "\(path)\(separator)data\(options)"
         metadata = "\(path)\(separator)metadata\(options)"
+    }
+
+    /// Throws if `destination` is empty, a file, or a URL of an unknown kind.
+    public init(checking destination: String) throws(DatabaseError) {
+        if !destination.hasPrefix("s3://") { _ = try ObjectStoreLocation.open(destination) }
+        self.init(destination)
     }
 }

@@ -55,11 +55,7 @@ struct BackupSource {
         guard let location = invocation.string("from") ?? separateData else { return nil }
         let credentials = invocation.string("credentials")
         self.credentials = credentials
-        do throws(DatabaseError) {
-            keys = try ArchiveKeys(file: invocation.string("key"), setting: "--key")
-        } catch {
-            throw Failure(.usage, error.message)
-        }
+        keys = try Self.readKeys(invocation.string("key"))
         // Rejects an invalid location before it is searched.
         _ = try Self.open(location, credentials: credentials)
         let found = try failing { () throws(DatabaseError) in
@@ -69,6 +65,14 @@ struct BackupSource {
         dataLocation = separateData ?? found.data
         archive = BackupArchive(
             try Self.open(found.metadata ?? location, credentials: credentials), keys: keys)
+    }
+
+    static func readKeys(_ file: String?) throws(Failure) -> ArchiveKeys {
+        do throws(DatabaseError) {
+            return try ArchiveKeys(file: file)
+        } catch {
+            throw Failure(.usage, error.message)
+        }
     }
 
     static func open(_ location: String, credentials: String?) throws(Failure) -> any ObjectStore {

@@ -22,7 +22,7 @@ extension HelpText {
         Data:
           table*                   create, list, describe and drop tables
           get, put, del, list      read and write records; compare-and-set with --if
-          import, export           load or dump CSV, TSV or JSON Lines, with TTLs
+          import, export, keys*    load or dump tables (CSV, JSON Lines); dump or restore Redis keys
 
         Cluster management:
           node*                    describe, drain, decommission and remove nodes; maintenance
@@ -34,7 +34,7 @@ extension HelpText {
           upgrade*                 follow a rolling upgrade, hold it for rollback, or finalize it
 
         Backup and recovery:
-          data-backup*, backup*    continuous backup of table data (and its RPO), and of metadata
+          backup*, data-backup*    continuous backup (status and RPO, verify); recovery points, drills
           restore-table            point-in-time recovery of a table
           restore, recover         restore a lost cluster from a backup; rebuild metadata from nodes
 

@@ -170,6 +170,13 @@ enum OperationReport {
             lines.append("      \(TextTable.plain(finding.advice))")
             if !finding.runbook.isEmpty { lines.append("      see \(finding.runbook)") }
         }
+        // On a single machine this is not a finding. Without running nodes it is not known.
+        if examination.hasDataBackup == false, examination.verdict == "healthy",
+            !findings.contains(where: { $0.code == "RK068" })
+        {
+            lines.append(
+                "note: records are not backed up; to enable backups, set backup.destination")
+        }
         return lines
     }
 

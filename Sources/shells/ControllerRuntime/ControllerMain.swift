@@ -106,15 +106,10 @@ public enum ControllerMain {
         Setting(
             "backup.to", .string,
             help:
-                "Destination of the continuous metadata backup: a directory, or "
+                "Instead of backup.destination, a destination for the metadata backup alone: a directory, or "
                 + "s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The same for all "
                 + "controllers."
         ),
-        Setting(
-            "backup.credentials", .path,
-            help:
-                "File with aws_access_key_id and aws_secret_access_key; without it "
-                + "$CREDENTIALS_DIRECTORY/backup, the environment, or ~/.aws/credentials."),
         Setting(
             "backup.snapshot.every", .duration(.seconds(10)...(.seconds(30 * 86_400))),
             default: "1h", reloads: true, help: "Time between two full snapshots in the backup."),
@@ -233,6 +228,9 @@ struct ControllerServerSettings: Sendable {
 
     struct Backup: Sendable {
         var destination: any ObjectStore
+        var keys: ArchiveKeys
+        /// The value of `backup.destination`.
+        var sharedDestination: String?
         var settings: BackupSettings
     }
 }
@@ -265,20 +263,22 @@ extension ControllerServerSettings {
         rpcAddress = listening
         adminAddress = try settings.adminAddress()
         adminScheme = settings.boolean("admin.tls") ? "https" : "http"
-        let backupPlace = settings.isSet("backup.to") ? try settings.directory("backup.to") : nil
-        if let place = backupPlace?.value {
+        let targets = try BackupTargets(settings, isController: true)
+        if let target = targets.metadata {
             backup = Backup(
                 destination: try ObjectStoreLocation.open(
-                    place, credentials: settings.optionalString("backup.credentials"),
-                    creates: true),
+                    targets.isShared
+                        ? try BackupLayout(checking: target.location).metadata : target.location,
+                    credentials: target.credentials, creates: true),
+                keys: try ArchiveKeys(file: target.keyFile),
+                sharedDestination: targets.isShared ? target.location : nil,
                 settings: BackupSettings(settings))
         }
-        let dataPlace =
-            settings.isSet("data-backup.to") ? try settings.directory("data-backup.to") : nil
-        dataBackup = try dataPlace.map { (place) throws(DatabaseError) in
+        dataBackup = try targets.data.map { (target) throws(DatabaseError) in
             try DataBackupDestination(
-                place.value, credentials: settings.optionalString("data-backup.credentials"),
-                keyFile: settings.optionalString("data-backup.key"),
+                targets.isShared
+                    ? try BackupLayout(checking: target.location).data : target.location,
+                credentials: target.credentials, keyFile: target.keyFile,
                 clock: { EventLoop.wallClockNanoseconds() / 1_000_000 })
         }
         let peers = try Self.peers(settings)
@@ -312,11 +312,9 @@ extension ControllerServerSettings {
         configured = settings.string("metadata") == "etcd" ? .etcd : .embedded
         let prefix = Self.etcdPrefix(settings, data)
         configuredEtcd = (settings.list("etcd.endpoints"), prefix.value)
-        warnings = [
-            directory.warning, ownName.warning, backupPlace?.warning, dataPlace?.warning,
-            prefix.warning,
-        ]
-        .compactMap(\.self)
+        warnings =
+            [directory.warning, ownName.warning, prefix.warning].compactMap(\.self)
+            + targets.warnings
         files = MoveFiles(data: data)
         place = try files.place(
             configured: configured, prefix: configuredEtcd.prefix, name: name)

@@ -128,7 +128,9 @@ extension ControllerServer {
                 machines: controller.machineCount, routers: routers.count,
                 zones: Set(controller.nodes.elements.map(\.record.zone)),
                 // Who runs etcd backs that up.
-                isBackedUp: backup != nil || quorum == nil)
+                isBackedUp: backup != nil || quorum == nil,
+                // A backup that only some daemons have is reported as RK064 or RK065.
+                hasDataBackup: dataBackup != nil || controller.hasDataBackup)
         }
     }
 

@@ -156,7 +156,8 @@ final class ControllerServer: LoopService {
         home.onMove = { [unowned self] in follow($0) }
         if let wanted = settings.backup {
             let service = try BackupService(
-                to: wanted.destination, settings: wanted.settings, loop: loop, log: log,
+                to: wanted.destination, keys: wanted.keys, settings: wanted.settings, loop: loop,
+                log: log,
                 metrics: backupMetrics
             ) { [unowned self] in receive($0) }
             backup = BackupManager(service, loop)
@@ -483,6 +484,7 @@ final class ControllerServer: LoopService {
             }
         }
         keepDataBackup()
+        updateBackupFormat()
         guard let controller else { return }
         tellClock()
         metrics.update(

@@ -57,9 +57,25 @@ public enum CommonSettings {
     /// Of nodes, which store the data, and of controllers, which keep the catalogue of what is stored.
     public static let dataBackup: [Setting] = [
         Setting(
+            "backup.destination", .string,
+            help:
+                "Enables the continuous backup of data and metadata: an existing shared directory, or"
+                + " s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The same for all nodes"
+                + " and controllers."),
+        Setting(
+            "backup.credentials", .path,
+            help:
+                "File with aws_access_key_id and aws_secret_access_key; without it "
+                + "$CREDENTIALS_DIRECTORY/backup, the environment, or ~/.aws/credentials."),
+        Setting(
+            "backup.key", .path, credential: true,
+            help:
+                "File with the encryption keys of the data and metadata backups (kvctl backup key)."
+                + " The same for all nodes and controllers."),
+        Setting(
             "data-backup.to", .string,
             help:
-                "Destination of the continuous data backup, for point-in-time recovery: a"
+                "Instead of backup.destination, a destination for the data backup alone: a"
                 + " shared directory, or s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The"
                 + " same for all nodes and controllers."),
         Setting(
@@ -70,8 +86,8 @@ public enum CommonSettings {
         Setting(
             "data-backup.key", .path, credential: true,
             help:
-                "File with the encryption keys of the data backup; without it the backup is not"
-                + " encrypted. The same for all nodes and controllers."),
+                "Instead of backup.key, a file with encryption keys for the data backup alone."
+                + " The same for all nodes and controllers."),
     ]
 
     static func check(_ settings: Settings) throws(DatabaseError) {

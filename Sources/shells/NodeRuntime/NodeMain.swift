@@ -95,8 +95,8 @@ public enum NodeMain {
         Setting(
             "data-backup.spool", .bytes(0...1 << 44), default: "8GiB",
             help:
-                "Maximum bytes of changes buffered in the first data directory while data-backup.to"
-                + " is unreachable. Beyond it the backup has a gap, and copies the groups again."
+                "Maximum bytes of changes buffered in the first data directory while the backup"
+                + " destination is unreachable. Beyond it the backup has a gap, and copies the groups again."
         ),
     ]
 
@@ -175,15 +175,15 @@ extension NodeSettings {
         readThreads = settings.integer("read.threads")
         scrubPeriod = settings.duration("scrub.period")
         scrubBytesPerSecond = UInt64(settings.integer("scrub.rate"))
-        let backupPlace =
-            settings.isSet("data-backup.to") ? try settings.directory("data-backup.to") : nil
-        dataBackup = try backupPlace.map { (place) throws(DatabaseError) in
+        let targets = try BackupTargets(settings, isController: false)
+        dataBackup = try targets.data.map { (target) throws(DatabaseError) in
             try DataBackupDestination(
-                place.value, credentials: settings.optionalString("data-backup.credentials"),
-                keyFile: settings.optionalString("data-backup.key"),
+                targets.isShared
+                    ? try BackupLayout(checking: target.location).data : target.location,
+                credentials: target.credentials, keyFile: target.keyFile,
                 clock: { EventLoop.wallClockNanoseconds() / 1_000_000 })
         }
-        if let warning = backupPlace?.warning { warnings.append(warning) }
+        warnings += targets.warnings
         backupSpoolBytes = UInt64(settings.integer("data-backup.spool"))
         follow(settings)
         guard dataDirectories.count <= Limits.dataDirectoriesMax else {

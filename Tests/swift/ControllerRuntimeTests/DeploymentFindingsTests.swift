@@ -7,10 +7,11 @@ import Testing
 @Suite struct DeploymentFindingsTests {
     private func codes(
         machines: Int = 3, routers: Int = 2, zones: Set<String> = ["a", "b"],
-        isBackedUp: Bool = true
+        isBackedUp: Bool = true, hasDataBackup: Bool = true
     ) -> [String] {
         DeploymentFindings(
-            machines: machines, routers: routers, zones: zones, isBackedUp: isBackedUp
+            machines: machines, routers: routers, zones: zones, isBackedUp: isBackedUp,
+            hasDataBackup: hasDataBackup
         )
         .findings.map(\.code)
     }
@@ -22,6 +23,7 @@ import Testing
         #expect(codes(zones: [""]) == ["RK033"])
         #expect(codes(zones: ["all"]) == [], "somebody has thought of it")
         #expect(codes(isBackedUp: false) == ["RK067"])
+        #expect(codes(hasDataBackup: false) == ["RK068"])
         #expect(codes(machines: 1, routers: 1, zones: [""], isBackedUp: false) == [])
     }
 }

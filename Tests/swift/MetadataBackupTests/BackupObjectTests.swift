@@ -67,14 +67,14 @@ import Testing
     static func later(_ bytes: Bytes) -> Bytes {
         var writer = ByteWriter(continuing: bytes)
         // The last digits of the magic.
-        writer.patch(0x3230_504B, at: 4)
+        writer.patch(0x3330_504B, at: 4)
         writer.patch(crc32c(Bytes(writer.bytes[..<53])), at: 53)
         return writer.take()
     }
 
     @Test func oneOfALaterVersionIsNotDamaged() throws {
         let bytes = Self.later(try Self.log.encoded())
-        #expect(bytes.starts(with: Bytes("RKBBKP02".utf8)))
+        #expect(bytes.starts(with: Bytes("RKBBKP03".utf8)))
         let error = #expect(throws: DatabaseError.self) {
             try BackupObject(bytes, named: Self.log.name)
         }

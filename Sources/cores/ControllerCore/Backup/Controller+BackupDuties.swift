@@ -12,6 +12,17 @@ extension Controller {
     /// Whether some node sends changes to a backup of the data.
     public var hasDataBackup: Bool { nodes.elements.contains { $0.backup != nil } }
 
+    /// Nodes of releases before format version 6 upload every second.
+    public var dataBackupInterval: Nanoseconds {
+        level >= .sixth ? runtime.time(.dataBackupInterval) : UploadSchedule.intervalMin
+    }
+
+    /// The RPO: a group with a higher lag is late.
+    public var dataBackupLagMax: Nanoseconds {
+        Nanoseconds(
+            DataBackup.lagMax.count + dataBackupInterval.count - UploadSchedule.intervalMin.count)
+    }
+
     /// Why nothing at all is backed up; nil while some node sends changes.
     public var dataBackupObstacle: DatabaseError? {
         guard level >= .fourth else {
@@ -23,7 +34,9 @@ extension Controller {
         return hasDataBackup
             ? nil
             : DatabaseError(
-                .refused, "no node has a backup destination: set data-backup.to on every node")
+                .refused,
+                "no node has a backup destination: set backup.destination (or data-backup.to) on every node"
+            )
     }
 
     mutating func observe(
@@ -33,9 +46,10 @@ extension Controller {
             node.backup = report
             if isFirst { node.dutiesToldAt = .origin }
         }
+        let lagMax = dataBackupLagMax
         for duty in report?.duties ?? []
         where groups[duty.group] != nil || dataBackup[duty.group] != nil {
-            dataBackup.observe(duty, from: node, now: now)
+            dataBackup.observe(duty, from: node, lagMax: lagMax, now: now)
         }
     }
 
@@ -181,13 +195,24 @@ extension Controller {
     }
 
     private mutating func tellDuties(_ changed: Set<NodeID>, now: Instant) {
+        let isAwaited =
+            operations.open.contains {
+                [.backupData, .drill, .restoreTable].contains($0.record.kind)
+            }
+            || dataBackup.elements.contains { $0.isTorn && !$0.isAway }
+        let configured = dataBackupInterval
+        let isNew = dataBackup.uploads.update(
+            configured: configured, isAwaited: isAwaited, now: now)
+        let interval = dataBackup.uploads.current
         for node in nodes.elements where node.isLive && node.backup != nil {
             let id = node.record.id
-            guard changed.contains(id) || now >= node.dutiesToldAt + Self.dutyRepeat else {
+            guard isNew || changed.contains(id) || now >= node.dutiesToldAt + Self.dutyRepeat else {
                 continue
             }
             nodes.update(id) { $0.dutiesToldAt = now }
-            outbox.tell(dataBackup.duties(of: id), to: id)
+            outbox.tell(
+                dataBackup.duties(of: id),
+                interval: interval > UploadSchedule.intervalMin ? interval : nil, to: id)
         }
     }
 }

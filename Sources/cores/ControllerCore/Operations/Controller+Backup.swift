@@ -113,9 +113,10 @@ extension Controller {
         return missing == 0
     }
 
-    /// Nobody waits for it: whoever wants the moment looks into the backup.
+    /// Brings the backup up to the present. Nothing reports the end: the caller polls the backup.
     mutating func markLogs() {
         guard isActing, level >= .fourth, hasDataBackup else { return }
+        dataBackup.uploads.flush()
         for log in backedUpLogs {
             guard let writer = log.writer else { continue }
             _ = outbox.command(writer, .mark(log.group), .hold)

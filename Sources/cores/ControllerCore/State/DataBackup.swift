@@ -90,7 +90,7 @@ public struct BackupHole: Sendable {
 }
 
 public struct DataBackup: RecordOwner, Sendable {
-    /// At most that much of what was acknowledged may be lost with all nodes.
+    /// The RPO at the shortest upload interval.
     public static let lagMax = Nanoseconds.seconds(2)
     /// Nodes tell more often.
     static let silenceMax = Nanoseconds.milliseconds(600)
@@ -108,6 +108,7 @@ public struct DataBackup: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<GroupID, GroupBackup>()
     /// When duties are next assigned.
     var assignAt = Instant.origin
+    var uploads = UploadSchedule()
     /// Duties that were given since this controller acts.
     private var issued: UInt64 = 0
 
@@ -132,7 +133,9 @@ public struct DataBackup: RecordOwner, Sendable {
     }
 
     /// Takes in what a node tells of a duty. One that was given by a controller before this one is its own from now on.
-    mutating func observe(_ report: DutyReport, from node: NodeID, now: Instant) {
+    mutating func observe(
+        _ report: DutyReport, from node: NodeID, lagMax: Nanoseconds, now: Instant
+    ) {
         add(report.group, now: now)
         records.update(report.group) { backup in
             guard report.number >= backup.number else { return }
@@ -152,7 +155,7 @@ public struct DataBackup: RecordOwner, Sendable {
                 (backup.storedTerm, backup.stored) = (report.storedTerm, report.stored)
             }
             backup.lateSince =
-                backup.lag(now: now) > Self.lagMax ? backup.lateSince ?? now : nil
+                backup.lag(now: now) > lagMax ? backup.lateSince ?? now : nil
         }
     }
 

@@ -58,7 +58,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         disksReserved,
         rebalanceQuiet, rebalanceSustain, balanceBudget,
         holdAfterCancel, holdAfterTransfer, upgradeAfter, upgradeHold,
-        dataBackupKeep, dataBackupDrill, dataBackupDrillHour
+        dataBackupKeep, dataBackupDrill, dataBackupDrillHour, dataBackupInterval
 
     enum Form: Sendable {
         case mode
@@ -112,6 +112,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .dataBackupKeep: "data-backup.keep"
         case .dataBackupDrill: "data-backup.drill"
         case .dataBackupDrillHour: "data-backup.drill.hour"
+        case .dataBackupInterval: "data-backup.interval"
         }
     }
 
@@ -141,6 +142,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitKeys, .upgradeHold, .dataBackupDrill: return .toggle
         case .dataBackupKeep: return .duration(.seconds(60)...day * 3_650)
         case .dataBackupDrillHour: return .count(0...23)
+        case .dataBackupInterval:
+            return .duration(UploadSchedule.intervalMin...UploadSchedule.intervalMax)
         }
     }
 
@@ -179,6 +182,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitKeys, .upgradeHold, .dataBackupDrill: 0
         case .dataBackupKeep: Nanoseconds.seconds(7 * 86_400).count
         case .dataBackupDrillHour: 2
+        case .dataBackupInterval: UploadSchedule.intervalMin.count
         }
     }
 
@@ -249,6 +253,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             "nightly restore drill: restore one table from the data backup, compare it with the "
                 + "live table, and drop the copy"
         case .dataBackupDrillHour: "the hour (UTC) at which the nightly restore drill starts"
+        case .dataBackupInterval:
+            "time between uploads of a node to the data backup; a longer one saves requests, "
+                + "and raises the RPO by as much"
         }
     }
 

@@ -172,6 +172,10 @@ public struct DataBackupStatusView: Codable, Sendable {
     public var keepSeconds: UInt64
     public var lastVerify: Nullable<TrialView>
     public var lastDrill: Nullable<TrialView>
+    /// The time between uploads. Absent in 0.3, where it is one second.
+    public var intervalMillis: UInt64?
+    /// Every table can be restored up to this time; 0 if no such time is known. Absent in 0.3.
+    public var recoveryPoint: UInt64?
 
     public init(
         destination: String, isEncrypted: Bool, lagMillis: UInt64, groups: [GroupLine],

@@ -125,6 +125,10 @@ public struct BackupStatusView: Codable, Sendable {
     public var problem: String
     public var snapshotEverySeconds: UInt64
     public var keepSeconds: UInt64
+    /// Whether new objects are encrypted. Absent in 0.3.
+    public var isEncrypted: Bool?
+    /// The value of `backup.destination`, which also holds the data backup. Absent with `backup.to`.
+    public var sharedDestination: String?
 
     public init(
         destination: String, revision: UInt64, revisionAt: UInt64, snapshot: UInt64,

@@ -212,6 +212,8 @@ public struct DoctorView: Codable, Sendable {
     /// Whether all replicas are up to date. False while a node is stopped for maintenance. Absent in 0.1.
     public var isWhole: Bool?
     public var findings: [Finding]
+    /// Whether any node backs up records. Absent in 0.3.
+    public var hasDataBackup: Bool?
 
     public init(verdict: String, isWhole: Bool? = nil, findings: [Finding]) {
         self.verdict = verdict

@@ -57,15 +57,19 @@ struct Playground {
 
     /// Lets daemons of these kinds back up to `place` from their next start on: the metadata or the data.
     mutating func use(
-        _ place: String, for backup: WritableKeyPath<PlaygroundPlan, String?>,
+        _ place: String?, for backup: WritableKeyPath<PlaygroundPlan, String?>,
         by kinds: [DaemonPlan.Kind]
     ) throws(Failure) {
         let present = state.plan[keyPath: backup]
         guard present != place else { return }
         if let running = daemons.first(where: { kinds.contains($0.kind) && isRunning($0) }) {
+            let use =
+                backup == \PlaygroundPlan.backupKey
+                ? "has another backup key"
+                : "backs up to \(present ?? state.plan.backupDestination ?? "nowhere")"
             throw Failure(
                 .refused,
-                "\(running.name) is running and backs up to \(present ?? "nowhere"): stop the playground "
+                "\(running.name) is running and \(use): stop the playground "
                     + "first (kvctl playground down --dir \(Shell.quote(directory.path)))"
             )
         }

@@ -28,6 +28,11 @@ extension Command {
                     "metadata", "FORM",
                     "embedded (default) or etcd: a local etcd, which must be installed"),
                 .option(
+                    "backup-destination", "PLACE",
+                    "back data and metadata up to a directory or s3://..."),
+                .option(
+                    "backup-key", "FILE", "encrypt backups with this file from kvctl backup key"),
+                .option(
                     "backup-to", "PLACE", "back the metadata up to a directory or s3://..."),
                 .option(
                     "data-backup-to", "PLACE", "back the data up to a directory or s3://..."),
@@ -49,7 +54,7 @@ extension Command {
                 "playground up --dir /tmp/rk3 --metadata etcd --controllers 3",
                 "playground up --dir /tmp/rk --secure --detach",
                 "playground up --dir /tmp/rk --with-prometheus",
-                "playground up --dir /tmp/rk --backup-to /tmp/rk-backup",
+                "playground up --dir /tmp/rk --backup-destination /tmp/rk-backup",
                 "playground up --dir /tmp/rk --data-backup-to /tmp/rk-data",
             ],
             run: up),
@@ -119,12 +124,7 @@ extension Command {
             playground = Playground(
                 directory, old ?? PlaygroundState(plan: asked), SignalWatch())
             if let prometheus = asked.prometheus { playground.use(prometheus) }
-            if let backup = asked.backup {
-                try playground.use(backup, for: \.backup, by: [.controller])
-            }
-            if let backup = asked.dataBackup {
-                try playground.use(backup, for: \.dataBackup, by: [.controller, .node])
-            }
+            try useBackups(of: asked, in: &playground)
             try playground.awaitEnding()
             let missing = playground.daemons.filter { !playground.isRunning($0) }
             if missing.isEmpty {
@@ -160,6 +160,28 @@ extension Command {
             for line in PlaygroundHints.lines(playground, isDetached: true) { Terminal.data(line) }
         }
         return .ok
+    }
+
+    /// Backup flags also apply to an existing playground. A shared destination replaces separate
+    /// ones, and vice versa.
+    private static func useBackups(of asked: PlaygroundPlan, in playground: inout Playground)
+        throws(Failure)
+    {
+        let both: [DaemonPlan.Kind] = [.controller, .node]
+        let isShared = asked.backupDestination != nil
+        if isShared || asked.backup != nil {
+            try playground.use(asked.backup, for: \.backup, by: [.controller])
+        }
+        if isShared || asked.dataBackup != nil {
+            try playground.use(asked.dataBackup, for: \.dataBackup, by: both)
+        }
+        if isShared || asked.backup != nil || asked.dataBackup != nil {
+            try playground.use(asked.backupDestination, for: \.backupDestination, by: both)
+        }
+        if let key = asked.backupKey { try playground.use(key, for: \.backupKey, by: both) }
+        if let path = asked.backupDestination, !path.hasPrefix("s3://") {
+            try playground.directory.create(path)
+        }
     }
 
     private static func backupPlace(
@@ -207,6 +229,15 @@ extension Command {
         }
         plan.backup = try backupPlace(invocation, "backup-to")
         plan.dataBackup = try backupPlace(invocation, "data-backup-to")
+        plan.backupDestination = try backupPlace(invocation, "backup-destination")
+        guard plan.backupDestination == nil || (plan.backup == nil && plan.dataBackup == nil) else {
+            throw invocation.usage(
+                "--backup-destination cannot be used with --backup-to or --data-backup-to")
+        }
+        plan.backupKey = invocation.string("backup-key").map {
+            $0.hasPrefix("/") ? $0 : FileManager.default.currentDirectoryPath + "/" + $0
+        }
+        _ = try BackupSource.readKeys(plan.backupKey)
         if let replicas = try invocation.int("replicas", in: 1...5) { plan.replicas = replicas }
         if let groups = try invocation.int("groups", in: 1...1000) { plan.groups = groups }
         if let disks = try invocation.int("disks", in: 1...PlaygroundPlan.disksMax) {

@@ -25,6 +25,10 @@ struct PlaygroundPlan: Codable, Hashable {
     var backup: String?
     /// Likewise the data.
     var dataBackup: String?
+    /// The destination of both backups, instead of the two above.
+    var backupDestination: String?
+    /// The path of the encryption key file.
+    var backupKey: String?
     /// Nil: nobody proves anything, as in playgrounds of before there were certificates.
     var security: PlaygroundSecurity?
     /// Nil when there is none beside the cluster.
@@ -33,6 +37,15 @@ struct PlaygroundPlan: Codable, Hashable {
     /// Programs that do not know of these numbers would leave nodes out.
     var version: Int { zones == nil && added == nil ? 1 : 2 }
     var nodesNow: Int { nodes + (added?.count ?? 0) }
+
+    /// The backup flags that nodes and controllers share.
+    var backupArguments: [String] {
+        let flags: [(String, String?)] = [
+            ("--data-backup-to", dataBackup), ("--backup-destination", backupDestination),
+            ("--backup-key", backupKey),
+        ]
+        return flags.flatMap { flag, value in value.map { [flag, $0] } ?? [] }
+    }
 
     static let metadataForms = ["embedded", "etcd"]
     static let routersMax = 9
@@ -200,13 +213,13 @@ struct DaemonPlan {
                 arguments += ["--peers", peers]
             }
             if let backup = plan.backup { arguments += ["--backup-to", backup] }
-            if let backup = plan.dataBackup { arguments += ["--data-backup-to", backup] }
+            arguments += plan.backupArguments
         case .node:
             arguments += ["--listen-rpc", address, "--data", data.joined(separator: ",")]
             arguments += ["--controllers", controllers]
             if isSpare { arguments.append("--spare") }
             if let zone { arguments += ["--zone", zone] }
-            if let backup = plan.dataBackup { arguments += ["--data-backup-to", backup] }
+            arguments += plan.backupArguments
         case .router:
             arguments += ["--listen-resp", address, "--controllers", controllers]
         case .prometheus:

@@ -1,6 +1,7 @@
 // Keeps the backup of the metadata up to date, on a thread of its own: whatever the destination does,
 // the controller's loop is not delayed.
 
+import DataBackup
 import EventLoop
 import Glibc
 import KVBase
@@ -68,7 +69,13 @@ final class BackupService: Sendable {
     /// Between two looks whether the destination still holds what was stored there.
     private static let lookInterval = Nanoseconds.seconds(30)
 
-    let destination: any ObjectStore
+    /// A new cluster finalizes its format version within this time, so a shorter wait is no failure.
+    private static let formatPatience = Nanoseconds.seconds(10)
+
+    let archive: BackupArchive
+    var destination: any ObjectStore { archive.destination }
+    /// Encrypted objects need format version 6. Until then nothing is stored, rather than plaintext.
+    private let awaitsFormat: Atomic<Bool>
     private let wanted: Mutex<BackupSettings>
     private let log: ComponentLog
     let metrics: BackupMetrics
@@ -81,10 +88,12 @@ final class BackupService: Sendable {
 
     /// `receive` is called on the loop's thread.
     init(
-        to destination: any ObjectStore, settings: BackupSettings, loop: EventLoop,
+        to destination: any ObjectStore, keys: ArchiveKeys = .none, settings: BackupSettings,
+        loop: EventLoop,
         log: ComponentLog, metrics: BackupMetrics, receive: @escaping (Wish) -> Void
     ) throws(DatabaseError) {
-        self.destination = destination
+        archive = BackupArchive(destination, keys: keys)
+        awaitsFormat = Atomic(!keys.isEmpty)
         wanted = Mutex(settings)
         self.log = log
         self.metrics = metrics
@@ -104,6 +113,10 @@ final class BackupService: Sendable {
     var settings: BackupSettings {
         get { wanted.withLock { $0 } }
         set { wanted.withLock { $0 = newValue } }
+    }
+
+    func follow(_ version: FormatVersion) {
+        if version >= .sixth, awaitsFormat.exchange(false, ordering: .relaxed) { wakeUp.signal() }
     }
 
     /// This controller acts. Answers the session's number.
@@ -258,7 +271,7 @@ final class BackupService: Sendable {
             work = Work(session: told.session, forced: forced, lastSuccess: lastSuccess)
             work.failures = failures
             work.writer = told.cluster.map {
-                BackupWriter(BackupArchive(destination), cluster: $0, settings: settings)
+                BackupWriter(archive, cluster: $0, settings: settings)
             }
         }
         work.writer?.settings = settings
@@ -334,6 +347,13 @@ final class BackupService: Sendable {
     private func proceed(_ work: inout Work, now: Instant) throws(DatabaseError) {
         guard work.writer != nil else { return }
         if let refusal = work.refusal { throw refusal }
+        if awaitsFormat.load(ordering: .relaxed) {
+            guard now >= (work.behindSince ?? now) + Self.formatPatience else { return }
+            throw DatabaseError(
+                .refused,
+                "encrypting the metadata backup needs format version 6: finish the upgrade "
+                    + "(kvctl upgrade status), or unset backup.key until then")
+        }
         if !work.hasBegun {
             let from = try work.writer?.begin() ?? nil
             work.hasBegun = true

@@ -53,7 +53,12 @@ extension ControllerServer {
 
     func startBackup() {
         guard let backup, let controller else { return }
+        updateBackupFormat()
         backup.session = backup.service.begin(cluster: controller.cluster)
+    }
+
+    func updateBackupFormat() {
+        if let level = controller?.level { backup?.service.follow(level) }
     }
 
     func stopBackup() {
@@ -104,11 +109,12 @@ extension ControllerServer {
     /// An operator asked what the backup is worth.
     func verifyBackup(_ id: OperationID) {
         guard let backup else { return endWithoutBackup(id) }
-        let destination = backup.service.destination
+        let archive = backup.service.archive
         backup.verifications.run(id) { (job) throws(DatabaseError) in
-            let found = try BackupArchive(destination).verify(progress: job.goOn)
+            let found = try archive.verify(progress: job.goOn)
             return (
-                BackupVerificationView(found, destination: destination.description), found.summary
+                BackupVerificationView(found, destination: archive.destination.description),
+                found.summary
             )
         } ended: { [unowned self] in
             step(.backupEnded(id, $0))
@@ -128,7 +134,8 @@ extension ControllerServer {
 
     private static let hasNoBackup = DatabaseError(
         .refused,
-        "this cluster has no backup: set backup.to of every controller to a directory or s3://...")
+        "this cluster has no backup of its metadata: set backup.destination of every node and controller "
+            + "(or, for metadata alone, backup.to) to a directory or s3://...")
 
     private func watchForBackup(_ backup: BackupManager, from: Revision?) {
         guard let store = home.metadata, let state = home.state else { return }
@@ -140,7 +147,7 @@ extension ControllerServer {
                 DatabaseError(
                     .refused,
                     "the backup holds revision \(from.rawValue - 1) but the metadata is at \(state.revision): their "
-                        + "histories have diverged; set backup.to to another destination"))
+                        + "histories have diverged; set another backup.destination or backup.to"))
         }
         let session = backup.session
         let handler: (Result<MetadataEvent, MetadataError>) -> Void = { [unowned self] result in
@@ -190,7 +197,7 @@ extension ControllerServer {
     func backupStatus(_ backup: BackupManager) -> BackupStatusView {
         let status = backup.service.status
         let writer = status.writer
-        return BackupStatusView(
+        var view = BackupStatusView(
             destination: backup.service.destination.description,
             revision: writer.revision.rawValue, revisionAt: writer.revisionAt,
             snapshot: writer.snapshot.rawValue, snapshotAt: writer.snapshotAt,
@@ -200,6 +207,9 @@ extension ControllerServer {
             problem: status.problem ?? "",
             snapshotEverySeconds: backup.service.settings.snapshotEvery / 1_000,
             keepSeconds: backup.service.settings.keep / 1_000)
+        view.isEncrypted = backup.service.archive.isEncrypted
+        view.sharedDestination = settings.backup?.sharedDestination
+        return view
     }
 
     /// What is wrong with the backup.
@@ -217,7 +227,8 @@ extension ControllerServer {
             text: "the backup of the metadata in \(place) is \(lag / 1_000) s behind"
                 + (status.problem.map { ": \($0)" } ?? ""),
             advice: "kvctl backup status; the backup catches up once its destination works. If the "
-                + "existing backup is refused, it is left unchanged: set another backup.to")
+                + "existing backup is refused, it is left unchanged: set another backup.destination or backup.to"
+        )
     }
 
     // MARK: Verbs
@@ -277,7 +288,7 @@ extension ControllerServer {
         _ work: @escaping @Sendable (BackupArchive, JobProgress) throws(DatabaseError) -> View
     ) throws(DatabaseError) where Request.Response == BackupJobView<View> {
         let backup = try keeper()
-        let archive = BackupArchive(backup.service.destination)
+        let archive = backup.service.archive
         let (id, progress) = try backup.jobs.add(call.context.verb)
         backup.threads.run("backup-job") { () throws(DatabaseError) -> JSONValue in
             JSONValue(encoding: try work(archive, progress))

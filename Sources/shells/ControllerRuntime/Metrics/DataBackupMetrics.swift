@@ -8,6 +8,7 @@ import ShardCore
 
 struct DataBackupMetrics: Sendable {
     private let risk: Gauge
+    private let objective: Gauge
     private let groupsLate: Gauge
     private let pagesDue: Gauge
     private let gap: Gauge
@@ -25,9 +26,13 @@ struct DataBackupMetrics: Sendable {
             "kv_data_backup_risk_seconds",
             "Current RPO: seconds of writes that may be lost if all nodes are lost, in the group that is furthest behind.",
             shownBy: keeping)
+        objective = registry.gauge(
+            "kv_data_backup_objective_seconds",
+            "The RPO to expect: data-backup.interval plus one second.", shownBy: keeping)
         groupsLate = registry.gauge(
             "kv_data_backup_groups_late",
-            "Groups whose data backup is more than two seconds behind.", shownBy: keeping)
+            "Groups whose data backup lags by more than data-backup.interval plus one second.",
+            shownBy: keeping)
         pagesDue = registry.gauge(
             "kv_data_backup_ranges_lacking",
             "Key ranges that have no full copy in the data backup.",
@@ -62,7 +67,9 @@ struct DataBackupMetrics: Sendable {
         keeping.isOn = controller.hasDataBackup
         let lags = controller.dataBackup.elements.map { $0.lag(now: now) }
         risk.set(Int64((lags.max() ?? .zero).count / 1_000_000_000))
-        groupsLate.set(Int64(lags.count { $0 > DataBackup.lagMax }))
+        let lagMax = controller.dataBackupLagMax
+        objective.set(Int64(lagMax.count / 1_000_000_000))
+        groupsLate.set(Int64(lags.count { $0 > lagMax }))
         pagesDue.set(
             controller.dataBackup.elements.reduce(0) { $0 + Int64($1.report?.pagesDue ?? 0) })
         // Of tables of which there is no copy yet nothing was lost.

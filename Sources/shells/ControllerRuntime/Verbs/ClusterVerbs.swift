@@ -37,8 +37,9 @@ extension ControllerServer {
                 code: $0.code, severity: $0.severity.name, text: $0.text, advice: $0.advice,
                 runbook: $0.runbook)
         }
-        call.succeed(
-            DoctorView(verdict: result.verdict, isWhole: result.isWhole, findings: findings))
+        var view = DoctorView(verdict: result.verdict, isWhole: result.isWhole, findings: findings)
+        view.hasDataBackup = controller?.hasDataBackup
+        call.succeed(view)
     }
 
     /// Open pages of the console ask every few seconds: what would be if nodes failed they have from a forecast, which is

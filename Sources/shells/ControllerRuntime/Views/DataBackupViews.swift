@@ -83,7 +83,7 @@ extension ClusterViews {
                 lagMillis: backup.lag(now: now).count / 1_000_000,
                 gap: backup.report?.gap.rawValue ?? 0, pagesDue: backup.report?.pagesDue ?? 0)
         }
-        return DataBackupStatusView(
+        var view = DataBackupStatusView(
             destination: keeper.place.store.description, isEncrypted: keeper.place.isEncrypted,
             lagMillis: groups.map(\.lagMillis).max() ?? 0, groups: groups,
             nodes: controller.nodes.elements.compactMap { node in
@@ -103,6 +103,24 @@ extension ClusterViews {
             retentionProblem: keeper.summary?.retentionProblem ?? "",
             keepSeconds: controller.dataBackupKeep.count / 1_000_000_000,
             lastVerify: Nullable(lastTrial(.verifyData)), lastDrill: Nullable(lastTrial(.drill)))
+        view.intervalMillis = controller.dataBackupInterval.count / 1_000_000
+        view.recoveryPoint = groups.isEmpty ? 0 : recoveryPoint(keeper, lagMillis: view.lagMillis)
+        return view
+    }
+
+    /// The uploaders' lag counts only as far as the last inspection of the destination confirms it.
+    private func recoveryPoint(_ keeper: DataBackupManager, lagMillis: UInt64) -> UInt64 {
+        guard let summary = keeper.summary, summary.placeProblem == nil,
+            controller.dataBackupObstacle == nil
+        else { return 0 }
+        let holes = summary.holes.filter {
+            !$0.table.isStream && controller.tables[$0.table] != nil
+        }
+        // Changes were lost, and no inspection has located the gap yet.
+        let isTorn = controller.dataBackup.elements.contains { $0.isTorn && !$0.group.isStream }
+        guard !isTorn || !holes.isEmpty else { return 0 }
+        let clock = EventLoop.wallClockNanoseconds() / 1_000_000
+        return holes.reduce(clock - min(clock, lagMillis)) { min($0, $1.known.time / 1_000_000) }
     }
 
     /// `holes`: as the newest look at the backup found them.
@@ -157,7 +175,7 @@ extension ClusterViews {
         guard controller.hasDataBackup else { return [] }
         var findings: [FindingView] = []
         let groups = controller.dataBackup.elements.map { ($0, $0.lag(now: now)) }
-        let late = groups.filter { $0.1 > DataBackup.lagMax + Self.latePatience }
+        let late = groups.filter { $0.1 > controller.dataBackupLagMax + Self.latePatience }
         if let worst = late.max(by: { $0.1 < $1.1 }) {
             let problems = controller.nodes.elements.compactMap { node in
                 node.backup.flatMap {
@@ -188,7 +206,7 @@ extension ClusterViews {
                     text: without.prefix(8).map(\.record.name).joined(separator: ", ")
                         + (without.count > 8 ? " and more" : "")
                         + " cannot send to the data backup",
-                    advice: "set data-backup.to there as on the other nodes, and restart it"))
+                    advice: "give it the backup settings of the other nodes, and restart it"))
         }
         for kind in [OperationRecord.Kind.verifyData, .drill] {
             guard let trial = lastTrial(kind), !trial.succeeded else { continue }

@@ -7,6 +7,9 @@ struct DeploymentFindings {
     /// Of the nodes.
     var zones: Set<String>
     var isBackedUp: Bool
+    var hasDataBackup: Bool
+
+    private static let enableBoth = "set backup.destination on every node and controller"
 
     var findings: [FindingView] {
         guard machines > 1 else { return [] }
@@ -33,7 +36,16 @@ struct DeploymentFindings {
             findings.append(
                 FindingView(
                     code: "RK067", severity: "notice", text: "the metadata is not backed up",
-                    advice: "set backup.to in the settings of every controller"))
+                    advice: hasDataBackup
+                        ? "set backup.to in the settings of every controller" : Self.enableBoth))
+        }
+        if !hasDataBackup {
+            findings.append(
+                FindingView(
+                    code: "RK068", severity: "notice",
+                    text:
+                        "records are not backed up: a dropped table or a lost site cannot be restored",
+                    advice: Self.enableBoth + (isBackedUp ? "; it replaces backup.to" : "")))
         }
         return findings
     }

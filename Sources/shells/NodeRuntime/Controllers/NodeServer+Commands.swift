@@ -23,7 +23,9 @@ extension NodeServer {
             }
             return
         }
-        if let duties = message.duties { capture?.keeper.follow(duties) }
+        if let duties = message.duties {
+            capture?.keeper.follow(duties, interval: message.uploadInterval)
+        }
         for command in message.commands {
             perform(
                 command.action,

@@ -139,7 +139,9 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    func follow(_ duties: [BackupDuty]) { edit { $0.tap.follow(duties) } }
+    func follow(_ duties: [BackupDuty], interval: Nanoseconds? = nil) {
+        edit { $0.tap.follow(duties, interval: interval) }
+    }
 
     func didStore(_ progress: [BackupProgress]) {
         edit { state in
