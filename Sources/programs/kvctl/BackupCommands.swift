@@ -1,24 +1,43 @@
-// `backup status|now|list|show|verify`: the backup of the metadata.
+// `backup status|now|verify|key|kit` for both backups, and `backup list|show` for the metadata.
 
 import AdminAPI
+import DataBackup
 import MetadataBackup
 import OperatorClient
 
 extension Command {
     static let backupCommands: [Command] = [
         Command(
-            path: ["backup", "status"], summary: "show the lag and errors of the metadata backup",
-            details: "Exits 5 if the backup is more than 10 s behind, or is failing.",
+            path: ["backup", "status"], summary: "show the recovery point and errors of the backup",
+            details: """
+                Shows the backups of data and metadata. Exits 5 if one within --scope is failing, is about
+                10 s behind, or has no current recovery point.
+                """,
+            flags: [BackupScope.flag],
             examples: ["backup status --dir /tmp/rk"], run: backupStatus),
         Command(
-            path: ["backup", "now"], summary: "take a snapshot of the metadata now (no table data)",
-            details:
-                "Backs up metadata only; for table data, see kvctl data-backup.¶Returns once the snapshot is stored and read back. Track it with kvctl ops list.",
-            flags: [.toggle("no-wait", "return once the operation has started")],
-            examples: ["backup now --dir /tmp/rk"],
-            run: { invocation throws(Failure) in
-                try start(API.BackUpMetadata(), invocation, waitsUnlessTold: true)
+            path: ["backup", "now"],
+            summary: "snapshot the metadata, and back up all earlier writes",
+            details: "Returns once both are stored. Track the operations with kvctl ops list.",
+            flags: [
+                BackupScope.flag, .toggle("no-wait", "return once the operations have started"),
+            ],
+            examples: ["backup now --dir /tmp/rk"], run: backUpNow),
+        Command(
+            path: ["backup", "key"], summary: "generate an encryption key for the backup",
+            details: """
+                Put the key in the backup.key file of every node and controller, and keep a copy off-site.
+                The last line of the file encrypts, and all lines decrypt.
+                """,
+            examples: ["backup key > backup.key"],
+            run: { _ in
+                Terminal.data(ArchiveKeys.generate())
+                return .ok
             }),
+        Command(
+            path: ["backup", "kit"], summary: "list what to keep off-site for disaster recovery",
+            examples: ["backup kit --dir /tmp/rk"],
+            run: { invocation throws(Failure) in try showKit(invocation, document: \.json) }),
         Command(
             path: ["backup", "list"], summary: "list metadata snapshots and restorable revisions",
             flags: BackupSource.flags,
@@ -37,14 +56,15 @@ extension Command {
             ], run: showBackup),
         Command(
             path: ["backup", "verify"],
-            summary: "check the metadata backup for damaged or missing objects",
+            summary: "check the backup for damaged or missing objects",
             details: """
                 Without --from, the active controller reads every object as an operation (kvctl ops list),
                 which restarts after a failover. Exits 5 if an object is damaged or missing,
                 and 1 if nothing can be restored.
                 """,
             flags: BackupSource.flags + [
-                .toggle("no-wait", "without --from: return once the operation has started")
+                BackupSource.dataFlag, BackupScope.flag,
+                .toggle("no-wait", "without --from: return once the operation has started"),
             ],
             examples: [
                 "backup verify --dir /tmp/rk", "backup verify --from /var/backups/rangekeeper",
@@ -52,10 +72,38 @@ extension Command {
     ]
 
     private static func backupStatus(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call(API.BackupStatus())
-        print(status, invocation, BackupReport.status)
-        let isBehind = status.lagSeconds >= 10
-        return isBehind || !status.problem.isEmpty ? .unhealthy : .ok
+        let cluster = try Cluster(invocation)
+        let overview = try BackupOverview(BackupScope(invocation, cluster), cluster)
+        print(overview.json, invocation) { _, palette in overview.status(palette) }
+        return overview.isHealthy ? .ok : .unhealthy
+    }
+
+    static func showKit(_ invocation: Invocation, document: (BackupOverview) -> JSONValue)
+        throws(Failure) -> ExitCode
+    {
+        let cluster = try Cluster(invocation)
+        let overview = try BackupOverview(
+            BackupScope(invocation, cluster, includesData: true), cluster)
+        print(document(overview), invocation) { _, palette in overview.kit(palette) }
+        return .ok
+    }
+
+    private static func backUpNow(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let cluster = try Cluster(invocation)
+        func part<Request: APIRequest>(_ request: Request) throws(Failure) -> BackupScope.Part
+        where Request.Response == StartedView {
+            let started = try cluster.callOutlastingElection(request).started
+            guard let id = started?.id, !invocation.has("no-wait") else {
+                return operationPart(started, invocation, code: .ok)
+            }
+            let end = try OperationWatch(cluster, id).run()
+            return operationPart(end, invocation, code: end.step == "done" ? .ok : .failure)
+        }
+        return try BackupScope(invocation, cluster).run(invocation) { () throws(Failure) in
+            try part(API.BackUpMetadata())
+        } data: { () throws(Failure) in
+            try part(API.BackUpData())
+        }
     }
 
     private static func listBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -83,34 +131,60 @@ extension Command {
     }
 
     private static func verifyBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        func exitCode(_ result: BackupVerificationView) -> ExitCode {
-            result.spans.isEmpty ? .failure : result.findings.isEmpty ? .ok : .unhealthy
-        }
-        guard let source = try BackupSource(invocation) else {
-            return try verify(
+        if let source = try BackupSource(invocation) { return try verifyBackup(source, invocation) }
+        return try BackupScope(invocation, Cluster(invocation)).run(invocation) {
+            () throws(Failure) in
+            try verify(
                 API.VerifyBackup(), result: API.ShowBackupVerification.init(operation:), invocation,
-                BackupReport.verification, exitCode: exitCode)
+                BackupReport.verification, exitCode: \.exitCode)
+        } data: { () throws(Failure) in
+            try verify(
+                API.VerifyDataBackup(), result: API.ShowDataVerification.init(operation:),
+                invocation,
+                DataBackupReport.verification, exitCode: \.exitCode)
         }
+    }
+
+    private static func verifyBackup(_ source: BackupSource, _ invocation: Invocation)
+        throws(Failure) -> ExitCode
+    {
         guard !invocation.has("no-wait") else {
             throw invocation.usage("--no-wait cannot be used with --from")
         }
-        let result = try source.verify(BackupJob.showProgress)
-        RestoreProgress.end()
-        print(local: result, invocation, BackupReport.verification)
-        return exitCode(result)
+        let palette = Palette(invocation)
+        return try BackupScope(invocation, source).run(invocation) { () throws(Failure) in
+            guard source.hasMetadata else {
+                throw Failure(
+                    .failure,
+                    "\(source.place) holds only a data backup; to check that alone, use kvctl data-backup verify"
+                )
+            }
+            let result = try source.verify(BackupJob.showProgress)
+            RestoreProgress.end()
+            return BackupScope.Part(
+                json: JSONValue(encoding: result),
+                lines: BackupReport.verification(result, palette),
+                code: result.exitCode)
+        } data: { () throws(Failure) in
+            let result = try verifyData(source, cluster: nil)
+            return BackupScope.Part(
+                json: JSONValue(encoding: result),
+                lines: DataBackupReport.verification(result, palette),
+                code: result.exitCode)
+        }
     }
 
     // MARK: Helpers
 
-    /// Has the controller verify a backup, and prints what it found.
+    /// Has the controller verify a backup.
     static func verify<Start: APIRequest, Fetch: APIRequest>(
         _ request: Start, result fetch: (UInt32) -> Fetch, _ invocation: Invocation,
         _ render: (Fetch.Response, Palette) -> [String], exitCode: (Fetch.Response) -> ExitCode
-    ) throws(Failure) -> ExitCode where Start.Response == StartedView {
+    ) throws(Failure) -> BackupScope.Part where Start.Response == StartedView {
         let cluster = try Cluster(invocation)
         let started = try cluster.call(request).started
         guard let id = started?.id, !invocation.has("no-wait") else {
-            return finish(started, invocation, succeeds: true)
+            return operationPart(started, invocation, code: .ok)
         }
         let end = try OperationWatch(cluster, id).run()
         let result: APIReply<Fetch.Response>
@@ -119,8 +193,18 @@ extension Command {
         } catch {
             throw end.step == "done" ? error : Failure(.failure, "operation \(id): \(end.outcome)")
         }
-        print(result, invocation, render)
-        return exitCode(result.body)
+        return BackupScope.Part(
+            json: result.json, lines: render(result.body, Palette(invocation)),
+            code: exitCode(result.body))
+    }
+
+    private static func operationPart(
+        _ operation: APIReply<OperationView>?, _ invocation: Invocation, code: ExitCode
+    ) -> BackupScope.Part {
+        BackupScope.Part(
+            json: operation?.json ?? .null,
+            lines: operation.map { OperationReport.details($0.body, Palette(invocation)) } ?? [],
+            code: code)
     }
 
     /// Prints a document that kvctl has produced itself.
@@ -143,12 +227,21 @@ extension Command {
     }
 }
 
+extension BackupVerificationView {
+    var exitCode: ExitCode { spans.isEmpty ? .failure : findings.isEmpty ? .ok : .unhealthy }
+}
+
+extension DataVerificationView {
+    var exitCode: ExitCode { findings.isEmpty ? .ok : .unhealthy }
+}
+
 enum BackupReport {
     static func status(_ status: BackupStatusView, _ palette: Palette) -> [String] {
         let lag = status.lagSeconds
         let problem = status.problem
         var lines = [
-            "destination  \(status.destination)",
+            "destination  \(status.destination)"
+                + (status.isEncrypted == true ? ", encrypted" : ""),
             "holds        revision \(status.revision), "
                 + (lag > 0
                     ? palette.warning("\(lag) s behind")

@@ -13,7 +13,7 @@ extension Command {
             path: ["data-backup", "status"],
             summary: "show the lag (current RPO) and errors of the data backup",
             details:
-                "The data backup is continuous and provides point-in-time recovery (kvctl restore-table).¶The line 'at risk' is the current RPO: the writes that would be lost with all nodes.¶Exits 5 if more than 10 s of writes are at risk, or the backup is failing.",
+                "The data backup is continuous and provides point-in-time recovery (kvctl restore-table).¶The line 'at risk' is the current RPO: the writes that would be lost with all nodes.¶Exits 5 if it exceeds data-backup.interval by 9 s, or the backup is failing.",
             examples: ["data-backup status --dir /tmp/rk"], run: dataBackupStatus),
         Command(
             path: ["data-backup", "now"],
@@ -28,12 +28,7 @@ extension Command {
             summary: "list the recovery window of each table, including dropped tables",
             examples: ["data-backup list --dir /tmp/rk", "data-backup list --dir /tmp/rk -o json"],
             run: listDataBackup),
-        Command(
-            path: ["data-backup", "verify"],
-            summary: "check the data backup for damaged or missing objects",
-            details: "Reads every object. Exits 5 if one is damaged or missing.",
-            flags: [.toggle("no-wait", "return once the operation has started")],
-            examples: ["data-backup verify --dir /tmp/rk"], run: verifyDataBackup),
+        dataVerifyCommand,
         Command(
             path: ["data-backup", "drill"],
             summary: "test the backup: restore a table, compare it, and drop the copy",
@@ -110,11 +105,7 @@ extension Command {
     private static func dataBackupStatus(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let status = try Cluster(invocation).call(API.DataBackupStatus())
         print(status, invocation, DataBackupReport.status)
-        let isBehind = status.lagMillis >= 10_000
-        let fails =
-            !status.problem.isEmpty
-            || status.nodes.contains { !$0.problem.isEmpty }
-        return isBehind || fails ? .unhealthy : .ok
+        return status.body.isHealthy ? .ok : .unhealthy
     }
 
     private static func listDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -123,15 +114,9 @@ extension Command {
         return .ok
     }
 
-    private static func verifyDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try verify(
-            API.VerifyDataBackup(), result: API.ShowDataVerification.init(operation:), invocation,
-            DataBackupReport.verification
-        ) { $0.findings.isEmpty ? .ok : .unhealthy }
-    }
-
     private static func showKit(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.DataBackupStatus(), invocation, DataBackupReport.kit)
+        let status = try Cluster(invocation).call(API.DataBackupStatus())
+        return try showKit(invocation) { _ in status.json }
     }
 
     // MARK: Recovery points
@@ -214,7 +199,9 @@ enum DataBackupReport {
         var lines = [
             "destination  \(status.destination)"
                 + (status.isEncrypted ? ", encrypted" : ", not encrypted"),
-            "at risk      " + (lacksAll || lag > 2_000 ? palette.warning(risk) : palette.good(risk))
+            "at risk      "
+                + (lacksAll || status.overdueMillis > 1_000
+                    ? palette.warning(risk) : palette.good(risk))
                 + " of writes, if all nodes were lost now",
             "goes back    \(reach); "
                 + "\(Quantity.duration(seconds: Double(status.keepSeconds))) are kept",
@@ -248,7 +235,8 @@ enum DataBackupReport {
         if !without.isEmpty {
             lines.append(
                 palette.warning(
-                    "without data-backup.to: \(without.joined(separator: ", "))"))
+                    "without backup.destination or data-backup.to: \(without.joined(separator: ", "))"
+                ))
         }
         var table = TextTable([
             .number("GROUP"), .text("SENT BY"), .number("AT RISK"), .number("RANGES LACKING"),
@@ -297,17 +285,6 @@ enum DataBackupReport {
         return lines
     }
 
-    static func verification(_ result: DataVerificationView, _ palette: Palette) -> [String] {
-        let findings = result.findings
-        return findings.map { palette.bad("\($0.name) \($0.problem)") } + [
-            "\(Quantity.of(result.objects, "object")), "
-                + "\(Quantity.bytes(result.bytes)) read: "
-                + (findings.isEmpty
-                    ? palette.good("all intact")
-                    : palette.bad(Quantity.of(findings.count, "finding")))
-        ]
-    }
-
     static func plan(_ plan: RestorePlanView, _ palette: Palette) -> [String] {
         let time = plan.seconds.value.map {
             "about \(Quantity.duration(seconds: Double($0))), at the rate of the last copy"
@@ -326,27 +303,4 @@ enum DataBackupReport {
         ] + (plan.mayLack.value.map { ["  may lack " + palette.warning($0)] } ?? [])
     }
 
-    static func kit(_ status: DataBackupStatusView, _ palette: Palette) -> [String] {
-        var lines = [
-            "To restore this cluster after losing all its machines, keep these off-site:",
-            "  destination      \(status.destination)",
-        ]
-        // A bucket is shown by its endpoint.
-        if ["http://", "https://"].contains(where: status.destination.hasPrefix) {
-            lines += [
-                "  S3 URL           the value of data-backup.to",
-                "  S3 credentials   those of the daemons, or any with read access",
-            ]
-        }
-        if status.isEncrypted {
-            lines.append(
-                "  encryption key   the data-backup.key file: "
-                    + palette.bad("the backup is unreadable without it"))
-        }
-        lines += [
-            "  metadata backup  backup.to of the controllers, for users and settings (kvctl backup status)",
-            "  CA root secret   DATA/security/seal of a controller, to keep certificates valid (kvctl security status)",
-        ]
-        return lines
-    }
 }

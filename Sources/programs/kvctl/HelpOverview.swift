@@ -20,7 +20,7 @@ extension HelpText {
           whatif                   simulate a failure, growth or a changed setting
 
         Data:
-          table*                   create, list, describe and drop tables
+          table*                   create, list, describe, swap and drop tables
           get, put, del, list      read and write records; compare-and-set with --if
           import, export, keys*    load or dump tables (CSV, JSON Lines); dump or restore Redis keys
 

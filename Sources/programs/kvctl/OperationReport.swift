@@ -95,6 +95,7 @@ enum OperationReport {
         if entry.kind == "rebalance" { return "the cluster" }
         if ["backup", "restore"].contains(entry.kind) { return "the metadata" }
         if entry.kind == "verifyBackup" { return "the backup" }
+        if let tables = entry.tables { return tables.joined(separator: " and ") }
         if let restore = entry.restore {
             let at = Int(clamping: restore.at)
             return restore.table + (at > 0 ? " of \(Clock.text(at))" : "")

@@ -284,12 +284,38 @@ public struct DataBackupListView: Codable, Sendable {
 }
 
 public struct DataVerificationView: Codable, Sendable {
+    public struct TableLine: Codable, Sendable {
+        public var name: String
+        /// False if its changes have a break.
+        public var isComplete: Bool
+        /// The latest time to which all of it can be restored; 0 if there is none.
+        public var latestRestorable: UInt64
+        /// The missing or damaged objects that cause the break, if their names are known.
+        public var objects: [String]
+
+        public init(name: String, isComplete: Bool, latestRestorable: UInt64, objects: [String]) {
+            self.name = name
+            self.isComplete = isComplete
+            self.latestRestorable = latestRestorable
+            self.objects = objects
+        }
+    }
+
     public var destination: String
     public var objects: Int
     public var bytes: UInt64
+    /// Missing or damaged objects, then the reasons why a restore would be incomplete.
     public var findings: [BackupFindingView]
+    /// Whether a restore of the newest state would be complete. It may not need a damaged object.
+    public var isRestorable: Bool
+    public var tables: [TableLine]
 
-    public init(destination: String, objects: Int, bytes: UInt64, findings: [BackupFindingView]) {
+    public init(
+        destination: String, objects: Int, bytes: UInt64, findings: [BackupFindingView],
+        isRestorable: Bool, tables: [TableLine]
+    ) {
+        self.isRestorable = isRestorable
+        self.tables = tables
         self.destination = destination
         self.objects = objects
         self.bytes = bytes

@@ -55,12 +55,6 @@ extension RestorePlanView {
 }
 
 extension DataVerificationView {
-    init(_ result: DataVerification, destination: String) {
-        self.init(
-            destination: destination, objects: result.objects, bytes: result.bytes,
-            findings: result.findings.map { BackupFindingView(name: $0.name, problem: $0.problem) })
-    }
-
     /// How its operation ended.
     var outcome: Result<String, DatabaseError> {
         guard let first = findings.first else {
@@ -69,8 +63,7 @@ extension DataVerificationView {
         return .failure(
             DatabaseError(
                 .storageFailed,
-                "\(findings.count) of \(objects) objects are damaged or missing: \(first.name) "
-                    + first.problem))
+                first.problem + (findings.count > 1 ? " (and \(findings.count - 1) more)" : "")))
     }
 }
 

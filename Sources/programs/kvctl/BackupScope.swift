@@ -1,0 +1,98 @@
+// Which backups a `kvctl backup` command covers, and how it combines their results.
+
+import AdminAPI
+import OperatorClient
+
+/// With separate destinations the default is the metadata alone: existing scripts run
+/// `kvctl data-backup` beside these commands, and a second operation of one kind is refused.
+struct BackupScope {
+    static let flag = Flag.option(
+        "scope", "all|metadata",
+        "the backups to cover; default: all with backup.destination, metadata with backup.to")
+
+    /// The result of a command for one of the backups.
+    struct Part {
+        var json: JSONValue
+        var lines: [String]
+        var code: ExitCode
+
+        func print(_ invocation: Invocation) -> ExitCode {
+            Command.print(json, invocation) { _, _ in lines }
+            return code
+        }
+    }
+
+    /// The status of the metadata backup; nil if it has none, or no cluster was asked.
+    let metadata: APIReply<BackupStatusView>?
+    let includesData: Bool
+
+    /// `includesData` overrides the flag.
+    init(_ invocation: Invocation, _ cluster: Cluster, includesData: Bool? = nil) throws(Failure) {
+        let requested = try Self.requestsData(invocation)
+        var status: APIReply<BackupStatusView>?
+        do throws(Failure) {
+            status = try cluster.callOutlastingElection(API.BackupStatus())
+        } catch {
+            guard error.code == .refused else { throw error }
+        }
+        metadata = status
+        self.includesData = includesData ?? requested ?? (status?.body.sharedDestination != nil)
+    }
+
+    init(_ invocation: Invocation, _ source: BackupSource) throws(Failure) {
+        metadata = nil
+        includesData = try Self.requestsData(invocation) ?? (source.dataLocation != nil)
+    }
+
+    private static func requestsData(_ invocation: Invocation) throws(Failure) -> Bool? {
+        guard let scope = invocation.string("scope") else { return nil }
+        guard ["all", "metadata"].contains(scope) else {
+            throw invocation.usage("--scope must be all or metadata, not '\(scope)'")
+        }
+        return scope == "all"
+    }
+
+    /// The metadata's document with one more key.
+    static func document(metadata: JSONValue?, data: JSONValue?) -> JSONValue {
+        var fields = metadata?.fields ?? [:]
+        fields["data"] = data ?? .null
+        return .object(fields)
+    }
+
+    /// Runs and prints the parts in scope. One that fails does not prevent the other.
+    func run(
+        _ invocation: Invocation, metadata: () throws(Failure) -> Part,
+        data: () throws(Failure) -> Part
+    ) throws(Failure) -> ExitCode {
+        guard includesData else {
+            var part = try metadata()
+            if !invocation.has("scope") {
+                part.lines.append("metadata only: records are not included (see --scope)")
+            }
+            return part.print(invocation)
+        }
+        let first = try Self.attempt("metadata", metadata)
+        let second = try Self.attempt("data", data)
+        let palette = Palette(invocation)
+        return Part(
+            json: Self.document(metadata: first.json, data: second.json),
+            lines: [palette.strong("metadata")] + first.lines + ["", palette.strong("data")]
+                + second.lines,
+            code: first.code == .ok ? second.code : first.code
+        ).print(invocation)
+    }
+
+    private static func attempt(_ name: String, _ part: () throws(Failure) -> Part) throws(Failure)
+        -> Part
+    {
+        do throws(Failure) {
+            return try part()
+        } catch {
+            guard error.code != .interrupted else { throw error }
+            Terminal.say("kvctl: \(name) backup: \(error.message)")
+            return Part(
+                json: .object(["error": .string(error.message)]), lines: ["failed"],
+                code: error.code)
+        }
+    }
+}

@@ -1,0 +1,114 @@
+// `data-backup verify`, through a controller or directly at the backup's destination.
+
+import AdminAPI
+import BackupCore
+import DataBackup
+import KVBase
+import MetadataBackup
+import ObjectStore
+import OperatorClient
+
+extension Command {
+    static let dataVerifyCommand = Command(
+        path: ["data-backup", "verify"],
+        summary: "check the data backup for damaged or missing objects",
+        details:
+            "Reads every object, and shows the latest restorable time of each table. With --from, needs no cluster and only read access.¶Exits 5 if an object is damaged or missing, or a restore would be incomplete.",
+        flags: [.toggle("no-wait", "return once the operation has started")] + BackupSource.flags
+            + [
+                BackupSource.dataFlag,
+                .option(
+                    "cluster", "ID", "with --from: the cluster's ID, if the backup holds several"),
+            ],
+        examples: ["data-backup verify --dir /tmp/rk", "data-backup verify --from /mnt/backup"],
+        run: verifyDataBackup)
+
+    private static func verifyDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        guard let source = try BackupSource(invocation) else {
+            if let flag = ["credentials", "key", "cluster"].first(where: invocation.has) {
+                throw invocation.usage("--\(flag) requires --from")
+            }
+            return try verify(
+                API.VerifyDataBackup(), result: API.ShowDataVerification.init(operation:),
+                invocation,
+                DataBackupReport.verification, exitCode: \.exitCode
+            ).print(invocation)
+        }
+        guard !invocation.has("no-wait") else {
+            throw invocation.usage("--no-wait cannot be used with --from")
+        }
+        let result = try verifyData(source, cluster: invocation.string("cluster"))
+        print(local: result, invocation, DataBackupReport.verification)
+        return result.exitCode
+    }
+
+    /// `cluster`: by default that of the metadata backup, or the only one.
+    static func verifyData(_ source: BackupSource, cluster: String?) throws(Failure)
+        -> DataVerificationView
+    {
+        guard let location = source.dataLocation else {
+            throw Failure(
+                .refused,
+                "\(source.place) holds no data backup: pass the value of backup.destination or data-backup.to"
+            )
+        }
+        let backup = DataBackupDestination(
+            readOnly: try BackupSource.open(location, credentials: source.credentials),
+            keys: source.keys)
+        // A damaged metadata backup, which `backup verify` reports, must not prevent this check.
+        let metadata =
+            source.hasMetadata ? try? source.archive.state(at: .newest, now: Clock.now) : nil
+        let id = try chooseCluster(in: backup, cluster ?? metadata.map { hex($0.cluster) })
+        defer { RestoreProgress.end() }
+        return try failing { () throws(DatabaseError) in
+            let result = try backup.archive(of: id).verify(
+                select: { _ in .cluster(hasMetadata: false) }, BackupJob.showProgress)
+            return DataVerificationView(result, destination: backup.store.description)
+        }
+    }
+
+    private static func chooseCluster(in backup: DataBackupDestination, _ wanted: String?)
+        throws(Failure) -> UInt64
+    {
+        let id = wanted.flatMap { UInt64(hex: $0) }
+        if let wanted, id == nil {
+            throw Failure(.usage, "--cluster takes 16 hexadecimal digits, not '\(wanted)'")
+        }
+        let found = try failing { () throws(DatabaseError) in try backup.clusters() }
+        if let id, found.contains(id) { return id }
+        if id == nil, found.count == 1 { return found[0] }
+        let names = found.map { hex($0) }.joined(separator: ", ")
+        throw Failure(
+            .refused,
+            found.isEmpty
+                ? "\(backup.store.description) holds no data backup"
+                : "\(backup.store.description) holds data backups of the clusters \(names): choose one with --cluster"
+        )
+    }
+}
+
+extension DataBackupReport {
+    static func verification(_ result: DataVerificationView, _ palette: Palette) -> [String] {
+        var table = TextTable([.text("TABLE"), .text("BACKUP"), .text("LATEST RESTORABLE TIME")])
+        for line in result.tables {
+            // With milliseconds, because --at rounds a whole second up.
+            let latest = Sequencer(endOf: line.latestRestorable * 1_000_000).utc
+            table.add([
+                line.name, line.isComplete ? "complete" : palette.bad("incomplete"),
+                line.latestRestorable == 0 ? "none" : latest,
+            ])
+        }
+        let findings = result.findings
+        let verdict =
+            findings.isEmpty
+            ? palette.good("all intact")
+            : palette.bad(Quantity.of(findings.count, "finding"))
+                + (result.isRestorable ? "; the newest state can still be restored" : "")
+        let problems = findings.map {
+            palette.bad($0.problem.contains($0.name) ? $0.problem : "\($0.name): \($0.problem)")
+        }
+        return (result.tables.isEmpty ? [] : table.lines(palette)) + problems + [
+            "\(Quantity.of(result.objects, "object")), \(Quantity.bytes(result.bytes)) read: \(verdict)"
+        ]
+    }
+}
