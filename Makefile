@@ -128,8 +128,13 @@ endef
 test-integration: deps build kvsim .build/venv ## the tests of `make test` that run real processes
 	$(call integration,gate,not (extended or long),1/1)
 
+# A real S3 server, which Debian does not package. Without it, its tests are skipped and listed.
+.build/seaweedfs/bin/weed:
+	if ! type -P weed && type -P micromamba; then \
+	    micromamba create --quiet --yes --prefix "$(CURDIR)/.build/seaweedfs" -c conda-forge seaweedfs=4.18; fi
+
 .PHONY: test-all
-test-all: deps build .build/venv ## every integration test that `make test` leaves out; PART=1/6 runs a sixth
+test-all: deps build .build/venv .build/seaweedfs/bin/weed ## every integration test that `make test` leaves out; PART=1/6 runs a sixth
 	$(call integration,part-$(subst /,-of-,$(PART)),(extended or long),$(PART))
 
 .PHONY: durations

@@ -113,6 +113,8 @@ class S3Double:
             def answer(self, status, body=b""):
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(body)))
+                if self.command == "PUT" and status == 200 and not body:
+                    self.send_header("ETag", '"opaque"')
                 self.end_headers()
                 self.wfile.write(body)
 
@@ -165,6 +167,7 @@ class S3Double:
                               and key > query.get("start-after", ""))
                 page = keys[:double.page]
                 text = "".join(f"<Contents><Key>{escape(key)}</Key></Contents>" for key in page)
+                text += f"<IsTruncated>{str(len(keys) > double.page).lower()}</IsTruncated>"
                 if len(keys) > double.page:
                     text += f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>"
                 return f"<ListBucketResult>{text}</ListBucketResult>".encode()
