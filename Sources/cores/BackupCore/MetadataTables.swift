@@ -46,7 +46,7 @@ extension Archive {
         let present = tables.filter { $0.exists(at: end) }.map(\.table)
         let (ids, names) = (Set(present.map(\.id)), Set(present.map(\.name)))
         for var table in metadata.tables where !(isNewer ? ids : known).contains(table.id) {
-            let since = creations[table.id] ?? metadata.asOf
+            let since = table.swapTime ?? creations[table.id] ?? metadata.asOf
             guard since <= end else { continue }
             switch table.state {
             case .creating where creations[table.id] == nil: break
@@ -68,7 +68,7 @@ extension Archive {
             let id = tables[index].table.id
             if var table = current[id], table.state != .dropping {
                 table.state = .active
-                tables[index].table = table
+                if table.renamedAt >= tables[index].table.renamedAt { tables[index].table = table }
             } else if id < metadata.nextID {
                 tables[index].until = metadata.asOf
             }

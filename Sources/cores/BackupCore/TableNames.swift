@@ -6,7 +6,7 @@ import ShardCore
 
 extension Table {
     /// When a swap gave the table its name.
-    fileprivate var swapTime: Sequencer? {
+    var swapTime: Sequencer? {
         renamedAt == 0 ? nil : Sequencer(endOf: renamedAt * 1_000_000 + 999_999)
     }
 }

@@ -116,6 +116,16 @@ private struct ClusterRestore {
                 + "users, revocations and settings are as of \(Clock.text(state.at))"
         }
         inherited = metadata
+        if request.at != nil {
+            // Going back to before an intrusion must not let the intruder in again.
+            do throws(DatabaseError) {
+                let newest = try archive.state(at: BackupPoint.newest, now: Clock.now)
+                inherited?.revocations += try InheritedMetadata(newest.records).revocations
+                    .filter { !metadata.revocations.contains($0) }
+            } catch {
+                metadataProblem = "later revocations cannot be restored: \(error.message)"
+            }
+        }
         request.settings = metadata.settings.map { .init(name: $0.name, value: $0.value) }
         request.cluster = request.cluster ?? metadata.cluster
         // Table IDs mean nothing in another cluster's data.

@@ -235,6 +235,9 @@ extension ControllerServer {
                     known.adopt(live, at: moment)
                     return .table(inquiry.table, keys: inquiry.keys)
                 }, progress.goOn)
+            if let problem = assessment.tables.first(where: { !$0.objects.isEmpty })?.problem {
+                throw DatabaseError(.refused, problem)
+            }
             return assessment.isComplete ? request : try inquiry.plan(in: assessment.archive)
         } _: { [unowned self] result in
             guard case .success(let request) = result, !isDry,

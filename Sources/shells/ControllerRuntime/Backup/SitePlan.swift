@@ -56,8 +56,9 @@ struct SitePlan: Sendable {
         usesCallersNames = isChanged
         (requests, problems) = RestoreInquiry.all(
             from: source, assessment, at: options.moment, groups: options.groups, objects: archive)
-        reconcile(
-            try keyspace(in: archive, known, progress), named: Set(known.tables.map(\.table.id)))
+        let keyspace = try keyspace(in: archive, known, progress)
+        reconcile(keyspace, named: Set(known.tables.map(\.table.id)))
+        reportVanishedTables(keyspace, assessment, options.metadata)
         if let limit = options.replicasMax { limitReplicas(to: limit) }
     }
 
@@ -107,7 +108,7 @@ struct SitePlan: Sendable {
         in archive: DataArchive, _ known: Archive, _ progress: JobProgress
     ) throws(DatabaseError) -> Keyspace {
         var found = Keyspace()
-        guard requests.count > 1, let keys = requests.first(where: { $0.name == Table.ofNames }),
+        guard let keys = requests.first(where: { $0.name == Table.ofNames }),
             let plan = try? Coverage(known, skipsGaps: keys.skipsGaps)
                 .plan(keys.records.table, at: keys.moments.isEmpty ? keys.records.moment : nil)
         else { return found }
@@ -132,6 +133,20 @@ struct SitePlan: Sendable {
             }
         }
         return found
+    }
+
+    /// A claim can be the only trace of a table that is newer than the catalog and the metadata.
+    private mutating func reportVanishedTables(
+        _ keyspace: Keyspace, _ assessment: RestoreAssessment, _ metadata: MetadataTables?
+    ) {
+        let archive = assessment.archive
+        let lastNamed = archive.tables.map(\.table.id).max() ?? .none
+        let drops = archive.sets.flatMap(\.runs).flatMap(\.events).filter { $0.kind == .dropped }
+        let explained = Set(assessment.tables.map(\.table.id) + drops.map(\.table))
+        for (id, name) in keyspace.claims.sorted(by: { $0.key < $1.key })
+        where id > lastNamed && id >= metadata?.nextID ?? .none && !explained.contains(id) {
+            problems.append((name, "the backup has the name of table \(name), but not its records"))
+        }
     }
 
     /// `_keys` and the table names can have different recovery points. A table whose name holds a

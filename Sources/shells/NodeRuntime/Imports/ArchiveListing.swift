@@ -12,8 +12,12 @@ final class ArchiveListing: Sendable {
     private let archive: DataArchive
     private let coverage = Mutex<Coverage?>(nil)
     private let skipsGaps: Bool
+    /// The controller has read the objects, and has reported what damage costs.
+    private let isAssessed: Bool
+    private let newestSeen = Mutex(Sequencer.zero)
 
-    init(_ archive: DataArchive, skipsGaps: Bool = false) {
+    init(_ archive: DataArchive, skipsGaps: Bool = false, isAssessed: Bool = false) {
+        self.isAssessed = isAssessed
         self.archive = archive
         self.skipsGaps = skipsGaps
     }
@@ -53,6 +57,20 @@ final class ArchiveListing: Sendable {
     /// It may be large: on a thread that has the time.
     func forget() { coverage.withLock { $0 = nil } }
 
+    private func load() throws(DatabaseError) -> Coverage {
+        let found = try archive.load()
+        let seen = newestSeen.withLock { seen in
+            seen = max(seen, found.newest)
+            return seen
+        }
+        // Otherwise a lost mount would count as one more gap.
+        guard !skipsGaps || found.newest == seen && seen != .zero else {
+            throw DatabaseError(
+                .refused, "objects have disappeared from the backup during the restore")
+        }
+        return Coverage(found, skipsGaps: skipsGaps)
+    }
+
     private func copies(
         _ records: ArchivedRecords, _ range: KeyRange
     ) throws(DatabaseError) -> StoredCopies {
@@ -63,10 +81,16 @@ final class ArchiveListing: Sendable {
             {
                 return copies
             }
-            let found = Coverage(try archive.load(), skipsGaps: skipsGaps)
+            let found = try load()
             known = found
             let copies = found.copies(of: records.table, range, at: records.moment)
-            guard copies.isEnough else {
+            var intact = found.archive
+            intact.unusable = []
+            let losesWrites =
+                !isAssessed && !copies.hasEveryWrite && !found.archive.unusable.isEmpty
+                && Coverage(intact).copies(of: records.table, range, at: records.moment)
+                    .hasEveryWrite
+            guard copies.isEnough, !losesWrites else {
                 // The next attempt finds what was put back meanwhile.
                 archive.forgetDamage()
                 let unusable = found.archive.unusable.sorted()
@@ -87,7 +111,7 @@ final class ArchiveListing: Sendable {
         // Whoever comes second waits for the look of the first.
         try coverage.withLock { (known) throws(DatabaseError) in
             if let plan = try? known?.plan(records.table, range, at: records.moment) { return plan }
-            let found = Coverage(try archive.load(), skipsGaps: skipsGaps)
+            let found = try load()
             known = found
             do throws(CoverageGap) {
                 return try found.plan(records.table, range, at: records.moment)

@@ -43,7 +43,8 @@ final class ArchiveSources {
             let other = try SourceBackup(source, own: node.settings.dataBackup)
             (archive, foreign) = (other.backup.archive(of: source.cluster), other)
         }
-        let listing = ArchiveListing(archive, skipsGaps: source.skipsGaps)
+        let listing = ArchiveListing(
+            archive, skipsGaps: source.skipsGaps, isAssessed: foreign != nil)
         opened[source.identity] = (listing, foreign)
         return listing
     }
