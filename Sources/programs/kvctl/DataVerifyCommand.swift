@@ -2,6 +2,7 @@
 
 import AdminAPI
 import BackupCore
+import ControllerCore
 import DataBackup
 import KVBase
 import MetadataBackup
@@ -59,10 +60,17 @@ extension Command {
         let metadata =
             source.hasMetadata ? try? source.archive.state(at: .newest, now: Clock.now) : nil
         let id = try chooseCluster(in: backup, cluster ?? metadata.map { hex($0.cluster) })
+        let tables = metadata.flatMap { state in
+            state.cluster == id ? try? InheritedMetadata(state.records).tables(asOf: state.at) : nil
+        }
+        func select(_ archive: inout Archive) -> RestoreScope {
+            if let tables { archive.adopt(tables, at: nil) }
+            return .cluster(hasMetadata: tables != nil)
+        }
         defer { RestoreProgress.end() }
         return try failing { () throws(DatabaseError) in
             let result = try backup.archive(of: id).verify(
-                select: { _ in .cluster(hasMetadata: false) }, BackupJob.showProgress)
+                select: select, BackupJob.showProgress)
             return DataVerificationView(result, destination: backup.store.description)
         }
     }
