@@ -171,6 +171,8 @@ package.targets += libraries(
         "MetadataBackup": [
             "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
             "DataBackup",
+            "BackupCore",
+            "ShardCore",
         ],
         "DataBackup": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
