@@ -5,7 +5,7 @@ import OperatorClient
 import RESP
 
 struct TableDescription {
-    /// Never reused within a cluster.
+    /// Never reused within a cluster. Also changes with a swap that is undone.
     let id: String
     let hasLeader: Bool
     let keepsConflicts: Bool
@@ -28,7 +28,7 @@ struct TableDescription {
         guard let id = field("id") else {
             throw Failure(.failure, "protocol error: unexpected response from the router: \(reply)")
         }
-        self.id = id
+        self.id = id + (field("swapped-at").map { "@\($0)" } ?? "")
         hasLeader = field("consistency") != "QUORUM"
         keepsConflicts = field("conflicts") == "KEEP"
     }
