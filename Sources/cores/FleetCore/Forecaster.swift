@@ -122,7 +122,7 @@ public struct Forecaster {
             advice: advice(since: start))
         forecast.add(
             controllers.leaderless,
-            isMended: fleet.isControlled && fleet.controller.repairWait == nil)
+            isRepaired: fleet.isControlled && fleet.controller.repairWait == nil)
         return forecast
     }
 

@@ -47,8 +47,8 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
 }
 
 extension Forecast {
-    /// Takes in what becomes of groups without a leader. `isMended`: somebody replaces what is lost.
-    mutating func add(_ groups: [LeaderlessGroup], isMended: Bool) {
+    /// Takes in what becomes of groups without a leader. `isRepaired`: somebody replaces what is lost.
+    mutating func add(_ groups: [LeaderlessGroup], isRepaired: Bool) {
         guard !groups.isEmpty else { return }
         notes.append("the node statistics exclude replicas of quorum tables")
         var waiting: [LeaderlessGroup] = []
@@ -76,7 +76,7 @@ extension Forecast {
             }
             // Of one that is made whole again nobody knows yet where the next owner is. Filling one
             // takes as many as a read.
-            let next = isMended && stopped == nil ? max(left, group.copies) : left
+            let next = isRepaired && stopped == nil ? max(left, group.copies) : left
             if group.short(of: { max($0.reads, $0.writes) }, owners: next - 1) != nil {
                 for owner in group.owners { single[owner, default: []].append(group.id) }
             }

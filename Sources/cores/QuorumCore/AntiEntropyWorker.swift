@@ -23,7 +23,7 @@ public struct AntiEntropyWorker: Sendable {
         /// Deletes are let go when they are as old as this: writes that are under way are younger.
         public var deleteAge = Nanoseconds.seconds(60)
         /// Keys that are repaired at a time.
-        public var mendingMax = 64
+        public var repairingMax = 64
 
         public init() {}
     }
@@ -31,7 +31,7 @@ public struct AntiEntropyWorker: Sendable {
     public enum Effect: Hashable, Sendable {
         case send(QuorumRequest)
         /// Owners held a key differently.
-        case mended
+        case repaired
         /// All owners have a key that a substitute kept for them.
         case delivered
         /// The placement's newcomer holds what the others do.
@@ -54,7 +54,7 @@ public struct AntiEntropyWorker: Sendable {
         var content: QuorumRequest.Content
         var askedAt: Instant
         /// Of the key that is being repaired.
-        var mending: Bytes?
+        var repairing: Bytes?
     }
 
     private struct KeyRepair {
@@ -72,7 +72,7 @@ public struct AntiEntropyWorker: Sendable {
         var questions: [Question] = []
         /// To be repaired, with the marks that a substitute keeps of them.
         var due: [HintedKey] = []
-        var mending: [KeyRepair] = []
+        var repairing: [KeyRepair] = []
         /// The last key that the substitute looked at; nil: it has not been asked yet, or has told all.
         var lastKept: Bytes?
         /// It keeps nothing more behind that.
@@ -80,7 +80,7 @@ public struct AntiEntropyWorker: Sendable {
 
         /// Whose answers it lacks.
         var missing: [ReplicaID] {
-            if let first = mending.first { return first.operation.missing }
+            if let first = repairing.first { return first.operation.missing }
             return comparison?.waiting ?? round?.waiting ?? []
         }
     }
@@ -181,7 +181,7 @@ public struct AntiEntropyWorker: Sendable {
         if let job, now - job.progressAt > tuning.silenceMax { giveUp(job, now: now) }
         if job == nil { begin(now: now) }
         guard job != nil else { return }
-        for key in (job?.mending ?? []).map(\.kept.key) {
+        for key in (job?.repairing ?? []).map(\.kept.key) {
             step(key, now: now, into: &effects) { operation, _, wanted in
                 operation.tick(now: now, into: &wanted)
             }
@@ -218,8 +218,8 @@ public struct AntiEntropyWorker: Sendable {
         case (.compare(let compared), .parts(let parts)):
             job?.comparison?.answered(compared, parts, by: question.replica)
             forget(question, now: now)
-            if job?.due.isEmpty == true, job?.mending.isEmpty == true {
-                let keys = job?.comparison?.mending ?? []
+            if job?.due.isEmpty == true, job?.repairing.isEmpty == true {
+                let keys = job?.comparison?.repairing ?? []
                 job?.due = keys.map { HintedKey(key: $0, marks: []) }
             }
         case (.kept, .kept(let keys, let end)):
@@ -310,7 +310,7 @@ public struct AntiEntropyWorker: Sendable {
         endRest(now: now)
         while let job {
             repair(now: now, into: &effects)
-            guard self.job?.mending.isEmpty == true, self.job?.due.isEmpty == true else { return }
+            guard self.job?.repairing.isEmpty == true, self.job?.due.isEmpty == true else { return }
             if case .deliver(let substitute) = job.purpose {
                 guard !job.hasAllKept else { return end(job.purpose, into: &effects) }
                 return ask(.kept(after: job.lastKept), [substitute], now: now, into: &effects)
@@ -373,7 +373,8 @@ public struct AntiEntropyWorker: Sendable {
         lastNumber += 1
         job?.questions.append(
             Question(
-                number: lastNumber, replica: replica, content: content, askedAt: now, mending: key))
+                number: lastNumber, replica: replica, content: content, askedAt: now, repairing: key
+            ))
         effects.append(
             .send(
                 QuorumRequest(
@@ -384,15 +385,15 @@ public struct AntiEntropyWorker: Sendable {
     // MARK: Repairing
 
     private mutating func repair(now: Instant, into effects: inout [Effect]) {
-        while job?.mending.count ?? .max < tuning.mendingMax, job?.due.isEmpty == false,
+        while job?.repairing.count ?? .max < tuning.repairingMax, job?.due.isEmpty == false,
             mayGoOn(now: now), let next = job?.due.popLast()
         {
             var members = job?.comparison?.members ?? placement.owners
             if case .deliver(let substitute) = job?.purpose { members.append(substitute) }
             let operation = QuorumOperation(
-                .mend(members), terms: terms, placement: placement, patience: tuning.patience,
+                .repair(members), terms: terms, placement: placement, patience: tuning.patience,
                 deadline: now + tuning.silenceMax, now: now)
-            job?.mending.append(KeyRepair(kept: next, operation: operation))
+            job?.repairing.append(KeyRepair(kept: next, operation: operation))
             step(next.key, now: now, into: &effects) { operation, _, wanted in
                 operation.tick(now: now, into: &wanted)
             }
@@ -402,7 +403,7 @@ public struct AntiEntropyWorker: Sendable {
     private mutating func hear(
         _ reply: KeyReply, to question: Question, now: Instant, into effects: inout [Effect]
     ) {
-        guard let key = question.mending else { return }
+        guard let key = question.repairing else { return }
         let epoch = placement.epoch
         step(key, now: now, into: &effects) { operation, clock, wanted in
             operation.receive(
@@ -417,16 +418,16 @@ public struct AntiEntropyWorker: Sendable {
             inout QuorumOperation, inout QuorumOperation.Clock, inout [QuorumOperation.Effect]
         ) -> Void
     ) {
-        guard let place = job?.mending.firstIndex(where: { $0.kept.key == key }) else { return }
+        guard let place = job?.repairing.firstIndex(where: { $0.kept.key == key }) else { return }
         // Who repairs gives no sequencers.
         var clock = QuorumOperation.Clock(number: .none)
         var wanted: [QuorumOperation.Effect] = []
-        body(&job!.mending[place].operation, &clock, &wanted)
+        body(&job!.repairing[place].operation, &clock, &wanted)
         for effect in wanted {
             switch effect {
             case .send(let request, let replica):
                 send(.key(key, request), to: replica, for: key, now: now, into: &effects)
-            case .finished(.mended): didRepair(key, now: now, into: &effects)
+            case .finished(.repaired): didRepair(key, now: now, into: &effects)
             // Somebody is away: another time.
             case .finished:
                 if let job { giveUp(job, now: now) }
@@ -436,14 +437,14 @@ public struct AntiEntropyWorker: Sendable {
     }
 
     private mutating func didRepair(_ key: Bytes, now: Instant, into effects: inout [Effect]) {
-        guard let place = job?.mending.firstIndex(where: { $0.kept.key == key }),
-            let kept = job?.mending.remove(at: place).kept
+        guard let place = job?.repairing.firstIndex(where: { $0.kept.key == key }),
+            let kept = job?.repairing.remove(at: place).kept
         else { return }
-        job?.questions.removeAll { $0.mending == key }
+        job?.questions.removeAll { $0.repairing == key }
         job?.comparison?.didRepair(key)
         job?.progressAt = now
         guard case .deliver(let substitute) = job?.purpose else {
-            return effects.append(.mended)
+            return effects.append(.repaired)
         }
         effects.append(.delivered)
         // When this gets lost, it tells the key again.

@@ -14,14 +14,14 @@ public struct QuorumOperation: Sendable {
         /// `CONFLICTS KEEP`; nil deletes. The context is what a read gave: `QuorumRecord.marks`.
         case put(Bytes?, context: [Sequencer])
         /// Each of these replicas comes to hold what any of them holds.
-        case mend([ReplicaID])
+        case repair([ReplicaID])
     }
 
     public enum Outcome: Hashable, Sendable {
         /// No record: there is none, or every delete of it is at or below the floor.
         case read(Holding)
         case written(Sequencer)
-        case mended
+        case repaired
         /// Nothing was done.
         case unavailable
         /// A write that some replica may have: it takes effect some time, or never.
@@ -137,7 +137,7 @@ public struct QuorumOperation: Sendable {
         full = []
         if isAnswered {
             phase = .over
-        } else if case .mend = goal {
+        } else if case .repair = goal {
             finish(.unavailable, into: &effects)
             phase = .over
         } else if case .write = goal, phase == .storing {
@@ -254,11 +254,11 @@ public struct QuorumOperation: Sendable {
             else { return }
             let holders = answers.filter { $0.holding.covers(record) }.map(\.replica)
             store(record, heldBy: holders, now: now, into: &effects)
-        case .mend(let members):
+        case .repair(let members):
             guard members.allSatisfy(replicas.contains), let held = mergedAnswers() else { return }
             let holders = answers.filter { $0.holding.record == held.record }.map(\.replica)
             guard let record = held.record, holders.count < members.count else {
-                finish(.mended, into: &effects)
+                finish(.repaired, into: &effects)
                 phase = .over
                 return
             }
@@ -304,9 +304,9 @@ public struct QuorumOperation: Sendable {
             }
             let isKept = placement.substitutes.contains { holders.contains($0) }
             if hasAll || (isAnswered && isKept) { phase = .over }
-        case .mend:
+        case .repair:
             guard hasAll else { return }
-            finish(.mended, into: &effects)
+            finish(.repaired, into: &effects)
             phase = .over
         }
     }
@@ -337,7 +337,7 @@ public struct QuorumOperation: Sendable {
 
     /// Who shall have the record in the end.
     private var targets: [ReplicaID] {
-        if case .mend(let members) = goal { return members }
+        if case .repair(let members) = goal { return members }
         return placement.owners
     }
 
@@ -348,7 +348,7 @@ public struct QuorumOperation: Sendable {
 
     private var mayHaveWritten: Bool {
         switch goal {
-        case .read, .mend: false
+        case .read, .repair: false
         case .write: phase == .storing
         case .put: putter != nil || sequencer != nil
         }
@@ -394,7 +394,7 @@ public struct QuorumOperation: Sendable {
     /// Who gets the record besides, when owners do not answer in time. A read leaves no hints in a strict table.
     private var substitutes: [ReplicaID] {
         switch goal {
-        case .mend: []
+        case .repair: []
         case .read: terms.isSloppy && attempts > 1 ? placement.substitutes : []
         case .write, .put: attempts > 1 ? placement.substitutes : []
         }
@@ -402,7 +402,7 @@ public struct QuorumOperation: Sendable {
 
     /// First as many of the nearest owners as it takes, then all.
     private var questions: [(KeyRequest, ReplicaID)] {
-        if case .mend(let members) = goal {
+        if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }
         }
         let isFirst = attempts == 1
@@ -418,7 +418,7 @@ public struct QuorumOperation: Sendable {
                 switch goal {
                 case .read: !isFirst || replica == asked[0]
                 case .write: false
-                case .put, .mend: true
+                case .put, .repair: true
                 }
             return (.ask(withValues: withValues), replica)
         }

@@ -17,8 +17,8 @@ public struct RangeComparison: Sendable {
     /// The last one is looked at.
     private var ranges: [ComparedRange]
     private var answers: [(replica: ReplicaID, parts: [KeyPart])] = []
-    /// Keys of the last range to be repaired (`QuorumOperation.Goal.mend` with the members).
-    public private(set) var mending: [Bytes] = []
+    /// Keys of the last range to be repaired (`QuorumOperation.Goal.repair` with the members).
+    public private(set) var repairing: [Bytes] = []
 
     public init(of range: KeyRange, members: [ReplicaID]) {
         self.members = members
@@ -26,16 +26,16 @@ public struct RangeComparison: Sendable {
         ranges = [ComparedRange(range: range, bits: 65)]
     }
 
-    public var isOver: Bool { ranges.isEmpty && mending.isEmpty }
+    public var isOver: Bool { ranges.isEmpty && repairing.isEmpty }
 
     /// What to ask those that have not answered yet. Nil while keys are repaired.
-    public var question: ComparedRange? { mending.isEmpty ? ranges.last : nil }
+    public var question: ComparedRange? { repairing.isEmpty ? ranges.last : nil }
 
     public var waiting: [ReplicaID] {
         members.filter { member in !answers.contains { $0.replica == member } }
     }
 
-    public mutating func didRepair(_ key: Bytes) { mending.removeAll { $0 == key } }
+    public mutating func didRepair(_ key: Bytes) { repairing.removeAll { $0 == key } }
 
     public mutating func answered(
         _ compared: ComparedRange, _ parts: [KeyPart], by replica: ReplicaID
@@ -101,7 +101,7 @@ public struct RangeComparison: Sendable {
         while place < keys.count {
             let same = keys[place...].prefix { $0.start == keys[place].start }
             if same.count < members.count || same.contains(where: { $0 != keys[place] }) {
-                mending.append(keys[place].start)
+                repairing.append(keys[place].start)
             }
             place += same.count
         }

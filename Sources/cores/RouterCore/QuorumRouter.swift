@@ -660,7 +660,7 @@ extension QuorumOperation.Goal {
     /// Of what it writes.
     public var byteCount: Int {
         switch self {
-        case .read, .mend: 0
+        case .read, .repair: 0
         case .write(let value): value?.count ?? 0
         case .put(let value, let context):
             (value?.count ?? 0) + Sequencer.byteCount * context.count

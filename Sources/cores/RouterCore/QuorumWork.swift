@@ -157,7 +157,7 @@ enum QuorumWork {
                     .unknownOutcome,
                     cause + "; the write may still take effect"))
         case .refused(let error): .failed(error)
-        case .mended: preconditionFailure("clients cannot send repair requests")
+        case .repaired: preconditionFailure("clients cannot send repair requests")
         }
     }
 

@@ -60,8 +60,8 @@ extension Command {
                         + "authenticate HTTP requests")
             }
             let page = String(path.prefix { $0 != "?" })
-            let proof = identity.proof(of: invocation.has("post") ? "POST" : "GET", page)
-            Terminal.data("Authorization: \(proof)")
+            let header = identity.authorization(for: invocation.has("post") ? "POST" : "GET", page)
+            Terminal.data("Authorization: \(header)")
             return .ok
         }
         var address = name

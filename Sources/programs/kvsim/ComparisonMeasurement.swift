@@ -21,12 +21,12 @@ struct ComparisonMeasurement {
             range.change(count, seed: UInt64(count))
             let began = cpuSeconds()
             let cost = range.compare()
-            guard cost.mended == count else {
-                fail("\(cost.mended) of \(count) keys were repaired")
+            guard cost.repaired == count else {
+                fail("\(cost.repaired) of \(count) keys were repaired")
             }
             row("\(count) differ", Self.text(of: cost) + ", \(tenths(cpuSeconds() - began)) s")
         }
-        guard range.compare().mended == 0 else { fail("replicas still differ after repair") }
+        guard range.compare().repaired == 0 else { fail("replicas still differ after repair") }
     }
 
     private static func text(of cost: LargeRange.Cost) -> String {

@@ -44,7 +44,7 @@ struct NodeMetrics: Sendable {
     /// Of quorum shards.
     let rangeReads: Counter
     let rangeWrites: Counter
-    let rangesMended: Counter
+    let rangesRepaired: Counter
     let hintsDelivered: Counter
     let rangeRounds: Counter
     /// From proposing an entry to its commit.
@@ -181,7 +181,7 @@ struct NodeMetrics: Sendable {
         }
         rangeReads = rangeRequests("read")
         rangeWrites = rangeRequests("write")
-        rangesMended = registry.counter(
+        rangesRepaired = registry.counter(
             "kvnode_mended_keys_total",
             "Keys of quorum tables repaired because their replicas differed.")
         hintsDelivered = registry.counter(

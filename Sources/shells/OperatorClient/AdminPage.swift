@@ -35,7 +35,7 @@ public struct AdminPage: Sendable {
                 "\(server) serves plain HTTP, which \(tlsVariable) forbids; set admin.tls there")
         }
         let scheme = isPlain ? "http://" : "https://"
-        let signature = identity.proof(of: "GET", String(path.prefix { $0 != "?" }))
+        let signature = identity.authorization(for: "GET", String(path.prefix { $0 != "?" }))
         return try fetch(
             scheme + target, deadline, headers: [HTTPHeader("Authorization", signature)],
             authorities: identity.authorities)

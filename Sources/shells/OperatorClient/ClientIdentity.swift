@@ -97,7 +97,7 @@ public struct ClientIdentity: Sendable {
     }
 
     /// The field `Authorization` with which this identity asks an admin server for a page, within a minute.
-    public func proof(of method: String, _ path: String) -> String {
+    public func authorization(for method: String, _ path: String) -> String {
         SignedAuthorization.make(method, path, certificate, key, now: UInt64(time(nil)))
     }
 

@@ -89,7 +89,7 @@ final class ClusterSimulation {
         var duties: [BackupDuty]?
         /// Nothing is stored there since.
         var backupFailsSince: Instant?
-        /// It has lost changes, and the copies that mend that are still to be taken.
+        /// It has lost changes, and the copies that repair that are still to be taken.
         var hasBackupGap = false
         /// Of its replicas; lost when it stops.
         var digests: [ReplicaID: ShardDigest] = [:]

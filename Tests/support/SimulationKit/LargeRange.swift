@@ -1,4 +1,4 @@
-// Three owners of one virtual range with more records than memory has room for: what it costs to find and mend the few
+// Three owners of one virtual range with more records than memory has room for: what it costs to find and repair the few
 // that differ.
 
 import KVBase
@@ -7,12 +7,12 @@ import QuorumCore
 /// Driven by the real keeper. Records are made from their numbers when somebody asks for them; only sums are held, and
 /// what an owner holds differently.
 public struct LargeRange {
-    /// Of one comparison, mending included.
+    /// Of one comparison, repairing included.
     public struct Cost: Sendable {
         public var requests = 0
         /// Of requests and answers, as they are sent.
         public var bytes = 0
-        public var mended = 0
+        public var repaired = 0
     }
 
     private struct Copy {
@@ -70,7 +70,7 @@ public struct LargeRange {
                 for effect in batch {
                     switch effect {
                     case .send(let request): carry(request, &cost, &effects)
-                    case .mended: cost.mended += 1
+                    case .repaired: cost.repaired += 1
                     case .compared: isOver = true
                     case .delivered, .filled: break
                     }

@@ -79,7 +79,7 @@ extension QuorumSimulation {
             report.writes += 1
             if !isFaulty { report.settled += 1 }
         case .unknown: report.unknown += 1
-        case .unavailable, .refused, .mended: break
+        case .unavailable, .refused, .repaired: break
         }
         endOperation(client)
     }

@@ -14,7 +14,7 @@ extension QuorumSimulation {
         var tuning = AntiEntropyWorker.Tuning()
         tuning.patience = .milliseconds(30)
         tuning.silenceMax = .seconds(3)
-        tuning.mendingMax = 4
+        tuning.repairingMax = 4
         // What is under way may be at or below the floor now and then.
         tuning.deleteAge = .milliseconds(20)
         if options.hasUpkeep || !isFaulty {
@@ -89,7 +89,7 @@ extension QuorumSimulation {
         for effect in effects {
             switch effect {
             case .send(let request): send(request, of: place)
-            case .mended: report.mended += 1
+            case .repaired: report.repaired += 1
             case .delivered: report.hints += 1
             case .compared: report.floors += 1
             case .filled:

@@ -68,7 +68,7 @@ public final class QuorumSimulation {
         public var replacements = 0
         public var withdrawals = 0
         public var floors = 0
-        public var mended = 0
+        public var repaired = 0
         public var hints = 0
         public var purged = 0
         public var siblings = 0
@@ -87,7 +87,7 @@ public final class QuorumSimulation {
             replacements += other.replacements
             withdrawals += other.withdrawals
             floors += other.floors
-            mended += other.mended
+            repaired += other.repaired
             hints += other.hints
             purged += other.purged
             siblings += other.siblings

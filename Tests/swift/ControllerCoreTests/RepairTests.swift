@@ -521,7 +521,7 @@ import Testing
         #expect(simulation.controller?.canReplace(in: GroupID(1)) == false)
     }
 
-    @Test func onlyWhatBringsTheLostReplicaBackMends() throws {
+    @Test func onlyWhatBringsTheLostReplicaBackRepairs() throws {
         let simulation = cluster(seed: 21, nodes: 4)
         let group = try #require(simulation.store.durable.groups.first?.group)
         let (moved, lost) = (group.placements[0], group.placements[1])

@@ -85,7 +85,7 @@ import Testing
         var random = SeededRandom(seed: 5)
         /// Of a hundred messages so many are lost.
         var lossPercent: UInt64 = 0
-        var mended = 0
+        var repaired = 0
         var requests = 0
         private var newestDelete = Sequencer.zero
 
@@ -141,7 +141,7 @@ import Testing
         private func carryOut(
             _ effect: AntiEntropyWorker.Effect, _ effects: inout [AntiEntropyWorker.Effect]
         ) {
-            if effect == .mended { mended += 1 }
+            if effect == .repaired { repaired += 1 }
             if case .send = effect { requests += 1 }
             guard case .send(let request) = effect, !random.chance(lossPercent, in: 100) else {
                 return
@@ -170,7 +170,7 @@ import Testing
     private func key(_ number: Int) -> Bytes { Bytes("key-\(number)".utf8) }
 
     @Test(arguments: [0, 20] as [UInt64])
-    func whatOwnersHoldDifferentlyIsMended(lossPercent: UInt64) {
+    func whatOwnersHoldDifferentlyIsRepaired(lossPercent: UInt64) {
         let world = World()
         world.lossPercent = lossPercent
         for number in 0..<600 {
@@ -185,8 +185,8 @@ import Testing
         #expect(world.records(1) == world.records(2))
         #expect(world.records(1) == world.records(3))
         #expect(world.records(3)[key(200)]?.newest.time == 11)
-        #expect(world.mended >= 30)
-        if lossPercent == 0 { #expect(world.mended == 30) }
+        #expect(world.repaired >= 30)
+        if lossPercent == 0 { #expect(world.repaired == 30) }
     }
 
     @Test func deletesAreForgottenWhenAllOwnersHadThem() {
@@ -274,7 +274,7 @@ import Testing
         #expect(world.keeper.isFilled && world.records(4) == world.records(1))
         let resumes = interruption == .keeperLost || interruption == .recordLost
         #expect(world.hosts[new]?.copied == (resumes ? total - page : total))
-        #expect(world.mended == (interruption == .recordLost ? 1 : 0))
+        #expect(world.repaired == (interruption == .recordLost ? 1 : 0))
     }
 
     @Test func theCursorIsStoredAndPassesNoGap() throws {
@@ -355,7 +355,7 @@ import Testing
         #expect(records.count == 5_000)
         #expect(records.values.count { $0.values.isEmpty } == 50)
         #expect(records[key(60)]?.newest.time == 12 && records[key(200)]?.newest.time == 10)
-        // Twice five pages to read, five to store; what the sources hold differently is mended key by key.
+        // Twice five pages to read, five to store; what the sources hold differently is repaired key by key.
         if lossPercent == 0 { #expect(world.requests < 2_000, "\(world.requests)") }
         world.place(world.placement.switched())
         #expect(!world.keeper.isFilled)
@@ -397,7 +397,7 @@ import Testing
         #expect(world.records(2).count == 100 && world.keeper.silent == [ReplicaID(3)])
     }
 
-    /// Clients go first: nothing is copied or mended before the pace allows it.
+    /// Clients go first: nothing is copied or repaired before the pace allows it.
     @Test func copiesRestWhenTheyAreTold() {
         let world = World()
         for number in 0..<100 { world.write(key(number), [1], at: 10, on: [1, 2]) }

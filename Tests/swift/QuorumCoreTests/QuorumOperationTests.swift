@@ -227,12 +227,12 @@ private struct Bench {
 
     @Test func mendingGivesEveryMemberTheNewest() {
         let members = (1...3).map { ReplicaID(UInt32($0)) }
-        var bench = Bench(.mend(members))
+        var bench = Bench(.repair(members))
         bench.held = [old, nil, new, nil]
         bench.tick()
         bench.answer(1, 2, 3)
         bench.answer(1, 2)
-        #expect(bench.outcomes == [.mended])
+        #expect(bench.outcomes == [.repaired])
         #expect(bench.held == [new, new, new, nil])
     }
 

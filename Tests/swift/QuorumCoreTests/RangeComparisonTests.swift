@@ -78,7 +78,7 @@ private struct Copy {
         return copy
     }
 
-    /// The keys that it wants mended, and how many parts the replicas sent for that.
+    /// The keys that it wants repaired, and how many parts the replicas sent for that.
     private static func compare(_ copies: [Copy]) throws -> (keys: [Bytes], parts: Int) {
         let members = copies.indices.map { ReplicaID(UInt32($0 + 1)) }
         var comparison = RangeComparison(of: .all, members: members)
@@ -91,7 +91,7 @@ private struct Copy {
                 count += parts.count
                 comparison.answered(question, parts, by: member)
             }
-            for key in comparison.mending {
+            for key in comparison.repairing {
                 keys.append(key)
                 comparison.didRepair(key)
             }

@@ -6,14 +6,14 @@ import Testing
     @Test func bytesGrowWithTheDifferenceAndNotWithTheRange() {
         var range = LargeRange(records: 200_000)
         let nothing = range.compare()
-        #expect(nothing.mended == 0 && nothing.requests == 3)
+        #expect(nothing.repaired == 0 && nothing.requests == 3)
         range.change(20, seed: 1)
         let few = range.compare()
-        #expect(few.mended == 20)
+        #expect(few.repaired == 20)
         range.change(100, seed: 2)
         let more = range.compare()
-        #expect(more.mended == 100)
-        #expect(range.compare().mended == 0)
+        #expect(more.repaired == 100)
+        #expect(range.compare().repaired == 0)
         // The keys of all records alone would be 2.4 MB for each owner.
         #expect(few.bytes < 20 * 10_000, "\(few.bytes)")
         #expect(more.bytes < 100 * 10_000, "\(more.bytes)")

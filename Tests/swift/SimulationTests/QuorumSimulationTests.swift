@@ -23,7 +23,7 @@ import Testing
         #expect(total.replacements > 10, "\(total)")
         #expect(total.floors > 100, "\(total)")
         // New owners get most of what they lack in pages.
-        #expect(total.mended > 30, "\(total)")
+        #expect(total.repaired > 30, "\(total)")
         #expect(total.hints > 50, "\(total)")
         #expect(total.purged > 100, "\(total)")
         #expect(total.siblings > 50, "\(total)")

@@ -93,7 +93,7 @@ struct Reconciliation {
                 continue
             }
             if table.state == .active {
-                mend(shard, table.partitioning)
+                repair(shard, table.partitioning)
             } else if table.id < firstNewTable {
                 // The command may have been confirmed by those that are lost.
                 wait = "table \(table.name) is still being created"
@@ -131,7 +131,7 @@ struct Reconciliation {
 
     // MARK: Shards that their group lacks
 
-    private mutating func mend(_ shard: Shard, _ partitioning: Partitioning) {
+    private mutating func repair(_ shard: Shard, _ partitioning: Partitioning) {
         if let record = cluster.operations.working(on: shard.id)?.record,
             record.work?.moving == shard.id
                 || [.forming, .splitting, .merging].contains(record.step)

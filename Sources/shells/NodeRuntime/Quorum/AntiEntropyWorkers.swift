@@ -196,7 +196,7 @@ final class AntiEntropyWorkers {
                 let held = kept[shard].flatMap { node.ranges[$0.replica]?.store.ranges?[shard] }
                 node.send(request, to: held.flatMap { node.home(of: request.replica, $0) })
             case .delivered: node.metrics.hintsDelivered.increment()
-            case .mended: node.metrics.rangesMended.increment()
+            case .repaired: node.metrics.rangesRepaired.increment()
             case .filled, .compared: node.metrics.rangeRounds.increment()
             }
         }

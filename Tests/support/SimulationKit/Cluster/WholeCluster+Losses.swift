@@ -1,4 +1,4 @@
-// What a cluster that has come to rest must get over: it must mend what is really gone, as far as there is room.
+// What a cluster that has come to rest must get over: it must repair what is really gone, as far as there is room.
 
 import ControllerCore
 import KVBase
@@ -11,7 +11,7 @@ extension WholeCluster {
         pass(.seconds(1))
     }
 
-    /// What cannot be mended is said once. Said again and again, it pushes all else out of `kvctl why`.
+    /// What cannot be repaired is said once. Said again and again, it pushes all else out of `kvctl why`.
     func idle() {
         // Replicas may still be evened out, one by one. If that has no end, it is found below.
         for _ in 0..<6 {
