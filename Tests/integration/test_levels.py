@@ -195,12 +195,12 @@ def test_a_later_form_of_an_identity_is_left_alone(tmp_path):
 
 
 def test_a_backup_of_a_later_version_is_named(tmp_path):
-    head = b"RKBBKP02" + struct.pack("<BQQQQQI", 1, CLUSTER, 1, 1, 1, 0, 0)
+    head = b"RKBBKP03" + struct.pack("<BQQQQQI", 1, CLUSTER, 1, 1, 1, 0, 0)
     (tmp_path / f"snapshot-{1:016x}-{1:016x}.rkb").write_bytes(sealed(head))
     for question in ("show", "verify"):
         result = run("kvctl", "backup", question, "--from", tmp_path)
         assert result.returncode == EXIT_CONFIGURATION, result
-        assert "was written by a later version, in format 2" in result.stderr
+        assert "was written by a later version, in format 3" in result.stderr
 
 
 @pytest.mark.skipif(ETCD is None, reason="etcd is not installed (see: make deps)")

@@ -93,8 +93,8 @@ def test_the_unit_hands_over_every_secret():
     rows = dict((name, setting)
                 for files, setting in re.findall(r"^\| (`kv.*`) \| `([a-z.]+)` \|", page, re.M)
                 for name in re.findall(r"`(.*?)`", files))
-    own = {"kvnode": {"data.backup.key"}, "kvrouter": {"auth.password"},
-           "kvcontrollerd": {"data.backup.key", "etcd.key", "etcd.password.file", "security.seal"}}
+    own = {"kvnode": {"backup.key", "data.backup.key"}, "kvrouter": {"auth.password"},
+           "kvcontrollerd": {"backup.key", "data.backup.key", "etcd.key", "etcd.password.file", "security.seal"}}
     for program, service in SERVICES.items():
         unit = dotted(UNITS / service)
         told = re.findall(r"^  --([a-z-]+) .*\n +.*\[credential\]", run(program, "--help").stdout, re.M)

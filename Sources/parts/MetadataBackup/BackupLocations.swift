@@ -13,14 +13,18 @@ public struct BackupLocations: Hashable, Sendable {
     /// Only lists objects. A location without any backup counts as an empty metadata backup, and one
     /// that has lost half of a `BackupLayout` still has both, so that reading them reports the loss.
     public init(at location: String, credentials: String?) throws(DatabaseError) {
+        // Each new store may run a credential_process.
+        var stores: [String: any ObjectStore] = [:]
         func names(in place: String, prefix: String = "") throws(DatabaseError) -> [String] {
             if !place.hasPrefix("s3://"), access(place + "/", F_OK) != 0,
                 errno == ENOENT || errno == ENOTDIR
             {
                 return []
             }
-            return try ObjectStoreLocation.open(place, credentials: credentials)
-                .list(prefix: prefix, after: "")
+            if let store = stores[place] { return try store.list(prefix: prefix, after: "") }
+            let store = try ObjectStoreLocation.open(place, credentials: credentials)
+            stores[place] = store
+            return try store.list(prefix: prefix, after: "")
         }
         func lastMetadataWrite(in place: String) throws(DatabaseError) -> UInt64? {
             let found = try names(in: place, prefix: "snapshot-") + names(in: place, prefix: "log-")

@@ -207,7 +207,9 @@ groups:
           runbook_url: "{{ $externalLabels.runbooks }}/KVBackupDamaged.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVDataBackupBehind
-        expr: max without (instance) (kv_data_backup_risk_seconds) > 2
+        expr: >-
+          max without (instance) (kv_data_backup_risk_seconds > 2
+            unless kv_data_backup_risk_seconds <= kv_data_backup_objective_seconds)
         for: 1m
         labels:
           severity: warning

@@ -502,6 +502,30 @@ tests:
       - expr: 'ALERTS{alertname="KVDataBackupBehind", alertstate="firing"}'
         eval_time: 5m
         exp_samples: []
+  - name: KVDataBackupBehind is quiet within the upload interval
+    interval: 1m
+    input_series:
+      - series: 'kv_data_backup_risk_seconds{job="kvcontrollerd", instance="controller-1"}'
+        values: '30x9'
+      - series: 'kv_data_backup_objective_seconds{job="kvcontrollerd", instance="controller-1"}'
+        values: '31x9'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVDataBackupBehind", alertstate="firing"}'
+        eval_time: 5m
+        exp_samples: []
+  - name: KVDataBackupBehind fires beyond the upload interval
+    interval: 1m
+    input_series:
+      - series: 'kv_data_backup_risk_seconds{job="kvcontrollerd", instance="controller-1"}'
+        values: '32x9'
+      - series: 'kv_data_backup_objective_seconds{job="kvcontrollerd", instance="controller-1"}'
+        values: '31x9'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVDataBackupBehind", alertstate="firing"}'
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVDataBackupBehind", alertstate="firing", severity="warning", job="kvcontrollerd"}'
+            value: 1
   - name: KVDataBackupGap fires
     interval: 1m
     input_series:
