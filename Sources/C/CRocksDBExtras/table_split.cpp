@@ -4,7 +4,9 @@
 #include <rocksdb/db.h>
 #include <rocksdb/sst_partitioner.h>
 
+#include <algorithm>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "split_key.h"
@@ -32,14 +34,50 @@ class SplitAtKey final : public rocksdb::SstPartitioner {
     rocksdb::Slice key_;
 };
 
-/// Leaves all other compactions without a partitioner.
+/// Gives a long run of keys with one prefix files of its own. Slices of a new table or replica arrive between two
+/// prefixes, and the file that spans that place has to be rewritten first: this keeps it small.
+class SeparateLongRuns final : public rocksdb::SstPartitioner {
+  public:
+    const char *Name() const override { return "SeparateLongRuns"; }
+
+    rocksdb::PartitionerResult ShouldPartition(const rocksdb::PartitionerRequest &step) override {
+        const uint64_t size = step.current_output_file_size;
+        const bool is_new_file = size < last_size_;
+        last_size_ = size;
+        if (is_new_file) run_start_.reset();
+        const bool ends_run = prefix(*step.prev_user_key) != prefix(*step.current_user_key);
+        if ((ends_run || run_start_) && size - run_start_.value_or(0) >= long_run_bytes) {
+            run_start_.reset();
+            return rocksdb::kRequired;
+        }
+        if (ends_run) run_start_ = size;
+        return rocksdb::kNotRequired;
+    }
+
+    bool CanDoTrivialMove(const rocksdb::Slice &, const rocksdb::Slice &) override { return true; }
+
+  private:
+    /// A node's keys begin with a store ID and a table ID.
+    static constexpr size_t prefix_bytes = 8;
+    /// Also the smallest file that is cut off.
+    static constexpr uint64_t long_run_bytes = 2 << 20;
+
+    static rocksdb::Slice prefix(const rocksdb::Slice &key) {
+        return {key.data(), std::min(key.size(), prefix_bytes)};
+    }
+
+    /// The offset of the current run, if the file began with another one.
+    std::optional<uint64_t> run_start_;
+    uint64_t last_size_ = 0;
+};
+
 class SplitFactory final : public rocksdb::SstPartitionerFactory {
   public:
     const char *Name() const override { return "SplitFactory"; }
 
     std::unique_ptr<rocksdb::SstPartitioner>
     CreatePartitioner(const rocksdb::SstPartitioner::Context &) const override {
-        if (rangekeeper_split_key == nullptr) return nullptr;
+        if (rangekeeper_split_key == nullptr) return std::make_unique<SeparateLongRuns>();
         return std::make_unique<SplitAtKey>(*rangekeeper_split_key);
     }
 };

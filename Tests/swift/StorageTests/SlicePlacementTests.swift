@@ -66,6 +66,31 @@ import Testing
         #expect(try engine.records().map(\.key) == [[0], [9]])
     }
 
+    @Test func slicesBesideALargeTableDoNotRewriteIt() throws {
+        let engine = try LSMEngine(path: directory.path + "/engine")
+        defer { engine.close() }
+        var random = SeededRandom(seed: 1)
+        let value = (0..<100_000).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+        // Two overlapping files, so that the compaction has to merge them.
+        for parity: UInt8 in 0...1 {
+            var batch = EngineBatch()
+            batch.put([0], [0])
+            batch.put([9], [9])
+            for number: UInt8 in 0..<25 {
+                batch.put(Bytes(repeating: 4, count: 8) + [number, parity], value)
+            }
+            try engine.apply(batch)
+            try engine.checkpoint()
+        }
+        engine.store.compact([KeyRange(start: [0], end: [10])])
+        awaitCompactions(of: engine)
+        let files = Set(engine.store.liveFiles())
+        // The first key with the table's first 2 MiB, the rest of the table, and the last key.
+        #expect(files.count == 3)
+        try engine.ingest(slice(0))
+        #expect(files.isSubset(of: engine.store.liveFiles()) && engine.store.levelZeroFiles == 0)
+    }
+
     @Test func aFullMapLeavesAPrefixAndTheTreeUsable() throws {
         var options = BTreeOptions()
         options.mapBytes = 1 << 20
