@@ -5,7 +5,8 @@ import time
 import pytest
 from conftest import wait_for
 from test_data_backup import BackedUp, text
-from test_slices import total, value
+from test_metrics import value
+from test_slices import total
 from test_split import shown, wait_for_end
 
 pytestmark = [pytest.mark.fault, pytest.mark.extended]

@@ -47,6 +47,7 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
     func estimatesInTheSecondQuarterAreWithinThirtyPercent(trace: Trace) throws {
         let (rates, total) = (CopyRates(), try #require(trace.kilobytes.last) * 1_000)
         var copy = CopyProgress(trace.kind, began: at(trace.began))
+        copy.restoringShards = trace.kind == .restoreTable ? 4 : 0
         var percents: [UInt64] = []
         for (time, kilobytes) in zip(trace.times, trace.kilobytes) {
             let bytes = kilobytes * 1_000
@@ -96,15 +97,19 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
         copy.reach(1_000, now: at(6_000))
         #expect(copy.pace(now: at(6_000))?.isThrottled == true)
         copy.reach(2_000, now: at(12_000))
-        #expect(copy.pace(now: at(12_000))?.isThrottled == false)
+        #expect(copy.pace(now: at(12_000))?.isThrottled == true)
+        copy.reach(3_000, now: at(61_000))
+        #expect(copy.pace(now: at(61_000))?.isThrottled == false)
     }
 
-    @Test func onlyTheLastShardsOfARestoreAreVerifiedAfterItsCopy() {
+    @Test func allVerificationsOfARestoreCountUntilTheRateIncludesThem() {
         var progress = RestoreProgress([2, 3, 4].map { .init(ShardID($0), .taking) })
         progress.begin(.init(ShardID(1), .verifying), now: at(7))
-        #expect(progress.bytesVerifiedLast(of: 400) == 100 && progress.copiedAt == nil)
+        #expect(progress.bytesToVerify(of: 400) == 400 && progress.copiedAt == nil)
+        progress.bytes = 100
+        #expect(progress.bytesToVerify(of: 500) == 100)
         (progress.waiting, progress.bytes) = ([], 300)
-        #expect(progress.bytesVerifiedLast(of: 400) == 100 && progress.copiedAt == at(7))
+        #expect(progress.bytesToVerify(of: 400) == 100 && progress.copiedAt == at(7))
     }
 
     @Test func parallelCopiesEndWithTheSlowest() {

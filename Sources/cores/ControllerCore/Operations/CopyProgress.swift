@@ -16,10 +16,14 @@ public struct CopyProgress: Sendable {
     /// A copy that has not advanced for this long has no rate.
     private static let silenceMax = Nanoseconds.seconds(10)
     private static let spanMin = Nanoseconds.seconds(5)
-    private static let throttleMemory = Nanoseconds.seconds(10)
+    private static let throttleMemory = Nanoseconds.seconds(60)
+    /// Of the slices at the start of a copy.
+    private static let sliceBytesMax: UInt64 = 8 << 20
 
     public private(set) var bytes: UInt64 = 0
     public private(set) var records: UInt64 = 0
+    /// How many shards a restore copies in parallel now.
+    var restoringShards = 0
     /// For how long this controller has seen it run.
     private(set) var runningTime = Nanoseconds.zero
     /// As the one that copies now counts them.
@@ -46,7 +50,7 @@ public struct CopyProgress: Sendable {
     /// A node reports that it holds the copy back.
     mutating func noteThrottled(now: Instant) { throttledAt = now }
 
-    /// Under steady load the reported flag comes and goes, so it is remembered for a while.
+    /// A copy that clients starve of CPU time leaves its rate unused, and stops reporting the flag. So it is remembered.
     private var isThrottled: Bool {
         guard let throttledAt, let advancedAt else { return false }
         return advancedAt - throttledAt <= Self.throttleMemory
@@ -57,12 +61,14 @@ public struct CopyProgress: Sendable {
         switch kind {
         // It waits for a checkpoint, and its pull overlaps with no ingestion.
         case .split, .move, .merge: isThrottled ? 2 : 3
-        // The backup is listed and its first objects are read, too.
-        case .restoreTable, .drill: 4
-        // A new replica reports a slice as soon as it is pulled.
+        // A new replica reports a slice as soon as it is pulled. Restores count `bytesInFlight` instead.
         default: 1
         }
     }
+
+    /// Work that is done but unreported. A restored shard reports a slice once the followers have it, and by then its
+    /// leader has the next one. Over several shards, that is much of a small table.
+    var bytesInFlight: UInt64 { min(first.bytes, Self.sliceBytesMax) * UInt64(restoringShards) }
 
     /// So much is there.
     mutating func reach(_ reached: UInt64, now: Instant) {
@@ -108,7 +114,9 @@ public struct CopyProgress: Sendable {
 
     /// Like `bytesPerSecond`, but available from the first arrival on.
     func pace(now: Instant) -> CopySpeed? {
-        let start = Span(time: Nanoseconds(first.time.count / firstSliceCost), bytes: first.bytes)
+        let start = Span(
+            time: Nanoseconds(first.time.count / firstSliceCost), bytes: first.bytes + bytesInFlight
+        )
         return rate(over: [start, older, newer], now: now).map {
             CopySpeed(
                 bytesPerSecond: $0, recordBytes: bytes(ofRecords: 1),

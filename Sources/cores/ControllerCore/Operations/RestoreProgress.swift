@@ -66,6 +66,9 @@ struct RestoreProgress: Sendable {
     /// That are under way.
     var commands: [UInt64] { underWay.elements.flatMap(\.sent) }
 
+    /// Shards that receive slices now.
+    var copyingCount: Int { underWay.elements.count { $0.phase == .copying } }
+
     var isDone: Bool { waiting.isEmpty && underWay.isEmpty }
 
     /// About when the last copy ended; nil while a shard is still to be copied.
@@ -74,9 +77,11 @@ struct RestoreProgress: Sendable {
         return waiting.isEmpty && isCopied ? parts.map(\.since).max() : nil
     }
 
-    /// How much of `total` is verified after the last copy. Earlier shards are verified while others are copied.
-    func bytesVerifiedLast(of total: UInt64) -> UInt64 {
-        (total - min(total, bytes)).share(
+    /// How much of `total` takes time to verify beyond the measured rate. Once a shard is finished, that rate includes
+    /// the verifications between copies, and only the last ones remain.
+    func bytesToVerify(of total: UInt64) -> UInt64 {
+        guard bytes > 0 else { return total }
+        return (total - min(total, bytes)).share(
             UInt64(underWay.count), of: UInt64(underWay.count + waiting.count))
     }
 

@@ -21,7 +21,8 @@ extension TimeEstimate {
         bytesPerSecond = pace.bytesPerSecond
         // A copy that has passed its total may go on for any time.
         guard copy.bytes <= total else { return }
-        let rest = pace.milliseconds(for: total - copy.bytes)
+        let left = total - copy.bytes
+        let rest = pace.milliseconds(for: left - min(copy.bytesInFlight, left / 2))
         let unreported = copy.unreportedTime(now: now).millisecondsRoundedUp
         milliseconds = rest - min(rest, unreported) + following(pace)
     }
@@ -81,7 +82,7 @@ extension Controller {
             return TimeEstimate()
         }
         let total = expectedBytes(of: status)
-        let verified = tables[work.table]?.quorum == nil ? progress.bytesVerifiedLast(of: total) : 0
+        let verified = tables[work.table]?.quorum == nil ? progress.bytesToVerify(of: total) : 0
         if let since = progress.copiedAt {
             return TimeEstimate(
                 phase: rates.milliseconds(toVerify: verified, copiedAt: last?.pace),

@@ -78,8 +78,8 @@ extension Controller {
         let copied = status.copied
         if let restore = status.record.restore {
             guard status.restore?.copiedAt == nil else { return copied.bytes }
-            // A drill has counted the live table. The size of the backup says little: it is compressed.
-            let records = restore.proofs.reduce(status.expectedRecords) { $0 &+ $1.records }
+            // A drill has counted the live table.
+            let records = restore.proofs.reduce(0) { $0 &+ $1.records }
             return copied.bytes(ofRecords: records) ?? restore.bytes
         }
         guard let work = status.record.work else { return 0 }

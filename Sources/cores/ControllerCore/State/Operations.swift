@@ -34,8 +34,6 @@ public struct OperationStatus: Sendable {
     var newReplica = NewReplicaWatch()
     /// When the new replica is next told its sources.
     var nameSourcesAt = Instant.origin
-    /// `RestoreRequest.recordCount`, if this controller began the restore.
-    var expectedRecords: UInt64 = 0
     /// Who waits until the record is stored.
     var requests: [RequestID] = []
     /// Cancellations that wait until nothing is on its way to the store.
@@ -271,6 +269,7 @@ struct Operations: RecordOwner, Sendable {
     /// Something of its copy has arrived.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
+            status.copied.restoringShards = status.restore?.copyingCount ?? 0
             body(&status.copied)
             let pace = status.copied.pace(now: now) ?? status.lastCopy?.pace
             status.lastCopy = (status.copied.bytes, pace)
