@@ -17,7 +17,7 @@ import WireProtocol
 extension ControllerServer {
     private static let hasNoDataBackup = DatabaseError(
         .refused,
-        "no data backup is configured on this controller: set data-backup.to of "
+        "no data backup is configured on this controller: set backup.destination (or data-backup.to) of "
             + "every controller and node to a shared directory or s3://...")
 
     // MARK: Keeping
@@ -78,7 +78,7 @@ extension ControllerServer {
                     "nodes write a data backup, but the active controller \(settings.core.name) has none configured: old "
                     + "objects are not deleted, and names of new tables are not stored",
                 advice:
-                    "set data-backup.to on every controller to the value that the nodes use, and restart it"
+                    "give every controller the backup settings of the nodes, and restart it"
             )
         }
         // A new cluster comes to its level by itself, and until then there is nothing to be done.

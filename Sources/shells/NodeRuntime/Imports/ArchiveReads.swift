@@ -74,7 +74,7 @@ final class ArchiveReads {
     func problem(of shard: ShardID) -> String {
         guard node.settings.dataBackup != nil || node.level >= .sixth else {
             return
-                "node \(node.settings.name) cannot restore the records: data-backup.to is not set on it"
+                "node \(node.settings.name) cannot restore the records: backup.destination or data-backup.to is not set on it"
         }
         return retries(of: shard)?.problem ?? ""
     }
