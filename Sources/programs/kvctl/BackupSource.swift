@@ -26,7 +26,7 @@ struct BackupSource {
         .option("from", "PLACE", "read the backup directly from this directory or s3:// URL"),
         .option(
             "credentials", "FILE",
-            "S3 credentials file (aws_access_key_id, aws_secret_access_key); default: the environment"
+            "S3 credentials file (access keys or credential_process); default: the environment"
         ),
         .option("key", "FILE", "encryption key file of the backup (the daemons' backup.key)"),
     ]

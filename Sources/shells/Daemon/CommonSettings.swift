@@ -60,12 +60,12 @@ public enum CommonSettings {
             "backup.destination", .string,
             help:
                 "Enables the continuous backup of data and metadata: an existing shared directory, or"
-                + " s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The same for all nodes"
-                + " and controllers."),
+                + " s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE&addressing=virtual."
+                + " The same for all nodes and controllers."),
         Setting(
             "backup.credentials", .path,
             help:
-                "File with aws_access_key_id and aws_secret_access_key; without it "
+                "File with S3 access keys or a credential_process; without it "
                 + "$CREDENTIALS_DIRECTORY/backup, the environment, or ~/.aws/credentials."),
         Setting(
             "backup.key", .path, credential: true,
@@ -81,7 +81,7 @@ public enum CommonSettings {
         Setting(
             "data-backup.credentials", .path,
             help:
-                "File with aws_access_key_id and aws_secret_access_key; without it "
+                "File with S3 access keys or a credential_process; without it "
                 + "$CREDENTIALS_DIRECTORY/backup, the environment, or ~/.aws/credentials."),
         Setting(
             "data-backup.key", .path, credential: true,

@@ -197,7 +197,7 @@ extension Controller {
     private mutating func tellDuties(_ changed: Set<NodeID>, now: Instant) {
         let isAwaited =
             operations.open.contains {
-                [.backupData, .drill, .restoreTable].contains($0.record.kind)
+                [.backupData, .drill, .restoreTable].contains($0.record.kind) && !$0.record.isPaused
             }
             || dataBackup.elements.contains { $0.isTorn && !$0.isAway }
         let configured = dataBackupInterval

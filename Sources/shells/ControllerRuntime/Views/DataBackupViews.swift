@@ -103,7 +103,7 @@ extension ClusterViews {
 
     /// The uploaders' lag counts only as far as the last inspection of the destination confirms it.
     private func recoveryPoint(_ keeper: DataBackupManager, lagMillis: UInt64) -> UInt64 {
-        guard let summary = keeper.summary, summary.placeProblem == nil,
+        guard let summary = keeper.summary, summary.sharingProblem == nil,
             controller.dataBackupObstacle == nil
         else { return 0 }
         let holes = summary.holes.filter {
@@ -113,7 +113,8 @@ extension ClusterViews {
         let isTorn = controller.dataBackup.elements.contains { $0.isTorn && !$0.group.isStream }
         guard !isTorn || !holes.isEmpty else { return 0 }
         let clock = EventLoop.wallClockNanoseconds() / 1_000_000
-        return holes.reduce(clock - min(clock, lagMillis)) { min($0, $1.known.time / 1_000_000) }
+        let uploaded = min(clock - min(clock, lagMillis), keeper.problem == nil ? .max : summary.at)
+        return holes.reduce(uploaded) { min($0, $1.known.time / 1_000_000) }
     }
 
     /// `holes`: as the newest look at the backup found them.
