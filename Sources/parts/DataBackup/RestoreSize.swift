@@ -3,6 +3,7 @@
 import BackupCore
 import KVBase
 import NodeCore
+import ObjectStore
 import ShardCore
 
 /// The catalog has only compressed sizes, so the block indexes of a sample of objects are read.
@@ -14,6 +15,15 @@ public struct RestoreSize {
         let rows: UInt64
         /// The keys that are read.
         var ranges: [KeyRange] = []
+
+        func bytes(in archive: DataArchive) throws(DatabaseError) -> Int {
+            let object = try archive.object(name, in: archive.store)
+            let overhead = table.isStream ? RestoreSize.streamRowOverhead : RestoreSize.rowOverhead
+            return Set(ranges.flatMap { object.blocks(of: table, in: $0) }).map {
+                object.blocks[$0]
+            }
+            .reduce(0) { $0 + max(0, Int($1.plainBytes) - Int($1.rows) * overhead) }
+        }
     }
 
     /// Each costs a request to the store.
@@ -43,15 +53,14 @@ public struct RestoreSize {
     /// Estimates the bytes of keys and values, counting every stored version. Nil if an object cannot be read.
     public func bytes(in archive: DataArchive) -> UInt64? {
         var total = 0.0
-        for (extent, weight) in sample {
-            guard let object = try? archive.object(extent.name, in: archive.store) else {
-                return nil
+        do throws(DatabaseError) {
+            try archive.store.pool.forEach(sample) { (item) throws(DatabaseError) in
+                item.weight * Double(try item.extent.bytes(in: archive))
+            } consume: { (_, bytes) throws(DatabaseError) in
+                total += try bytes.get()
             }
-            let overhead = extent.table.isStream ? Self.streamRowOverhead : Self.rowOverhead
-            let wanted = Set(extent.ranges.flatMap { object.blocks(of: extent.table, in: $0) })
-            let bytes = wanted.map { object.blocks[$0] }
-                .reduce(0) { $0 + max(0, Int($1.plainBytes) - Int($1.rows) * overhead) }
-            total += weight * Double(bytes)
+        } catch {
+            return nil
         }
         return UInt64(exactly: total.rounded())
     }
