@@ -163,6 +163,11 @@ private struct ClusterRestore {
             throw Failure(
                 .refused, "the controller is too old to restore from a separate source: upgrade it")
         }
+        if invocation.has("data") {
+            // As in 0.3, a table that exists does not keep the others from being restored.
+            let present = Set(plan.present)
+            plan.problems.removeAll { present.contains($0.name) }
+        }
         if let metadataProblem {
             plan.problems.append(BackupFindingView(name: "metadata", problem: metadataProblem))
         } else if inherited == nil {

@@ -70,6 +70,20 @@ import Testing
         #expect(order() == .unavailable)
     }
 
+    @Test func theOperationsOfALargeRestoreOutlastTheHistoryLimit() {
+        let records = (UInt32(1)...300).map { id in
+            var record = OperationRecord(
+                id: OperationID(id), kind: .restoreTable, step: .done, group: .none, old: .nowhere,
+                new: .nowhere)
+            record.restore = TableRestore(
+                records: Self.request("t").records, source: "t", table: TableID(id), bytes: 0)
+            return record
+        }
+        var operations = Operations(records, next: 301, now: .origin)
+        #expect(operations.removeOldest(cluster: 1, wallClock: 86_400_000).isEmpty)
+        #expect(operations.removeOldest(cluster: 1, wallClock: 8 * 86_400_000).count == 101)
+    }
+
     @Test func inheritedRevocationsKeepTheirTimes() throws {
         let (anna, bob) = (Identity(.user, "anna"), Identity(.user, "bob"))
         var security = Security()

@@ -47,7 +47,7 @@ extension Controller {
         if let group = change.group { groups.update(group.group.id) { $0.isStoring = true } }
         change.write(into: &transaction)
         if change.record.isFinished {
-            for old in operations.removeOldest() {
+            for old in operations.removeOldest(cluster: cluster, wallClock: wallClock(now)) {
                 transaction.changes.append(.delete(key: StoreKey.operation(old)))
             }
         }

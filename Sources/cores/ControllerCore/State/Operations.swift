@@ -80,6 +80,8 @@ public struct OperationStatus: Sendable {
 struct Operations: RecordOwner, Sendable {
     /// That ended and are kept for operators.
     private static let finishedMax = 200
+    /// In milliseconds. A site restore has an operation per table, by which kvctl awaits and resumes it.
+    private static let siteRestoreMemory: UInt64 = 7 * 86_400_000
 
     /// Those included that were never stored yet.
     private(set) var records = SortedRecords<OperationID, OperationStatus>()
@@ -207,9 +209,21 @@ struct Operations: RecordOwner, Sendable {
     }
 
     /// Forgets those that ended longest ago, so that there is room for one more.
-    mutating func removeOldest() -> [OperationID] {
-        let finished = elements.filter(\.record.isFinished).map(\.record.id)
-        let surplus = Array(finished.dropLast(Self.finishedMax - 1))
+    mutating func removeOldest(cluster: UInt64, wallClock: UInt64) -> [OperationID] {
+        var (finished, siteRestores) = ([OperationID](), [OperationID]())
+        for status in elements where status.record.isFinished {
+            if let source = status.record.restore?.records.cluster, source != cluster,
+                wallClock < status.record.endedAt + Self.siteRestoreMemory
+            {
+                siteRestores.append(status.record.id)
+            } else {
+                finished.append(status.record.id)
+            }
+        }
+        let expired =
+            finished.dropLast(Self.finishedMax - 1) + siteRestores.dropLast(Limits.tablesMax)
+        // They are deleted in one transaction.
+        let surplus = Array(expired.prefix(Self.finishedMax))
         for id in surplus { records.remove(id) }
         return surplus
     }

@@ -181,12 +181,22 @@ final class SiteRestores {
             return
         }
         server.step(.restoreSource(.endProbe(job)))
-        jobs.end(
-            job,
-            Result { () throws(DatabaseError) in
-                for probe in probes { try Self.check(probe) }
-                return JSONValue(encoding: try rehearse(job, plan, arguments))
-            })
+        guard let controller = server.controller, controller.isActing else {
+            return jobs.end(job, .failure(server.notActing))
+        }
+        let needsAdmin =
+            arguments.from != nil || arguments.replaceKeys == true || plan.usesCallersNames
+        // Thousands of tables take too long for the event loop.
+        threads?.run("plan-restore") { [now = server.loop.now] () throws(DatabaseError) in
+            for probe in probes { try Self.check(probe) }
+            return Self.rehearse(plan, arguments, on: controller, now: now)
+        } _: { [unowned self] result in
+            if case .success(let found) = result {
+                plans[job] = Planned(
+                    requests: found.requests, needsAdmin: needsAdmin, usedAt: server.loop.now)
+            }
+            jobs.end(job, result.map { $0.view })
+        }
     }
 
     private static func check(_ probe: RestoreSources.Probe) throws(DatabaseError) {
@@ -202,12 +212,10 @@ final class SiteRestores {
         )
     }
 
-    private func rehearse(
-        _ job: UInt64, _ plan: SitePlan, _ arguments: API.PlanClusterRestore
-    ) throws(DatabaseError) -> ClusterRestoreView {
-        guard let controller = server.controller, controller.isActing else {
-            throw server.notActing
-        }
+    private static func rehearse(
+        _ plan: SitePlan, _ arguments: API.PlanClusterRestore, on controller: Controller,
+        now: Instant
+    ) -> (requests: [RestoreRequest], view: JSONValue) {
         var view = ClusterRestoreView(
             cluster: hex(plan.source.cluster), newest: plan.newest.time / 1_000_000, tables: [],
             problems: plan.problems.map { BackupFindingView(name: $0.table, problem: $0.problem) })
@@ -218,14 +226,11 @@ final class SiteRestores {
         {
             // First, so that little time passes after the caller has found it empty.
             requests.insert(requests.remove(at: index), at: 0)
-            requests[0].replaces =
-                controller.tables.elements.first {
-                    $0.name == Table.ofNames && $0.state == .active
-                }?
-                .id
+            let active = controller.tables.elements.filter { $0.state == .active }
+            requests[0].replaces = active.first { $0.name == Table.ofNames }?.id
         }
         let settings = (arguments.settings ?? []).map { (name: $0.name, value: $0.value) }
-        var rehearsal = RestoreRehearsal(controller, settings: settings, now: server.loop.now)
+        var rehearsal = RestoreRehearsal(controller, settings: settings, now: now)
         for request in requests {
             let name = request.source.name
             switch rehearsal.start(request) {
@@ -242,9 +247,6 @@ final class SiteRestores {
             }
             view.tables.append(RestorePlanView(request, seconds: nil))
         }
-        let needsAdmin =
-            arguments.from != nil || arguments.replaceKeys == true || plan.usesCallersNames
-        plans[job] = Planned(requests: requests, needsAdmin: needsAdmin, usedAt: server.loop.now)
-        return view
+        return (requests, JSONValue(encoding: view))
     }
 }
