@@ -11,7 +11,7 @@ from test_access_cluster import Session, add_user, do
 from test_data_backup import text
 from test_security import Person
 
-FAILURE, REFUSED = 1, 7
+FAILURE, UNHEALTHY, REFUSED = 1, 5, 7
 MARKER = "kvctl:incomplete-import"
 BINARY = bytes(range(256))
 #: In the year 2100, in Unix milliseconds.
@@ -109,6 +109,7 @@ def test_export_and_import_preserve_values_and_ttls(cluster, tmp_path):
     assert counts(keys(cluster, *load)) == {"created": 7}
     assert state(client, "copy-a:") == before and client.object("encoding", "copy-a:table") == b"hashtable"
     assert counts(keys(cluster, "import", file, "--match", "a:[ht]*")) == {"kept": 2}
+    assert keys(cluster, "export", "none", file, "--replace")["keys"] == keys(cluster, "import", file)["keys"] == 0
 
 
 def test_restore_keeps_or_replaces_live_keys(cluster):
@@ -171,8 +172,9 @@ def test_tables_with_options_are_left_out_only_on_request(cluster, tmp_path):
     for words in (("export", "f:*", file), ("restore", "f:*", "--at", now(), "--prefix", "old-")):
         result = cluster.kvctl("keys", *words)
         assert result.returncode == REFUSED and "f:spread" in result.stderr and not client.keys("old-f:*"), result
-        result = keys(cluster, *words, "--incomplete")
-        assert (result["keys"], result["omitted"]) == (1, ["f:spread"])
+        result = cluster.kvctl("keys", *words, "--incomplete", "-o", "json")
+        summary = json.loads(result.stdout)
+        assert (result.returncode, summary["keys"], summary["omitted"]) == (UNHEALTHY, 1, ["f:spread"])
 
 
 @pytest.mark.extended
@@ -254,7 +256,7 @@ def test_killed_readers_free_their_places(cluster):
                for _ in range(4)]
     try:
         assert all(reader.stdout.read(1) for reader in readers)
-        assert cluster.kvctl(*export).returncode == 5
+        assert cluster.kvctl(*export).returncode == UNHEALTHY
     finally:
         for reader in readers:
             reader.kill()

@@ -18,7 +18,7 @@ extension Command {
             "at", "TIME|SEQUENCER",
             "read the backup as of a time with its zone (2026-03-01T12:00:00Z), an age (10m) or a sequencer"
         ),
-        .toggle("incomplete", "leave out matching tables that have options, instead of failing"),
+        .toggle("incomplete", "leave out matching tables that have options, and exit 5"),
     ]
 
     static let keyCommands: [Command] = [

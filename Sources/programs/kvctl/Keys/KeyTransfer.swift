@@ -9,6 +9,8 @@ struct KeyTransfer {
     private struct Pass {
         var keys = 0
         var omitted: [String] = []
+
+        var exitCode: ExitCode { omitted.isEmpty ? .ok : .unhealthy }
     }
 
     private static let bufferBytes = 256 << 10
@@ -47,7 +49,7 @@ struct KeyTransfer {
         report(
             pass, isNamed ? "\(Quantity.of(pass.keys, "key")), \(Quantity.bytes(file.bytes))" : nil,
             ["bytes": .integer(Int64(file.bytes))])
-        return .ok
+        return pass.exitCode
     }
 
     /// `checksFirst`: a dry run precedes the writes. `moment`: the recovery point, if the source has one.
@@ -65,12 +67,14 @@ struct KeyTransfer {
                 let state = isDryRun ? "nothing was written" : Self.progress(of: loader, moment())
                 throw Failure(error.code, "\(error.message)\n\(state)")
             }
-            guard pass.keys > 0 else {
+            // An empty file is a valid export, but a pattern that selects nothing is probably a mistake.
+            let isRestore = moment() != nil
+            if pass.keys == 0, pass.omitted.isEmpty, isRestore || invocation.has("match") {
                 throw Failure(
                     .refused,
-                    moment() == nil
-                        ? "the input has no matching key"
-                        : "no key matched the pattern at that time; check the pattern and --at")
+                    isRestore
+                        ? "no key matched the pattern at that time; check the pattern and --at"
+                        : "no key in the input matches --match")
             }
             return (pass, loader.counts)
         }
@@ -85,7 +89,7 @@ struct KeyTransfer {
         json["moment"] = moment().map(JSONValue.string)
         let lead = (isDryRun ? "dry run, " : "") + Quantity.of(pass.keys, "key")
         report(pass, "\(lead): \(Self.text(counts))", json)
-        return .ok
+        return pass.exitCode
     }
 
     private func read(
