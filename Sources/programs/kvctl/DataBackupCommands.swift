@@ -28,7 +28,7 @@ extension Command {
             summary: "list the recovery window of each table, including dropped tables",
             examples: ["data-backup list --dir /tmp/rk", "data-backup list --dir /tmp/rk -o json"],
             run: listDataBackup),
-        dataVerifyCommand,
+        dataVerify,
         Command(
             path: ["data-backup", "drill"],
             summary: "test the backup: restore a table, compare it, and drop the copy",

@@ -10,7 +10,7 @@ import ObjectStore
 import OperatorClient
 
 extension Command {
-    static let dataVerifyCommand = Command(
+    static let dataVerify = Command(
         path: ["data-backup", "verify"],
         summary: "check the data backup for damaged or missing objects",
         details:
