@@ -9,7 +9,7 @@ struct FieldReading {
     /// September 2001. Smaller numbers are Unix seconds, durations, or 0 for "never".
     static let deadlineMin: UInt64 = 1_000_000_000_000
     /// The latest expiry time that a table accepts, in Unix milliseconds.
-    private static let deadlineMax: UInt64 = (1 << 46) - 1
+    static let deadlineMax: UInt64 = (1 << 46) - 1
 
     let options: ReadingOptions
     let line: Int

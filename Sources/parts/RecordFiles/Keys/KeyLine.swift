@@ -47,11 +47,8 @@ struct KeyLineParser {
     private static let keyMembers = ["key", "type", "value", "fields", "expires", "more"]
         .map { Bytes($0.utf8) }
     private static let fieldMembers = ["field", "value", "expires"].map { Bytes($0.utf8) }
-    /// The latest expiry times that routers accept.
+    /// The latest expiry time of a key that routers accept.
     private static let keyExpiryMax = UInt64(Int64.max)
-    private static let fieldExpiryMax: UInt64 = (1 << 46) - 1
-    /// Earlier ones (before March 1973) are seconds or durations, and would discard the key as expired.
-    private static let expiryMin: UInt64 = 100_000_000_000
 
     let text: Bytes
     let line: Int
@@ -131,7 +128,7 @@ struct KeyLineParser {
             let field = KeyEntry.Field(
                 name: try bytes(found[0], "field", max: Limits.keyBytesMax, in: start),
                 value: try bytes(found[1], "value", max: Limits.valueBytesMax, in: start),
-                expires: try expiry(found[2], max: Self.fieldExpiryMax))
+                expires: try expiry(found[2], max: FieldReading.deadlineMax))
             guard names.insert(field.name).inserted else { throw problem(start, "duplicate field") }
             fields.append(field)
         }
@@ -174,11 +171,11 @@ struct KeyLineParser {
 
     private func expiry(_ member: Member?, max: UInt64) throws(FileProblem) -> UInt64? {
         guard let member else { return nil }
-        guard let time = literal(member).flatMap({ UInt64($0) }), Self.expiryMin...max ~= time
-        else {
+        let min = FieldReading.deadlineMin
+        guard let time = literal(member).flatMap({ UInt64($0) }), min...max ~= time else {
             throw problem(
                 member.place,
-                "'expires' must be a Unix time in milliseconds, from \(Self.expiryMin) to \(max)")
+                "'expires' must be a Unix time in milliseconds, from \(min) to \(max)")
         }
         return time
     }

@@ -9,6 +9,8 @@ struct TableDescription {
     let id: String
     let hasLeader: Bool
     let keepsConflicts: Bool
+    /// It differs from the tables that Redis commands create.
+    let hasOptions: Bool
 
     /// Nil if there is no such table.
     init?(of name: Bytes, at router: RouterConnection, deadline: Deadline) throws(Failure) {
@@ -19,6 +21,11 @@ struct TableDescription {
             guard LegacyText.isMissingTable(error.message) else { throw Failure(error) }
             return nil
         }
+        try self.init(reply)
+    }
+
+    /// From the reply to KV.DESCRIBE.
+    init(_ reply: RESPReply) throws(Failure) {
         // Alternating names and values.
         let fields = reply.elements ?? []
         func field(_ name: String) -> String? {
@@ -31,5 +38,7 @@ struct TableDescription {
         self.id = id + (field("swapped-at").map { "@\($0)" } ?? "")
         hasLeader = field("consistency") != "QUORUM"
         keepsConflicts = field("conflicts") == "KEEP"
+        let defaults = ["partition": "RANGE", "engine": "LSM", "acks": "MAJORITY"]
+        hasOptions = defaults.contains { field($0.key)?.uppercased() ?? $0.value != $0.value }
     }
 }

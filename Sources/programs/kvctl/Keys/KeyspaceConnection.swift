@@ -180,25 +180,14 @@ final class KeyspaceConnection {
         }
     }
 
-    /// `hasOptions`: it differs from the tables that Redis commands create. Nil if there is no such table.
-    func describe(table: Bytes) throws(Failure) -> (id: String, hasOptions: Bool)? {
+    /// Nil if there is no such table.
+    func describe(table: Bytes) throws(Failure) -> TableDescription? {
         let reply = try replies(to: [redis("KV.DESCRIBE") + [table]])[0]
         if case .error(let message) = reply {
             guard LegacyText.isMissingTable(message) else { throw Failure(key: table, message) }
             return nil
         }
-        let words = (reply.elements ?? []).map { $0.text?.lowercased() ?? "" }
-        var options: [String: String] = [:]
-        for index in stride(from: 1, to: words.count, by: 2) {
-            options[words[index - 1]] = words[index]
-        }
-        guard let id = options["id"] else { throw Failure(unexpectedReplyTo: "KV.DESCRIBE") }
-        let defaults = ["partition": "range", "engine": "lsm", "acks": "majority"]
-        // The time of the last swap reveals one that was undone.
-        return (
-            "\(id)/\(options["swapped-at"] ?? "")",
-            defaults.contains { options[$0.key, default: $0.value] != $0.value }
-        )
+        return try TableDescription(reply)
     }
 
     /// A page of fields, without their TTLs. The cursor is nil before the first page and after the last.
