@@ -109,20 +109,29 @@ extension DataArchive {
         surplus += try strays(archive)
         var gone: Set<String> = []
         defer { archive.forget(gone) }
-        try delete(surplus, noting: &gone)
+        try delete(surplus, of: archive, noting: &gone)
         return surplus.count - gone.count
     }
 
     /// Deletions that are in progress when one fails are still added to `gone`. Otherwise the
     /// catalogue would report their objects as missing.
-    private func delete(_ names: [String], noting gone: inout Set<String>) throws(DatabaseError) {
+    private func delete(_ names: [String], of archive: Archive, noting gone: inout Set<String>)
+        throws(DatabaseError)
+    {
         let isStopped = Atomic(false)
         var refusals = 0
         var failure: DatabaseError?
-        // Parts go last, so that a crash leaves no fold without its parts.
+        // Parts go last, so that neither a crash nor a refusal leaves a fold without its parts.
         let phases = Dictionary(grouping: names) { ObjectID($0)?.kind == .part }
-        for phase in [phases[false], phases[true]] {
-            try store.pool.forEach(phase ?? []) { (name) throws(DatabaseError) -> Bool in
+        for isParts in [false, true] {
+            var phase = phases[isParts] ?? []
+            if isParts {
+                let left = Set(phases[false] ?? []).subtracting(gone)
+                let held = Set(
+                    archive.sets.filter { left.contains($0.name) }.flatMap(\.parts).map(\.name))
+                phase.removeAll(where: held.contains)
+            }
+            try store.pool.forEach(phase) { (name) throws(DatabaseError) -> Bool in
                 guard !isStopped.load(ordering: .relaxed) else { return false }
                 try self.store.delete(name)
                 return true

@@ -116,7 +116,10 @@ struct CredentialProcess: Hashable {
             close(ends[0])
             let hint =
                 error == EACCES ? " (under systemd, add it and its interpreter to ExecPaths=)" : ""
-            throw failure("cannot start: \(String(cString: strerror(error)))\(hint)")
+            var problem = failure("cannot start: \(String(cString: strerror(error)))\(hint)")
+            // Retries cannot help with these.
+            if [ENOENT, EACCES, ENOEXEC].contains(error) { problem.code = .refused }
+            throw problem
         }
         return (pid, ends[0])
     }

@@ -17,7 +17,7 @@ private final class Bucket: ObjectStore {
     struct State {
         var objects: [String: Bytes] = [:]
         var archived: Set<String> = []
-        var undeletable = ""
+        var undeletable: [String: ErrorCode] = [:]
         var latencyMicroseconds: UInt32 = 0
         var sequential = 0
         var concurrent = 0
@@ -70,8 +70,8 @@ private final class Bucket: ObjectStore {
     }
 
     func delete(_ name: String) throws(DatabaseError) {
-        guard state.withLock({ $0.undeletable != name }) else {
-            throw DatabaseError(.unavailable, "busy")
+        if let code = state.withLock({ $0.undeletable[name] }) {
+            throw DatabaseError(code, "cannot delete")
         }
         request { $0.objects[name] = nil }
     }
@@ -159,12 +159,23 @@ private struct Fleet {
         #expect(fleet.unfolded == [name])
     }
 
+    @Test func aLockedFoldKeepsItsParts() throws {
+        let fleet = Fleet()
+        try fleet.upload(seconds: 0..<1)
+        _ = try fleet.round(at: 700)
+        var known = try fleet.archive.load()
+        let fold = known.sets[0]
+        fleet.bucket.state.withLock { $0.undeletable = [fold.name: .refused] }
+        #expect(try fleet.archive.deleteSurplus(&known, before: .highest) == 1 + fold.parts.count)
+        #expect(known.sets == [fold])
+    }
+
     @Test func deletionsBesideAFailedOneAreRecorded() throws {
         let fleet = Fleet()
         try fleet.upload(seconds: 0..<1)
         _ = try fleet.round(at: 1)
         let name = fleet.unfolded[20]
-        fleet.bucket.state.withLock { $0.undeletable = name }
+        fleet.bucket.state.withLock { $0.undeletable = [name: .unavailable] }
         #expect(throws: DatabaseError.self) { try fleet.round(at: 700) }
         #expect(try fleet.archive.load().unusable == [])
         #expect(fleet.unfolded.count <= 80)

@@ -47,6 +47,7 @@ import Testing
         let process = try #require(CredentialProcess(command))
         let error = #expect(throws: DatabaseError.self) { try process.run(abort: HTTPAbort()) }
         #expect(error?.message.contains("hidden") == false)
+        #expect((error?.code == .refused) == command.hasPrefix("/no/"))
     }
 
     @Test func aProcessThatHangsIsEnded() throws {

@@ -281,7 +281,7 @@ final class DataBackupManager {
 
     private static func isElsewhere(_ group: GroupID, _ archive: DataArchive) -> String {
         "the active controller cannot find the backup of group \(group) in \(archive.store.description): "
-            + "data-backup.to must be the same shared destination on all machines"
+            + "backup.destination (or data-backup.to) must be the same shared destination on all machines"
     }
 
     /// For so long a directory on the network may show what it held before.
