@@ -141,7 +141,7 @@ def check_restored(cluster):
     client = cluster.redis()
     assert [client.hgetall(table) for table in ("orders", "votes", "late", "cart:9")] == [ORDERS] * 3 + [CART]
     assert sorted(client.keys()) == [b"cart:9", b"greeting", b"late", b"orders", b"votes"]
-    assert cluster.json("table", "describe", "late")["engine"] == "btree"
+    assert cluster.json("table", "describe", "late")["engine"] == "BTREE"
 
 
 def test_a_small_used_cluster_takes_the_restore_once_all_checks_pass(backup, tmp_path):
@@ -210,7 +210,7 @@ def test_a_damaged_object_fails_a_table_restore_and_its_dry_run(tmp_path):
         [victim] = [path for path in (tmp_path / "backup/data").iterdir() if path.stat().st_size > 50_000]
         flip_byte(victim, 1000)
         restore = ("restore-table", "orders", "--as", "copy", "--at")
-        for words in (*restore, moment, "--wait"), ("data-backup", "drill"):
+        for words in (*restore, moment, "--wait"), ("data-backup", "drill", "--wait"):
             failed = cluster.kvctl(*words, timeout=90)
             assert failed.returncode != 0 and victim.name in failed.stdout + failed.stderr, failed
         assert victim.name in expect(7, cluster, *restore, moment, "--dry-run").stderr

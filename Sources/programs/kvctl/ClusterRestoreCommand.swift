@@ -138,7 +138,9 @@ private struct ClusterRestore {
     /// Whether `_keys` exists but certainly holds nothing, as after a health check's SET and DEL.
     private func hasEmptyKeyspace() throws(Failure) -> Bool {
         guard
-            try cluster.call(API.ListTables()).tables.contains(where: { $0.name == Table.ofNames }),
+            try cluster.call(API.ListTables()).tables.contains(where: {
+                $0.name == Table.ofNames && $0.state == "active"
+            }),
             let router = try? cluster.router()
         else { return false }
         func reply(_ words: String...) -> RESPReply? {
