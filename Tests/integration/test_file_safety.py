@@ -36,7 +36,8 @@ def test_past_expiry_times_delete_nothing(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("command, is_recreated", [
-    (["export"], False), (["export"], True), pytest.param(["list", "--all"], False, marks=pytest.mark.extended)])
+    (["export"], False), pytest.param(["export"], True, marks=pytest.mark.extended),
+    pytest.param(["list", "--all"], False, marks=pytest.mark.extended)])
 def test_reading_a_table_fails_if_it_is_dropped(cluster, command, is_recreated):
     name = f"dropped-{command[0]}-{is_recreated}"
     create(cluster, name)
@@ -135,6 +136,7 @@ def test_a_ttl_on_a_later_page_is_reported_also_after_resuming(tmp_path):
         assert not run(*words, "--replace", "--ignore-ttl").stderr
 
 
+@pytest.mark.extended
 def test_an_empty_table_can_be_exported_and_imported(tmp_path):
     with FakeRouter() as router:
         for name in ("empty.jsonl", "empty.jsonl.gz", "empty.jsonl.zst"):

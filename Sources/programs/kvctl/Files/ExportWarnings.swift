@@ -7,8 +7,8 @@ import RecordFiles
 struct ExportWarnings: Codable {
     /// A record has a TTL, and the file has no column for it.
     var hasDroppedTTL = false
-    /// The router's error, if some records could not be checked for TTLs.
-    var ttlCheckError: String?
+    /// Some records were exported without checking them for a TTL.
+    var mayHaveDroppedTTL = false
     private var formulas = 0
     private var firstFormulaKey = ""
 
@@ -25,9 +25,10 @@ struct ExportWarnings: Codable {
         if hasDroppedTTL {
             sentences.append(
                 "some records have a TTL, which is not exported: --ttl NAME adds a column for it")
-        } else if let ttlCheckError {
+        } else if mayHaveDroppedTTL {
             sentences.append(
-                "TTLs are not exported, and some records could not be checked for one: \(ttlCheckError)"
+                "TTLs, if any, are not exported: --ttl NAME adds a column for them, and"
+                    + " --ignore-ttl hides this warning"
             )
         }
         if formulas > 0 {

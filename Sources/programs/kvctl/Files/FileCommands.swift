@@ -42,7 +42,7 @@ extension Command {
                     "spreadsheet",
                     "keep formulas, numbers and dates as text, with a leading apostrophe; implies --bom"
                 ),
-                .toggle("ignore-ttl", "do not check for TTLs that the file omits, which is faster"),
+                .toggle("ignore-ttl", "omit TTLs without a warning"),
                 .toggle(
                     "continue", "resume an interrupted export with the same options"),
             ],

@@ -162,16 +162,20 @@ struct TableExport {
         command += [Bytes("LIMIT".utf8), Bytes("\(Limits.listPageMax)".utf8)]
         if !cursor.isEmpty { command += [Bytes("CURSOR".utf8), cursor] }
         let cluster = connection.cluster
-        // Reading TTLs costs a lookup per record. Without a column for them, one suffices for the warning.
         let wantsDeadlines = writer.columns.deadline != nil
-        let asksDeadlines =
-            wantsDeadlines || !(warnings.hasDroppedTTL || invocation.has("ignore-ttl"))
         let page = try connection.call { (router) throws(ClientError) in
             try Page(try router.call(command, deadline: cluster.deadline))
         }
-        guard asksDeadlines, connection.hasLeader, !page.records.isEmpty,
+        guard connection.hasLeader, !page.records.isEmpty, !invocation.has("ignore-ttl") else {
+            return (page.records, page.cursor)
+        }
+        // A lookup per record makes an export several times slower: for a warning, sample the first page.
+        guard wantsDeadlines || cursor.isEmpty,
             let moments = try deadlines(of: page.records, areRequired: wantsDeadlines)
-        else { return (page.records, page.cursor) }
+        else {
+            warnings.mayHaveDroppedTTL = true
+            return (page.records, page.cursor)
+        }
         guard wantsDeadlines else {
             warnings.hasDroppedTTL = moments.contains { $0 >= 0 }
             return (page.records, page.cursor)
@@ -187,7 +191,7 @@ struct TableExport {
 
     /// Asks in slices, each retried on its own: every key counts against a quota, and a whole page would put it
     /// deep into debt. Nil if the router refuses and they are not required.
-    private mutating func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure)
+    private func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure)
         -> [Int64]?
     {
         var all: [Int64] = []
@@ -201,7 +205,6 @@ struct TableExport {
                     guard !areRequired, !error.isOverQuota, case .answered = error.kind else {
                         throw error
                     }
-                    warnings.ttlCheckError = error.message
                     return nil
                 }
             }
