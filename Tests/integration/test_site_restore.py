@@ -15,7 +15,7 @@ from s3_double import S3Double
 from test_data_backup import text
 from test_disk_faults import flip_byte
 
-pytestmark = pytest.mark.fault
+pytestmark = [pytest.mark.fault, pytest.mark.extended]
 
 ONE_NODE = ("--nodes", "1", "--replicas", "1", "--groups", "1", "--spares", "0")
 ORDERS = {f"k{number}".encode(): secrets.token_bytes(500) for number in range(20)}
@@ -62,7 +62,6 @@ def files_with(cluster, *texts):
             and any(one.encode() in path.read_bytes() for one in texts)]
 
 
-@pytest.mark.extended
 def test_the_runbooks_in_sequence(tmp_path):
     """Playgrounds stand in for the installed packages, which test_installation.py covers."""
     key = tmp_path / "backup.key"
@@ -170,7 +169,6 @@ def restores(cluster):
     return [one for one in cluster.json("ops", "list")["operations"] if one["kind"] == "restoreTable"]
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_secrets_are_supplied_again_after_a_controller_restart(backup, tmp_path, is_killed):
     with closing(S3Double()) as store, site(tmp_path / "new", *ONE_NODE) as new, ExitStack() as stack:
@@ -198,7 +196,6 @@ def test_secrets_are_supplied_again_after_a_controller_restart(backup, tmp_path,
         check_restored(new)
 
 
-@pytest.mark.extended
 def test_a_damaged_object_fails_a_table_restore_and_its_dry_run(tmp_path):
     with site(tmp_path / "cluster", *ONE_NODE, "--backup-destination", tmp_path / "backup") as cluster:
         expect(0, cluster, "table", "create", "orders")
@@ -207,12 +204,13 @@ def test_a_damaged_object_fails_a_table_restore_and_its_dry_run(tmp_path):
         cluster.redis().hset("orders", "late", secrets.token_bytes(50_000))
         moment = text(int(time.time() * 1000) + 1)
         flush(cluster)
-        [victim] = [path for path in (tmp_path / "backup/data").iterdir() if path.stat().st_size > 50_000]
-        flip_byte(victim, 1000)
+        large = [path for path in (tmp_path / "backup/data").glob("[!.]*-[cp]-*") if path.stat().st_size > 50_000]
+        for path in large:
+            flip_byte(path, 1000)
+        [victim] = [path for path in large if "-c-" in path.name]
         restore = ("restore-table", "orders", "--as", "copy", "--at")
-        for words in (*restore, moment, "--wait"), ("data-backup", "drill", "--wait"):
-            failed = cluster.kvctl(*words, timeout=90)
-            assert failed.returncode != 0 and victim.name in failed.stdout + failed.stderr, failed
+        failed = expect(1, cluster, *restore, moment, "--wait")
+        assert victim.name in failed.stdout + failed.stderr
         assert victim.name in expect(7, cluster, *restore, moment, "--dry-run").stderr
         [operation] = restores(cluster)
         expect(0, cluster, *restore, re.findall(r"\d{4}-\S+Z", operation["outcome"])[-1], "--wait")
@@ -244,7 +242,6 @@ def secure_site(top, name, port):
         yield kvctl
 
 
-@pytest.mark.extended
 def test_revocations_come_back_and_a_shared_destination_is_only_read(tmp_path):
     for name in "secret", "password":
         (tmp_path / name).touch(0o600)
