@@ -176,7 +176,7 @@ package.targets += libraries(
         ],
         "DataBackup": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
-            "Checksum", "Compression", "Cryptography", "ObjectStore",
+            "Checksum", "Compression", "Cryptography", "ObjectStore", "ValueCore",
         ],
     ])
 

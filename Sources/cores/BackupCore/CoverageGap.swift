@@ -2,6 +2,7 @@
 
 import KVBase
 import ReplicationCore
+import ShardCore
 
 /// A range of keys whose state at a moment is not known whole. It is said before a byte is written.
 public struct CoverageGap: Error, Hashable, Sendable {
@@ -55,19 +56,23 @@ public struct CoverageGap: Error, Hashable, Sendable {
     var isDrop: Bool { if case .dropped = reason { true } else { false } }
     var objects: [String] { if case .unusable(let names) = reason { names } else { [] } }
 
+    private static func name(of group: GroupID) -> String {
+        group.isStream ? "replica \(ReplicaID(stream: TableID(stream: group)))" : "group \(group)"
+    }
+
     /// What is missing, in words. Keys are not named: only whoever knows the table can show them.
     public var message: String {
         switch reason {
         case .noPage: "the backup does not go back that far"
         case .dropped(let moment): "the table was dropped at \(moment.utc)"
         case .ends(let group, let index):
-            "changes of group \(group) after log entry \(index) are not backed up yet"
+            "changes of \(Self.name(of: group)) after log entry \(index) are not backed up yet"
         case .handover(let group):
             "part of the table moved to group \(group), whose changes since then are not backed up yet"
         case .hole(let group, let from, let to):
-            "changes of group \(group) between log entries \(from) and \(to) were never backed up, or their object was deleted"
+            "changes of \(Self.name(of: group)) between log entries \(from) and \(to) were never backed up, or their object was deleted"
         case .stopsEarly(let group):
-            "changes of group \(group) stop before the rest of the backup does"
+            "changes of \(Self.name(of: group)) stop before the rest of the backup does"
         case .tooFewReplicas: "for some keys the backup has fewer replicas than the read quorum"
         case .unfinished: "it comes from an unfinished restore or drill, and may lack records"
         case .revived(let group):

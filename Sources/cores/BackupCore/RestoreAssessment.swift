@@ -22,7 +22,7 @@ public struct TableAssessment: Sendable {
     public fileprivate(set) var missing: ClosedRange<Sequencer>?
     public fileprivate(set) var gaps: [CoverageGap] = []
     /// The objects that a restore reads.
-    fileprivate var inputs: Set<String> = []
+    public fileprivate(set) var inputs: Set<String> = []
 
     public var isComplete: Bool { gaps.isEmpty }
 

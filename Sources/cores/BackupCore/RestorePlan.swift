@@ -32,14 +32,6 @@ public struct RestorePlan: Hashable, Sendable {
         return changes.reduce(pages.values.reduce(0, +)) { $0 + $1.bytes }
     }
 
-    /// An upper bound: a change may also overwrite or delete a record.
-    public var recordCount: UInt64 {
-        let pages = Dictionary(
-            pieces.compactMap { piece in piece.page.map { ($0.name, $0.header.records) } },
-            uniquingKeysWith: { first, _ in first })
-        return changes.reduce(pages.values.reduce(0, &+)) { $0 &+ $1.changes }
-    }
-
     /// The lowest moment of all pieces, and the highest: they differ only when the newest was asked for.
     public var moments: ClosedRange<Sequencer> {
         let moments = pieces.map(\.moment)

@@ -3,6 +3,7 @@
 import BackupCore
 import KVBase
 import ObjectStore
+import ShardCore
 
 public struct DataVerification: Sendable {
     /// Intact objects, and their size.
@@ -12,6 +13,8 @@ public struct DataVerification: Sendable {
     public var findings: [(name: String, problem: String)]
     /// For a restore of the newest state.
     public var assessment: RestoreAssessment
+    /// Why that restore would be incomplete.
+    public var problems: [(name: String, problem: String)]
 }
 
 extension DataArchive {
@@ -48,7 +51,33 @@ extension DataArchive {
         return DataVerification(
             objects: checks.intact, bytes: checks.bytes,
             findings: problems.sorted { $0.key < $1.key }.map { ($0.key, $0.value) },
-            assessment: assessment)
+            assessment: assessment, problems: assessment.problems)
+    }
+
+    /// Also checks the table names, as the restore of a lost cluster does. `now`: milliseconds since 1970.
+    public func verifyOffline(
+        _ metadata: MetadataTables?, now: UInt64,
+        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) -> DataVerification {
+        var result = try verify(
+            select: { known in
+                if let metadata { known.adopt(metadata, at: nil) }
+                return .cluster(hasMetadata: metadata != nil)
+            }, goOn)
+        let assessment = result.assessment
+        let keyspace = assessment.tables.first { $0.table.name == Table.ofNames }.flatMap {
+            try? Coverage(assessment.archive).plan($0.table.id, at: nil)
+        }
+        let names = try NameCheck(assessment, keyspace: keyspace, in: self, now: now) {}
+        let emptyPages = Set(assessment.archive.pages.filter { $0.header.records == 0 }.map(\.name))
+        for found in assessment.tables {
+            let isEmpty = found.inputs.isSubset(of: emptyPages)
+            if case .nameless(let problem) = names.verdict(on: found.table, isEmpty: isEmpty) {
+                result.problems.append((found.table.name, problem))
+            }
+        }
+        result.problems += names.vanishedTables(metadata)
+        return result
     }
 
     private func assess(

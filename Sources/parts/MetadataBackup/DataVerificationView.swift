@@ -8,14 +8,13 @@ import ShardCore
 
 extension DataVerificationView {
     public init(_ result: DataVerification, destination: String) {
-        let assessment = result.assessment
         self.init(
             destination: destination, objects: result.objects, bytes: result.bytes,
-            findings: (result.findings + assessment.problems).map {
+            findings: (result.findings + result.problems).map {
                 BackupFindingView(name: $0.name, problem: $0.problem)
             },
-            isRestorable: assessment.isComplete,
-            tables: assessment.tables.map {
+            isRestorable: result.problems.isEmpty,
+            tables: result.assessment.tables.map {
                 TableLine(
                     name: $0.table.name, isComplete: $0.isComplete,
                     latestRestorable: ($0.latestRestorable ?? .zero).lastWholeMillisecond.time

@@ -63,14 +63,10 @@ extension Command {
         let tables = metadata.flatMap { state in
             state.cluster == id ? try? InheritedMetadata(state.records).tables(asOf: state.at) : nil
         }
-        func select(_ archive: inout Archive) -> RestoreScope {
-            if let tables { archive.adopt(tables, at: nil) }
-            return .cluster(hasMetadata: tables != nil)
-        }
         defer { RestoreProgress.end() }
         return try failing { () throws(DatabaseError) in
-            let result = try backup.archive(of: id).verify(
-                select: select, BackupJob.showProgress)
+            let result = try backup.archive(of: id).verifyOffline(
+                tables, now: Clock.now, BackupJob.showProgress)
             return DataVerificationView(result, destination: backup.store.description)
         }
     }

@@ -130,6 +130,20 @@ private struct SmallBackup {
         #expect(try !backup.check(left, "one object missing"))
     }
 
+    @Test func verificationReportsATableThatNothingNames() throws {
+        var bench = Bench(seed: 7)
+        try bench.archive.store(catalogue: Archive())
+        bench.write(5)
+        try bench.storeChanges()
+        let alone = try bench.archive.verifyOffline(nil, now: 0) { _, _ in }
+        #expect(alone.problems.map(\.name) == ["recovered-3"])
+        let table = Table(
+            id: Bench.table, name: "t", partitioning: .range, engine: .lsm, replicas: 3,
+            state: .active)
+        let metadata = MetadataTables([table], nextID: TableID(4), asOf: Bench.at(2))
+        #expect(try bench.archive.verifyOffline(metadata, now: 0) { _, _ in }.problems.isEmpty)
+    }
+
     @Test func aReadOnlyBackupRefusesWrites() throws {
         let backup = try SmallBackup(seed: 6, hasPages: false)
         let archive = backup.open(backup.objects)

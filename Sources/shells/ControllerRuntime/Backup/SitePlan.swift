@@ -8,7 +8,6 @@ import KVBase
 import ObjectStore
 import QuorumCore
 import ShardCore
-import ValueCore
 
 struct SitePlan: Sendable {
     struct Options: Sendable {
@@ -56,9 +55,14 @@ struct SitePlan: Sendable {
         usesCallersNames = isChanged
         (requests, problems) = RestoreInquiry.all(
             from: source, assessment, at: options.moment, groups: options.groups, objects: archive)
-        let keyspace = try keyspace(in: archive, known, progress)
-        reconcile(keyspace, named: Set(known.tables.map(\.table.id)))
-        reportVanishedTables(keyspace, assessment, options.metadata)
+        let names = try NameCheck(
+            assessment, keyspace: keyspace(in: known), in: archive,
+            now: EventLoop.wallClockNanoseconds() / 1_000_000
+        ) { () throws(DatabaseError) in
+            try progress.goOn(done: progress.value.done, total: progress.value.total)
+        }
+        reconcile(names)
+        problems += names.vanishedTables(options.metadata).map { ($0.name, $0.problem) }
         if let limit = options.replicasMax { limitReplicas(to: limit) }
     }
 
@@ -97,80 +101,24 @@ struct SitePlan: Sendable {
 
     // MARK: Names
 
-    /// What the restored `_keys` says about table names.
-    private struct Keyspace {
-        var claims: [TableID: String] = [:]
-        /// Table names that hold a string or an inline hash.
-        var values: Set<String> = []
+    private func keyspace(in known: Archive) -> RestorePlan? {
+        guard let keys = requests.first(where: { $0.name == Table.ofNames }) else { return nil }
+        return try? Coverage(known, skipsGaps: keys.skipsGaps)
+            .plan(keys.records.table, at: keys.moments.isEmpty ? keys.records.moment : nil)
     }
 
-    private func keyspace(
-        in archive: DataArchive, _ known: Archive, _ progress: JobProgress
-    ) throws(DatabaseError) -> Keyspace {
-        var found = Keyspace()
-        guard let keys = requests.first(where: { $0.name == Table.ofNames }),
-            let plan = try? Coverage(known, skipsGaps: keys.skipsGaps)
-                .plan(keys.records.table, at: keys.moments.isEmpty ? keys.records.moment : nil)
-        else { return found }
-        let names = Set(requests.map(\.name))
-        let now = Timestamp(milliseconds: EventLoop.wallClockNanoseconds() / 1_000_000)
-        var reader = StateReader(archive, plan)
-        var hasMore = true
-        while exchange(&hasMore, with: false) {
-            try progress.goOn(done: progress.value.done, total: progress.value.total)
-            try reader.read(4 << 20) { change in
-                hasMore = true
-                guard let body = change.record, let flags = body.first,
-                    let value = try? StoredValue(
-                        flags: flags, UnsafeRawBufferPointer(rebasing: body.dropFirst()))
-                else { return }
-                let name = String(decoding: change.key, as: UTF8.self)
-                if let table = try? value.table() {
-                    found.claims[table] = name
-                } else if names.contains(name), !value.isOver(at: now) {
-                    found.values.insert(name)
-                }
-            }
-        }
-        return found
-    }
-
-    /// A claim can be the only trace of a table that is newer than the catalog and the metadata.
-    private mutating func reportVanishedTables(
-        _ keyspace: Keyspace, _ assessment: RestoreAssessment, _ metadata: MetadataTables?
-    ) {
-        let archive = assessment.archive
-        let lastNamed = archive.tables.map(\.table.id).max() ?? .none
-        let drops = archive.sets.flatMap(\.runs).flatMap(\.events).filter { $0.kind == .dropped }
-        let explained = Set(assessment.tables.map(\.table.id) + drops.map(\.table))
-        for (id, name) in keyspace.claims.sorted(by: { $0.key < $1.key })
-        where id > lastNamed && id >= metadata?.nextID ?? .none && !explained.contains(id) {
-            problems.append((name, "the backup has the name of table \(name), but not its records"))
-        }
-    }
-
-    /// `_keys` and the table names can have different recovery points. A table whose name holds a
-    /// value could never claim it.
-    private mutating func reconcile(_ keyspace: Keyspace, named: Set<TableID>) {
-        let taken = Set(requests.map(\.name))
+    private mutating func reconcile(_ names: NameCheck) {
         for var request in exchange(&requests, with: []) {
-            let (id, name) = (request.source.id, request.name)
             let isEmpty = request.uncompressedBytes ?? request.bytes == 0
-            if keyspace.values.contains(name) {
-                // Its creation, or the conversion of the hash, had not finished.
-                guard !isEmpty else { continue }
-                request.name = "recovered-\(id)"
-                let text = "the backup has both a Redis key and a table named \(name)"
-                problems.append((name, "\(text); the table can be restored as \(request.name)"))
-            } else if !named.contains(id) {
-                if let claimed = keyspace.claims[id], !taken.contains(claimed) {
-                    (request.name, request.source.name) = (claimed, claimed)
-                    notes.append(
-                        "table \(claimed) gets default options, because the backup lacks its own")
-                } else if !isEmpty {
-                    let text = "the backup lacks the name and options of table \(id)"
-                    problems.append((name, "\(text); it can be restored as \(name)"))
-                }
+            switch names.verdict(on: request.source, isEmpty: isEmpty) {
+            case .consistent: break
+            case .unfinished: continue
+            case .claimed(let name):
+                (request.name, request.source.name) = (name, name)
+                notes.append("table \(name) gets default options, because the backup lacks its own")
+            case .nameless(let problem):
+                problems.append((request.name, problem))
+                request.name = "recovered-\(request.source.id)"
             }
             requests.append(request)
         }

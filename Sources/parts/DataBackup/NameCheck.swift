@@ -1,0 +1,86 @@
+// Compares the names of a backup's tables with what its `_keys` table says about them.
+
+import BackupCore
+import KVBase
+import ShardCore
+import ValueCore
+
+/// `_keys` and the table names can have different recovery points.
+public struct NameCheck {
+    public enum Verdict: Equatable {
+        case consistent
+        /// Its creation, or the conversion of a hash, had not finished. It is not restored.
+        case unfinished
+        /// Only `_keys` has its name.
+        case claimed(String)
+        /// It can be restored only as `recovered-ID`.
+        case nameless(problem: String)
+    }
+
+    private let assessment: RestoreAssessment
+    private let names: Set<String>
+    private let named: Set<TableID>
+    private var claims: [TableID: String] = [:]
+    /// Table names that hold a string or an inline hash, so that no table could claim them.
+    private var values: Set<String> = []
+
+    /// Reads `keyspace`, the plan for `_keys`. `now`: milliseconds since 1970. `goOn` cancels by throwing.
+    public init(
+        _ assessment: RestoreAssessment, keyspace: RestorePlan?, in archive: DataArchive,
+        now: UInt64,
+        _ goOn: () throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        self.assessment = assessment
+        names = Set(assessment.tables.map(\.table.name))
+        named = Set(assessment.archive.tables.map(\.table.id))
+        guard let keyspace else { return }
+        var reader = StateReader(archive, keyspace)
+        var hasMore = true
+        while exchange(&hasMore, with: false) {
+            try goOn()
+            try reader.read(4 << 20) { change in
+                hasMore = true
+                note(change, now: Timestamp(milliseconds: now))
+            }
+        }
+    }
+
+    private mutating func note(_ change: ChangeList.Change, now: Timestamp) {
+        guard let body = change.record, let flags = body.first,
+            let value = try? StoredValue(
+                flags: flags, UnsafeRawBufferPointer(rebasing: body.dropFirst()))
+        else { return }
+        let name = String(decoding: change.key, as: UTF8.self)
+        if let table = try? value.table() {
+            claims[table] = name
+        } else if names.contains(name), !value.isOver(at: now) {
+            values.insert(name)
+        }
+    }
+
+    public func verdict(on table: Table, isEmpty: Bool) -> Verdict {
+        let remedy = "can be restored as recovered-\(table.id)"
+        if values.contains(table.name) {
+            let text = "the backup has both a Redis key and a table named \(table.name)"
+            return isEmpty ? .unfinished : .nameless(problem: "\(text); the table \(remedy)")
+        }
+        guard !named.contains(table.id) else { return .consistent }
+        if let claimed = claims[table.id], !names.contains(claimed) { return .claimed(claimed) }
+        let text = "the backup lacks the name and options of table \(table.id)"
+        return isEmpty ? .consistent : .nameless(problem: "\(text); it \(remedy)")
+    }
+
+    /// A claim can be the only trace of a table that is newer than the catalog and the metadata.
+    public func vanishedTables(_ metadata: MetadataTables?) -> [(name: String, problem: String)] {
+        let lastNamed = named.max() ?? .none
+        let events = assessment.archive.sets.flatMap(\.runs).flatMap(\.events)
+        let explained = Set(
+            assessment.tables.map(\.table.id) + events.filter { $0.kind == .dropped }.map(\.table))
+        return claims.sorted { $0.key < $1.key }.compactMap { id, name in
+            guard id > lastNamed, id >= metadata?.nextID ?? .none, !explained.contains(id) else {
+                return nil
+            }
+            return (name, "the backup has the name of table \(name), but not its records")
+        }
+    }
+}
