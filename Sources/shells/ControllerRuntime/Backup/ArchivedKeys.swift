@@ -17,8 +17,8 @@ struct ArchivedKeys {
         /// The recovery point was given as a time, not as a record's sequencer.
         var isTime: Bool
         var cluster: UInt64
-        /// The live cluster has `_keys`, so a catalog without it is out of date.
-        var hasKeyspace: Bool
+        /// The active tables now. A backup that lacks one is behind.
+        var liveTables: [Table]
     }
 
     private struct Scan {
@@ -98,12 +98,22 @@ struct ArchivedKeys {
             keyspace = Scan(table: table, range: Self.range(ofPrefix: Bytes(query.pattern.prefix)))
             return
         }
-        guard !query.hasKeyspace || !catalog.coverage.archive.entries(named: Table.ofNames).isEmpty
-        else { throw Self.missing(Table.ofNames) }
-        // Until its first string or inline hash, a cluster has only tables.
-        for table in catalog.tables.sorted(by: { $0.name < $1.name }) {
+        // Until its first string or inline hash, a cluster has only tables, and no claims that list them.
+        let pattern = query.pattern
+        func isWanted(_ table: Table) -> Bool {
             let key = Bytes(table.name.utf8)
-            if query.pattern.matches(key), mayRead(key) { enqueue(table) }
+            return table.name == Table.ofNames || pattern.matches(key) && mayRead(key)
+        }
+        let named = Set(catalog.coverage.archive.tables.map(\.table.id))
+        let present = named.intersection(catalog.tables.map(\.id))
+        for table in query.liveTables where isWanted(table) && !present.contains(table.id) {
+            // Only its first changes tell whether it was created after the recovery point.
+            guard named.contains(table.id), catalog.coverage.span(of: table) != nil else {
+                throw Self.missing(table.name)
+            }
+        }
+        for table in catalog.tables.filter(isWanted).sorted(by: { $0.name < $1.name }) {
+            enqueue(table)
         }
     }
 

@@ -20,7 +20,7 @@ extension ControllerServer {
         let query = ArchivedKeys.Query(
             pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)), moment: moment,
             isTime: Sequencer(call.request.at) == nil, cluster: controller.cluster,
-            hasKeyspace: controller.tables.elements.contains { $0.name == Table.ofNames })
+            liveTables: controller.tables.elements.filter { $0.state == .active })
         try keeper.keyReads.open(
             query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id
         ) { permissions?.cover(.read, on: $0) ?? true }
