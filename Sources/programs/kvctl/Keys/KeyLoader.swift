@@ -120,11 +120,16 @@ final class KeyLoader {
     }
 
     private func actions(for writes: [Write]) throws(Failure) -> [Action] {
-        let kinds = try connection.kinds(of: writes.map(\.entry.key))
+        let keys = writes.map(\.entry.key)
+        // One command for the common case. In a cluster without `_keys`, each one waits for a controller.
+        if keys.count > 1, try connection.replies(to: [redis("EXISTS") + keys]) == [.integer(0)] {
+            return writes.map { _ in .create }
+        }
+        let kinds = try connection.kinds(of: keys)
         var actions: [Action] = kinds.map { $0 == .missing ? .create : replaces ? .replace : .keep }
         let hashes = kinds.indices.filter { actions[$0] == .keep && kinds[$0] != .string }
         let markers = try connection.replies(
-            to: hashes.map { redis("HEXISTS") + [writes[$0].entry.key, KeyWrites.marker] })
+            to: hashes.map { redis("HEXISTS") + [keys[$0], KeyWrites.marker] })
         for (index, reply) in zip(hashes, markers) where reply == .integer(1) {
             actions[index] = .replace
         }
