@@ -218,3 +218,37 @@ def test_restores_follow_the_names(tmp_path):
     finally:
         for one in (cluster, second):
             one.kvctl("playground", "down")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("kind", KINDS)
+def test_pipelines_and_transactions_across_many_swaps(cluster, kind):
+    names = create_pair(cluster, f"many-{kind}", KINDS[kind])
+    stop = threading.Event()
+
+    def write(table, field, is_transaction):
+        count = 0
+        with cluster.redis() as client:
+            while not count or not stop.is_set():
+                pipeline = client.pipeline(transaction=is_transaction)
+                for _ in range(20):
+                    count += 1
+                    pipeline.hset(table, field, count)
+                    if kind != "quorum" and not is_transaction:
+                        pipeline.hincrby(table, f"{field}-sum")
+                pipeline.execute()
+        return count
+
+    with ThreadPoolExecutor(3) as pool:
+        writers = {"b": pool.submit(write, names[0], "b", False), "x": pool.submit(write, names[1], "x", False),
+                   "t": pool.submit(write, names[0], "t", kind != "quorum")}
+        try:
+            for _ in range(12):
+                succeed(cluster, "table", "swap", *names)
+        finally:
+            stop.set()
+    with cluster.redis() as client:
+        for field, writer in writers.items():
+            assert max(int(client.hget(table, field) or 0) for table in names) == writer.result()
+            if kind != "quorum" and field != "t":
+                assert sum(int(client.hget(table, f"{field}-sum") or 0) for table in names) == writer.result()
