@@ -114,7 +114,7 @@ public final class DataArchive: Sendable {
 
     /// Stores an object and reads it back: what does not come back as it was is an error.
     func storeSurely(_ name: String, _ bytes: Bytes) throws(DatabaseError) {
-        try store.put(name, bytes)
+        try store.putUnconfirmed(name, bytes) { _ in }
         guard try store.get(name) == bytes else {
             throw DatabaseError(
                 .storageFailed,

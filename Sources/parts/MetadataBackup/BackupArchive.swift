@@ -55,7 +55,7 @@ public struct BackupArchive: Sendable {
         let bytes = try object.encoded(keys: keys) { progress(.encoding(records: $0, of: records)) }
         let (name, size) = (object.name.text, bytes.count)
         progress(.storing(bytes: 0, of: size))
-        try destination.put(name, bytes) { progress(.storing(bytes: $0, of: size)) }
+        try destination.putUnconfirmed(name, bytes) { progress(.storing(bytes: $0, of: size)) }
         progress(.readingBack(bytes: 0, of: size))
         let back = try destination.get(name) { progress(.readingBack(bytes: $0, of: size)) }
         guard back == bytes else {

@@ -40,6 +40,9 @@ public protocol ObjectStore: AnyObject, Sendable {
     /// Durable when it returns. An object of that name is replaced. `progress` is told how many bytes went, as far
     /// as that is known.
     func put(_ name: String, _ bytes: Bytes, progress: (Int) -> Void) throws(DatabaseError)
+    /// Like `put`, for a caller that reads the object back, so that the store need not do that too.
+    func putUnconfirmed(_ name: String, _ bytes: Bytes, progress: (Int) -> Void)
+        throws(DatabaseError)
     /// `progress`: how many bytes came.
     func get(_ name: String, progress: (Int) -> Void) throws(DatabaseError) -> Bytes
     func get(_ name: String, _ part: ObjectPart) throws(DatabaseError) -> Bytes
@@ -62,6 +65,11 @@ extension ObjectStore {
     public var pool: RequestPool { .serial }
     public func put(_ name: String, _ bytes: Bytes) throws(DatabaseError) {
         try put(name, bytes) { _ in }
+    }
+    public func putUnconfirmed(_ name: String, _ bytes: Bytes, progress: (Int) -> Void)
+        throws(DatabaseError)
+    {
+        try put(name, bytes, progress: progress)
     }
     public func get(_ name: String) throws(DatabaseError) -> Bytes { try get(name) { _ in } }
     public func get(_ name: String, _ part: ObjectPart) throws(DatabaseError) -> Bytes {

@@ -29,13 +29,25 @@ public final class S3Store: ObjectStore {
     }
 
     public func put(_ name: String, _ bytes: Bytes, progress: (Int) -> Void) throws(DatabaseError) {
+        try upload(name, bytes, confirms: true, progress)
+    }
+
+    public func putUnconfirmed(_ name: String, _ bytes: Bytes, progress: (Int) -> Void)
+        throws(DatabaseError)
+    {
+        try upload(name, bytes, confirms: false, progress)
+    }
+
+    private func upload(_ name: String, _ bytes: Bytes, confirms: Bool, _ progress: (Int) -> Void)
+        throws(DatabaseError)
+    {
         var request = S3Request(method: "PUT", name: name, body: bytes)
         request.headers = [HTTPHeader("Content-Type", "application/octet-stream")]
         request.headers.append(Self.digest(of: bytes))
         do throws(S3Error) {
             try client.send(request, progress: progress) { (response) throws(S3Error) in
                 // An ETag is not always an MD5, so only its presence counts.
-                if !response.hasEntityTag { try confirm(name, bytes) }
+                if confirms, !response.hasEntityTag { try confirm(name, bytes) }
             }
         } catch {
             throw error.failure("store \(name)")

@@ -100,6 +100,7 @@ import Testing
             try $0.put("x", Bytes("a".utf8))
         }
         #expect(lines.map { $0.prefix(3) } == ["PUT", "GET", "PUT", "GET"])
+        try serving(bare) { try $0.putUnconfirmed("x", [1]) { _ in } }
     }
 
     @Test func aListingThatIsCutAnywhereIsRetried() throws {
