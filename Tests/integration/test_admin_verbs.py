@@ -59,7 +59,7 @@ def drawable(cluster):
     settings = [setting["name"] for setting in cluster.json("config", "list")["settings"]]
     by_type = {"Bool": [True, False], "Int": [-(2**63), 0, 1, 3, 2**63 - 1], "UInt32": [0, 1, 2, 2**32 - 1], "UInt64": [0, 1, 2**64 - 1],
                "Double": [-1, 60, 1e308], "String": ["", "t", "1"], "[String]": [[], ["t"]], "[[String]]": [[], [["t"]]],
-               "JSONValue": [{}, 1], "Question": [{}]}
+               "JSONValue": [{}, 1], "Question": [{}], "RestoreSecrets": [{}], "[Setting]": [[]], "[Entry]": [[]]}
     source = "".join(path.read_text() for path in CALLS)
     requests = "".join(re.findall(r"^extension API \{$.*?^\}$", source, re.MULTILINE | re.DOTALL))
     arguments = re.findall(r"var (\w+): ([\w\[\]]+)\??$", requests, re.MULTILINE)
