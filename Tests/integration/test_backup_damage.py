@@ -31,18 +31,24 @@ class Site(BackedUp):
 
     def write(self, table, key=None):
         key, value, start = key or b"k%d" % len(self.writes), self.seed.randbytes(VALUE_BYTES), time.time()
+        before = len(self.objects_with_records())
         with self.redis(timeout=30) as client:
             client.hset(table, key, value)
         self.writes.append((table, key, value, start * 1000, time.time() * 1000))
-        wait_for(lambda: len(self.objects_with_records()) >= len(self.writes), 60, "the upload")
+        wait_for(lambda: len(self.objects_with_records()) > before, 60, "the upload")
 
     def wait_for_name(self, table):
         wait_for(lambda: any(entry["name"] == table and entry["newest"]
                              for entry in self.json("data-backup", "list")["tables"]), 60, "the catalog")
 
-    def wait_for_first_pages(self):
-        """A page that is copied after a write can replace the object with that write."""
-        self.work("data-backup", "now")
+    def pages_since(self, start):
+        return [path for path in self.data.glob("????????????????-p-????????????????-????????????????")
+                if path.stat().st_mtime >= start]
+
+    def remove_pages(self):
+        """A new cluster may copy pages in its first seconds, which would cover for a damaged object."""
+        for page in self.pages_since(0):
+            page.unlink()
 
     def damaged_copy(self, name, damage):
         copy = self.data.with_name(f"{name}-{damage}".replace(" ", "-"))
@@ -118,9 +124,7 @@ def test_verify_finds_a_break_without_the_cluster(site):
     site.kill(*site.daemons)
     code, intact = verify("--from", site.data)
     assert code == 0 and intact["isRestorable"], intact
-    # Quicker than wait_for_first_pages: the changes reach back to the table's creation.
-    for page in site.data.glob("*-p-*"):
-        page.unlink()
+    site.remove_pages()
     victim = site.objects_with_records()[0].name
     for damage in DAMAGE:
         code, found = verify("--from", site.damaged_copy(victim, damage))
@@ -135,11 +139,15 @@ def test_verify_finds_a_break_without_the_cluster(site):
 
 @pytest.mark.extended
 def test_verify_finds_a_missing_object_that_no_catalog_lists(site):
-    site.wait_for_first_pages()
-    site.write("orders")
-    site.write("orders")
-    site.objects_with_records()[0].unlink()
-    result = site.kvctl("data-backup", "verify", "-o", "json")
+    for _ in range(5):
+        start = time.time() - 1
+        site.write("orders")
+        site.write("orders")
+        site.objects_with_records()[-2].unlink()
+        result = site.kvctl("data-backup", "verify", "-o", "json")
+        # A new page repairs the break.
+        if not site.pages_since(start):
+            break
     assert result.returncode == 5, result.stdout
     assert "orders" in [finding["name"] for finding in json.loads(result.stdout)["findings"]]
 
@@ -149,11 +157,12 @@ def test_verify_finds_a_missing_object_that_no_catalog_lists(site):
 @pytest.mark.parametrize("options", [(), ("--consistency", "quorum", "--vranges", "2")], ids=["led", "quorum"])
 def test_a_restore_stops_at_a_break_or_skips_it(site, target, damage, options):
     site.work("table", "create", "carts", *options)
-    site.wait_for_first_pages()
+    site.wait_for_name("carts")
     # One key, because a break does not affect other key ranges.
     for _ in range(3):
         site.write("carts", b"k")
     site.kill(*site.daemons)
+    site.remove_pages()
     source = site.source(site.damaged_copy(site.objects_with_records()[1].name, damage))
     for flag, version in [("--incomplete", 0), ("--skip-gaps", 2)]:
         code, report, records = restore(target, *source, flag)
@@ -168,6 +177,8 @@ def test_each_damaged_object(site, target, damage):
     site.work("data-backup", "now")
     site.write("orders")
     site.write("orders")
+    while site.pages_since(site.writes[-2][3] / 1000 - 0.1):
+        site.write("orders")
     site.kill(*site.daemons)
     names = sorted(path.name for path in site.data.glob("????????????????-?-????????????????-????????????????"))
     newest = [name for name in names if "-c-" in name][-1]
@@ -199,7 +210,7 @@ def test_each_damaged_object(site, target, damage):
 
 @pytest.mark.extended
 def test_a_quiet_table_is_copied_again_after_a_deletion(site):
-    site.wait_for_first_pages()
+    settled = time.time() + 30
     site.work("config", "set", "data-backup.keep", "1m")
     site.write("orders")
     with site.redis() as client:
@@ -208,6 +219,5 @@ def test_a_quiet_table_is_copied_again_after_a_deletion(site):
     def is_copied():
         site.work("data-backup", "now")
         time.sleep(2)
-        return site.json("data-backup", "list")["pages"] > before
-    before = site.json("data-backup", "list")["pages"]
+        return site.pages_since(settled)
     wait_for(is_copied, 100, "a new page")
