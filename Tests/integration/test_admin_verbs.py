@@ -118,7 +118,7 @@ def test_a_dry_run_changes_nothing_whatever_the_verb(backed_up):
             if answer["ok"]:
                 planned.add(verb)
             elif verb in arguments and verb not in ("split", "drain", "move", "metadata.migrate"):
-                assert (answer["code"], "no plan" in answer["message"]) == ("refused", True), answer
+                assert (answer["code"], "does not support dry runs" in answer["message"]) == ("refused", True), answer
     assert {"split", "drain", "move", "status"} <= planned, planned
     assert not planned & {"table.drop", "config.set", "node.remove", "apply", "ops.cancel"}, planned
     assert state(cluster) == before
