@@ -33,15 +33,15 @@ final class PartOpener {
     }
 
     private func openAhead(with name: String) throws(DatabaseError) {
-        let archive = archive
+        let (archive, pool) = (archive, archive.store.pool)
         var names = [name]
         requested.insert(name)
-        while names.count < min(archive.store.pool.width, Self.aheadMax - opened.count),
+        while names.count < min(pool.width, Self.aheadMax - opened.count),
             let next = upcoming.popFirst()
         {
             if requested.insert(next).inserted { names.append(next) }
         }
-        try archive.store.pool.forEach(names) { (name) throws(DatabaseError) -> StoredObject in
+        try pool.forEach(names) { (name) throws(DatabaseError) -> StoredObject in
             do throws(DatabaseError) {
                 return try StoredObject(name, archive.seal, tailBytes: Self.fetchBytes) {
                     (part) throws(DatabaseError) in try archive.store.get(name, part)

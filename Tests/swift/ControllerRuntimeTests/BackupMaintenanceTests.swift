@@ -118,11 +118,12 @@ private struct Fleet {
 }
 
 @Suite struct BackupMaintenanceTests {
-    /// With RANGEKEEPER_MEASURE set, requests really take 30 ms, the ten minutes of objects that are
-    /// too new to fold exist as well, and the time is printed.
+    /// RANGEKEEPER_MEASURE=SECONDS, a multiple of 16, prints the time for that many seconds of uploads.
+    /// Requests then really take 30 ms, and ten more minutes of objects are too new to fold.
     @Test func itKeepsUpWithAHundredNodes() throws {
-        let isMeasured = getenv("RANGEKEEPER_MEASURE") != nil
-        let (backlog, seconds): (UInt64, UInt64) = isMeasured ? (600, 304) : (0, 16)
+        let measured = getenv("RANGEKEEPER_MEASURE").flatMap { UInt64(String(cString: $0)) }
+        let isMeasured = measured != nil
+        let (backlog, seconds): (UInt64, UInt64) = (isMeasured ? 600 : 0, measured ?? 16)
         let fleet = Fleet()
         try fleet.upload(seconds: 0..<backlog)
         _ = try fleet.round(at: 600)
