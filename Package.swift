@@ -164,9 +164,12 @@ package.targets += libraries(
         ],
         "HTTPClient": ["KVBase", "Threads", "CCurl"],
         "EtcdMetadata": ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"],
+        "XMLReader": ["KVBase", "CExpat"],
+        "JSONReader": ["KVBase", "CJansson"],
+        "ChildProcess": ["KVBase", "CGlibcExtras"],
         "ObjectStore": [
-            "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "CExpat", "CJansson",
-            "CGlibcExtras",
+            "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "XMLReader",
+            "JSONReader", "ChildProcess",
         ],
         "MetadataBackup": [
             "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",

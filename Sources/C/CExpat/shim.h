@@ -1,3 +1,3 @@
-// Expat, imported only by ObjectStore.
+// Expat, imported only by XMLReader.
 #pragma once
 #include <expat.h>

@@ -4,5 +4,3 @@
 int rk_pipe2(int *ends, int flags) __asm__("pipe2");
 // `actions` is a posix_spawn_file_actions_t.
 int rk_spawn_closefrom(void *actions, int first) __asm__("posix_spawn_file_actions_addclosefrom_np");
-// `time` is a struct tm.
-const char *rk_strptime(const char *text, const char *format, void *time) __asm__("strptime");

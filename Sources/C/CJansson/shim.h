@@ -1,3 +1,3 @@
-// Jansson, imported only by ObjectStore: nodes read JSON credentials, and do not link Foundation.
+// Jansson, imported only by JSONReader.
 #pragma once
 #include <jansson.h>

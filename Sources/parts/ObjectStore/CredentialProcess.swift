@@ -1,9 +1,9 @@
 // Runs the `credential_process` of an AWS profile: a command that prints keys as JSON.
 
-import CGlibcExtras
-import CJansson
+import ChildProcess
 import Glibc
 import HTTPClient
+import JSONReader
 import KVBase
 import Threads
 
@@ -46,7 +46,13 @@ struct CredentialProcess: Hashable {
     func run(abort: HTTPAbort, timeout: Nanoseconds = .seconds(30)) throws(DatabaseError) -> (
         keys: S3Keys, expiry: Int?
     ) {
-        let (pid, pipe) = try spawn()
+        let child: ChildProcess
+        do throws(DatabaseError) {
+            child = try ChildProcess(words)
+        } catch {
+            throw DatabaseError(error.code, failure(error.message).message)
+        }
+        let (pid, pipe) = (child.pid, child.output)
         defer { close(pipe) }
         let end = Instant.monotonic + timeout
         var output: Bytes = []
@@ -82,69 +88,15 @@ struct CredentialProcess: Hashable {
         DatabaseError(.unavailable, "credential_process \(words[0]) \(problem)")
     }
 
-    /// In a process group of its own, so that a timeout ends its children too.
-    private func spawn() throws(DatabaseError) -> (pid: pid_t, output: Int32) {
-        var ends: [Int32] = [0, 0]
-        guard rk_pipe2(&ends, O_CLOEXEC) == 0 else {
-            throw failure("cannot start: \(String(cString: strerror(errno)))")
-        }
-        defer { close(ends[1]) }
-        _ = fcntl(ends[0], F_SETFL, O_NONBLOCK)
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_adddup2(&actions, ends[1], 1)
-        posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0)
-        posix_spawn_file_actions_addopen(&actions, 2, "/dev/null", O_WRONLY, 0)
-        // Libraries open data files and sockets without O_CLOEXEC.
-        rk_spawn_closefrom(&actions, 3)
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        var (none, all) = (sigset_t(), sigset_t())
-        sigfillset(&all)
-        posix_spawnattr_setsigmask(&attributes, &none)
-        posix_spawnattr_setsigdefault(&attributes, &all)
-        posix_spawnattr_setflags(
-            &attributes,
-            Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP))
-        let arguments = words.map { strdup($0) } + [nil]
-        defer { for argument in arguments { free(argument) } }
-        var pid: pid_t = 0
-        let error = posix_spawnp(&pid, words[0], &actions, &attributes, arguments, environ)
-        guard error == 0 else {
-            close(ends[0])
-            let hint =
-                error == EACCES ? " (under systemd, add it and its interpreter to ExecPaths=)" : ""
-            var problem = failure("cannot start: \(String(cString: strerror(error)))\(hint)")
-            // Retries cannot help with these.
-            if [ENOENT, EACCES, ENOEXEC].contains(error) { problem.code = .refused }
-            throw problem
-        }
-        return (pid, ends[0])
-    }
-
     private func parse(_ output: Bytes) throws(DatabaseError) -> (keys: S3Keys, expiry: Int?) {
-        guard
-            let json = json_loadb(
-                output.map { CChar(truncatingIfNeeded: $0) }, output.count, 0, nil)
-        else {
-            throw failure("did not print valid JSON")
-        }
-        defer { json_delete(json) }
-        func text(_ key: String) -> String? {
-            json_string_value(json_object_get(json, key)).map { String(cString: $0) }.flatMap {
-                $0.isEmpty ? nil : $0
-            }
-        }
-        guard json_integer_value(json_object_get(json, "Version")) == 1,
+        guard let json = JSONFields(output) else { throw failure("did not print valid JSON") }
+        func text(_ key: String) -> String? { json.string(key).flatMap { $0.isEmpty ? nil : $0 } }
+        guard json.integer("Version") == 1,
             let access = text("AccessKeyId"), let secret = text("SecretAccessKey")
         else { throw failure("must print Version 1, AccessKeyId and SecretAccessKey") }
         let keys = try S3Keys(access: access, secret: secret, token: text("SessionToken"))
             .validated()
-        guard let expiration = json_object_get(json, "Expiration"),
-            expiration.pointee.type != JSON_NULL
-        else { return (keys, nil) }
+        guard json.has("Expiration") else { return (keys, nil) }
         guard let expiry = text("Expiration").flatMap(Self.seconds) else {
             throw failure("printed an Expiration that is not a time such as 2030-01-31T12:00:00Z")
         }
@@ -153,11 +105,19 @@ struct CredentialProcess: Hashable {
 
     /// Parses RFC 3339.
     private static func seconds(_ time: String) -> Int? {
-        let whole = String(time.prefix(19) + time.dropFirst(19).drop { $0 == "." || $0.isNumber })
-        var fields = tm()
-        guard whole.withCString({ rk_strptime($0, "%Y-%m-%dT%H:%M:%S%z", &fields)?.pointee == 0 })
+        let zone = time.dropFirst(19).drop { $0 == "." || $0.isNumber }
+        let whole = String(time.prefix(19)) + (zone == "Z" ? "+00:00" : String(zone))
+        let shape = String(whole.map { $0.isNumber ? "0" : $0 })
+        let numbers = whole.split { !$0.isNumber }.compactMap { Int32($0) }
+        guard ["0000-00-00T00:00:00+00:00", "0000-00-00T00:00:00-00:00"].contains(shape),
+            numbers.count == 8
         else { return nil }
-        let offset = fields.tm_gmtoff
-        return timegm(&fields) - offset
+        var fields = tm()
+        (fields.tm_year, fields.tm_mon, fields.tm_mday) = (
+            numbers[0] - 1900, numbers[1] - 1, numbers[2]
+        )
+        (fields.tm_hour, fields.tm_min, fields.tm_sec) = (numbers[3], numbers[4], numbers[5])
+        let offset = Int(numbers[6] * 3_600 + numbers[7] * 60)
+        return timegm(&fields) + (zone.first == "-" ? offset : -offset)
     }
 }

@@ -3,6 +3,7 @@
 
 import HTTPClient
 import KVBase
+import XMLReader
 
 struct S3Error: Error {
     enum Remedy {

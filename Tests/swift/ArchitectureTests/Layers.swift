@@ -48,7 +48,7 @@ enum Rules {
         "COpenSSL": "Cryptography", "CZlib": "Deflate",
         "CRevision": "BuildInfo", "CConsole": "ControllerRuntime", "CZstd": "Compression",
         "CCurl": "HTTPClient", "CPrefetch": "StorageOverlay",
-        "CExpat": "ObjectStore", "CJansson": "ObjectStore", "CGlibcExtras": "ObjectStore",
+        "CExpat": "XMLReader", "CJansson": "JSONReader", "CGlibcExtras": "ChildProcess",
     ]
 
     /// Modules of the toolchain that programs above the cores may use.

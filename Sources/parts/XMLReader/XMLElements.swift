@@ -4,28 +4,28 @@ import CExpat
 import KVBase
 
 /// The outer three levels of a document, which is all that S3's responses need.
-struct XMLElements {
-    struct Element {
+public struct XMLElements {
+    public struct Element {
         /// The root has depth 0.
-        let depth: Int
+        public let depth: Int
         /// Without a namespace prefix.
-        let name: String
+        public let name: String
         fileprivate var bytes: Bytes = []
-        var text: String { String(decoding: bytes, as: UTF8.self) }
+        public var text: String { String(decoding: bytes, as: UTF8.self) }
     }
 
     /// In document order, up to the error if there is one.
-    let elements: [Element]
+    public let elements: [Element]
     /// Nil if the document is complete and well-formed.
-    let error: String?
+    public let error: String?
 
-    var root: String? { elements.first?.name }
+    public var root: String? { elements.first?.name }
 
     /// The text of the first element with this name.
-    subscript(name: String) -> String? { elements.first { $0.name == name }?.text }
+    public subscript(name: String) -> String? { elements.first { $0.name == name }?.text }
 
     /// Precondition: less than 2 GiB.
-    init(_ document: ArraySlice<UInt8>) {
+    public init(_ document: ArraySlice<UInt8>) {
         guard let parser = XML_ParserCreate(nil) else {
             (elements, error) = ([], "out of memory")
             return
