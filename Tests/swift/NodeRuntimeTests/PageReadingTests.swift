@@ -108,7 +108,7 @@ import Testing
         _ = try copy(fixture, mark: fixture.at(5))
         for time in [4, 6] as [UInt64] {
             let error = #expect(throws: DatabaseError.self) { try restored(at: fixture.at(time)) }
-            #expect(error?.code == .unavailable)
+            #expect(error?.code == .refused)
         }
     }
 }
