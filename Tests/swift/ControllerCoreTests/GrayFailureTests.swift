@@ -575,7 +575,11 @@ private final class GrayCluster {
         }
         try end()
         #expect(try cluster.node(3).probation.isIdle)
-        #expect(throws: DatabaseError(.refused, "node-3 is not on probation")) { try end() }
+        #expect(
+            throws: DatabaseError(
+                .refused,
+                "node-3 is not on probation (the restriction of a node that failed repeatedly)")
+        ) { try end() }
     }
 
     @Test func aNodeOnProbationGetsReplicasOnlyAsALastResort() throws {
