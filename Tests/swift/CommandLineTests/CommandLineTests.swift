@@ -192,7 +192,7 @@ import Testing
     /// `words | what may stand in place of the last`
     static let completions: [(words: [String], candidates: [String])] = [
         (["ta"], ["table"]),
-        (["table", ""], ["create", "list", "describe", "drop"]),
+        (["table", ""], ["create", "list", "describe", "swap", "drop"]),
         (["table", "create", "--par"], ["--partition"]),
         (["config", ""], ["list", "get", "set"]),
         (["ops", "p"], ["pause"]),

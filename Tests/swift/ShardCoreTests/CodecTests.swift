@@ -373,13 +373,16 @@ import Testing
         var converted = table(.majority)
         converted.isConvertedHash = true
         try roundTrip(converted, { $0.encode(into: &$1) }, decode)
+        var swapped = leaderless
+        swapped.renamedAt = 1_800_000_000_000
+        try roundTrip(swapped, { $0.encode(into: &$1) }, decode)
         // What the first release writes, and reads.
         #expect(encoded(table(.majority)).last == Table.State.active.rawValue)
         // A newer program may have one more option.
-        var newer = encoded(leaderless)
-        newer[newer.count - 12] += 2
-        newer += [0, 9]
-        #expect(try ByteReader.decode(newer, decode) == leaderless)
+        var newer = encoded(swapped)
+        newer[newer.count - 21] += 1
+        newer += [9]
+        #expect(try ByteReader.decode(newer, decode) == swapped)
     }
 
     @Test func whatDependsOnTheRecordBeforeItNeedsAMajority() throws {
