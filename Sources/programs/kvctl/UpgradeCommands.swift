@@ -113,7 +113,10 @@ extension Command {
         }
         print(status, invocation) { status, _ in [status.summary] }
         guard invocation.has("end") || status.level == before else {
-            throw Failure(.refused, "the format version was finalized before the hold took effect")
+            throw Failure(
+                .refused,
+                "the format version was finalized before the hold took effect: rollback is "
+                    + "no longer possible")
         }
         return .ok
     }

@@ -121,7 +121,8 @@ final class APIGateway {
         guard record.fingerprint == fingerprint else {
             throw HTTPFailure(
                 DatabaseError(
-                    .invalidRequest, "\(subject) was used for a different request; use a new key"),
+                    .invalidRequest,
+                    "\(subject) was used for a different request; use a new Idempotency-Key"),
                 status: 422)
         }
         guard !runningKeys.contains(record.key) else {
@@ -132,8 +133,9 @@ final class APIGateway {
         throw HTTPFailure(
             DatabaseError(
                 .unknownOutcome,
-                "the request with \(subject) may have taken effect, but its response was not stored; "
-                    + "check ops.list and audit before you retry with a new key"), status: 409)
+                "the request with \(subject) may have taken effect, but its response was "
+                    + "not stored; check kvctl ops list and kvctl audit before you retry with a "
+                    + "new Idempotency-Key"), status: 409)
     }
 
     /// Stores the key, runs the request, stores its response, and responds, each after the previous step.

@@ -15,8 +15,9 @@ extension CommandTable {
                 access: .names(.read),
                 keyPosition: 2, form: "key",
                 summary:
-                    "return a key's encoding: hashtable for a table, listpack for an inline"
-                    + " hash, else int, embstr or raw; nil when it is missing"
+                    "return a key's encoding: listpack for a small hash, hashtable for a "
+                    + "sharded one (a table), int, embstr or raw for a string; nil when it is "
+                    + "missing"
             ) { $0.look($1, .objectEncoding, 2..<3) },
             CommandSpec(
                 id: .objectRefcount, name: "object|refcount", arity: 3, group: .generic,
