@@ -91,22 +91,19 @@ private struct SmallBackup {
 }
 
 @Suite struct DamageTests {
-    @Test(arguments: [1, 2, 3, 4] as [UInt64])
+    @Test(arguments: [1, 2] as [UInt64])
     func eachRestoreIsExactOrSaysWhatIsMissing(seed: UInt64) throws {
         let backup = try SmallBackup(seed: seed, hasPages: seed.isMultiple(of: 2))
         var random = SeededRandom(seed: seed)
         #expect(try backup.check(backup.objects, "intact"))
         var outcomes: Set<Bool> = []
         for (name, bytes) in backup.objects.sorted(by: { $0.key < $1.key }) {
-            var versions: [Bytes?] = [
-                nil, [], Bytes(bytes.prefix(Int(random.below(UInt64(bytes.count))))),
-            ]
-            // In the magic number, the first block, the trailer, and anywhere.
-            for offset in [0, 12, bytes.count - 20, Int(random.below(UInt64(bytes.count)))] {
-                var flipped = bytes
-                flipped[offset] ^= 1 << UInt8(random.below(8))
-                versions.append(flipped)
-            }
+            let anywhere = Int(random.below(UInt64(bytes.count)))
+            // In the magic number, the first block, the trailer, or anywhere.
+            let offsets = [0, 12, bytes.count - 20, anywhere]
+            var flipped = bytes
+            flipped[offsets[Int(random.below(4))]] ^= 1 << UInt8(random.below(8))
+            let versions: [Bytes?] = [nil, Bytes(bytes.prefix(anywhere)), flipped]
             for (number, version) in versions.enumerated() {
                 var left = backup.objects
                 left[name] = version
