@@ -65,6 +65,8 @@ final class DataBackupManager {
     private var tablesSeen: [TableID: Instant] = [:]
     private var isTorn = false
     private var gaps: [LogIndex] = []
+    /// Reported gaps after which a flush found every table restorable.
+    private(set) var harmlessGaps: [GroupID: LogIndex] = [:]
     private var nextAt = Instant.origin
     private var isUnderWay = false
     /// The round that is under way began before this controller last stood down.
@@ -103,6 +105,7 @@ final class DataBackupManager {
         emptiedAfter = nil
         tables = []
         tablesSeen = [:]
+        harmlessGaps = [:]
         nextAt = .origin
         waiting = []
         isOutdated = isUnderWay
@@ -168,6 +171,8 @@ final class DataBackupManager {
         let streams = controller.backedUpStreams
         let stored = Self.stored(as: controller)
         let awaited = operations.isEmpty ? [:] : stored
+        let reportedGaps = Dictionary(
+            uniqueKeysWithValues: controller.dataBackup.elements.map { ($0.group, $0.gap) })
         let known = knownLongSince(stored, now: now)
         upkeep.run("data-catalogue") { () throws(DatabaseError) -> Summary in
             try Self.expect(awaited, in: archive)
@@ -182,6 +187,7 @@ final class DataBackupManager {
             switch result {
             case .success(var found):
                 if known.isEmpty, awaited.isEmpty { found.sharingProblem = summary?.sharingProblem }
+                if !awaited.isEmpty, found.holes.isEmpty { harmlessGaps = reportedGaps }
                 if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
                 for hole in found.holes where settled[hole.source] == nil && !hole.table.isStream {
                     arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)

@@ -110,7 +110,9 @@ extension ClusterViews {
             !$0.table.isStream && controller.tables[$0.table] != nil
         }
         // Changes were lost, and no inspection has located the gap yet.
-        let isTorn = controller.dataBackup.elements.contains { $0.isTorn && !$0.group.isStream }
+        let isTorn = controller.dataBackup.elements.contains {
+            $0.isTorn && !$0.group.isStream && keeper.harmlessGaps[$0.group] != $0.gap
+        }
         guard !isTorn || !holes.isEmpty else { return 0 }
         let clock = EventLoop.wallClockNanoseconds() / 1_000_000
         let uploaded = min(clock - min(clock, lagMillis), keeper.problem == nil ? .max : summary.at)
