@@ -41,6 +41,14 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
             kind: .restoreTable, recordBytes: 116, began: 0, ended: 35_232,
             times: [12748, 13696, 13865, 15486, 16542, 17150, 17638, 18336, 19339, 26563],
             kilobytes: [7423, 14847, 29695, 37119, 44543, 51967, 59391, 66814, 74238, 116_000]),
+        Trace(
+            kind: .restoreTable, recordBytes: 116, began: 0, ended: 14_197,
+            times: [3605, 4229, 4343, 4669, 5095, 6026, 9959],
+            kilobytes: [7994, 23984, 39974, 47969, 55964, 63959, 116_000]),
+        Trace(
+            kind: .restoreTable, recordBytes: 2_016, began: 0, ended: 12_624,
+            times: [2193, 2314, 2433, 2550, 2675, 3106, 3837, 3949, 9210],
+            kilobytes: [20018, 30028, 50047, 60056, 70066, 80075, 90084, 103_211, 199_999]),
     ]
 
     @Test(arguments: traces)
@@ -60,7 +68,9 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
                 guard !trace.kind.bringsReplica else { return CopyRates.millisecondsToJoin }
                 return rates.milliseconds(toVerify: total, copiedAt: pace)
                     + (trace.kind == .split
-                        ? 0 : rates.milliseconds(toBackUp: total, copiedAt: pace))
+                        ? 0
+                        : rates.milliseconds(
+                            toBackUp: total, copiedAt: pace, uncopied: total - bytes))
             }
             percents.append(try #require(estimate.milliseconds) * 100 / (trace.ended - time))
         }

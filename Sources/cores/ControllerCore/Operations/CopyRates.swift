@@ -46,10 +46,17 @@ struct CopyRates: Sendable {
     /// The last step of a restore, which backs up `bytes` of the new table. An unlimited restore takes three times
     /// as long as that, and up to eight times as long as a verification. Any further time was spent waiting for the
     /// scheduler, and the backup will wait as long.
-    func milliseconds(toBackUp bytes: UInt64, copiedAt pace: CopySpeed?) -> UInt64 {
+    ///
+    /// Finished shards are backed up while the `uncopied` bytes are restored. That work delays the copy, and does not
+    /// shorten the fixed wait at the end.
+    func milliseconds(toBackUp bytes: UInt64, copiedAt pace: CopySpeed?, uncopied: UInt64 = 0)
+        -> UInt64
+    {
         let copy = pace?.milliseconds(for: bytes) ?? 0
         let working = pace?.isThrottled == true ? 0 : 8 * milliseconds(toRead: bytes, pace)
-        return max(DataBackup.lagMax.millisecondsRoundedUp, copy / 3, copy - min(copy, working))
+        let wait = DataBackup.lagMax.millisecondsRoundedUp
+        let early = (pace?.milliseconds(for: min(bytes, uncopied)) ?? 0) / 3
+        return max(wait, copy / 3, copy - min(copy, working)) + min(wait, early)
     }
 
     private func milliseconds(toRead bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {

@@ -70,9 +70,10 @@ extension Controller {
         -> TimeEstimate
     {
         let (rates, last) = (operations.rates, status.lastCopy)
-        func backup(_ bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {
+        func backup(_ bytes: UInt64, _ pace: CopySpeed?, uncopied: UInt64 = 0) -> UInt64 {
             guard status.record.kind != .drill else { return 0 }
-            return rates.milliseconds(toBackUp: hasDataBackup ? bytes : 0, copiedAt: pace)
+            return rates.milliseconds(
+                toBackUp: hasDataBackup ? bytes : 0, copiedAt: pace, uncopied: uncopied)
         }
         if let last, [.naming, .writing].contains(status.record.step) {
             return TimeEstimate(
@@ -89,7 +90,8 @@ extension Controller {
                 elapsed: now - since, following: backup(total, last?.pace))
         }
         return TimeEstimate(status.copied, total: total, now: now) {
-            rates.milliseconds(toVerify: verified, copiedAt: $0) + backup(total, $0)
+            rates.milliseconds(toVerify: verified, copiedAt: $0)
+                + backup(total, $0, uncopied: total - min(total, status.copied.bytes))
         }
     }
 }
