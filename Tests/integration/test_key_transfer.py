@@ -60,8 +60,10 @@ def hash_of(key, *names, kind="hash", **rest):
     return {"key": key, "type": kind, "fields": [{"field": name, "value": "v"} for name in names], **rest}
 
 
-def now():
+def now(cluster):
     """A recovery point after all earlier writes and before all later ones."""
+    # A new table has no recovery points until its first upload.
+    wait_for(lambda: do(cluster, "data-backup", "now"), 60)
     moment = int(time.time() * 1000) + 2
     time.sleep(0.01)
     return text(moment)
@@ -116,7 +118,7 @@ def test_restore_keeps_or_replaces_live_keys(cluster):
     client = cluster.redis()
     before = fill(client, "b:")
     client.set("b;", "does not match")
-    restore = ("restore", "b:*", "--at", now())
+    restore = ("restore", "b:*", "--at", now(cluster))
     client.delete("b:hash", "b:empty", "b:fields")
     client.set("b:fields", "now a string")
     client.execute_command("KV.PUT", "b:grows", "added", "now a table")
@@ -169,7 +171,7 @@ def test_tables_with_options_are_left_out_only_on_request(cluster, tmp_path):
     client, file = cluster.redis(), tmp_path / "keys.jsonl"
     client.execute_command("KV.CREATE", "f:spread", "PARTITION", "HASH", "VRANGES", 2)
     client.set("f:1", 1)
-    for words in (("export", "f:*", file), ("restore", "f:*", "--at", now(), "--prefix", "old-")):
+    for words in (("export", "f:*", file), ("restore", "f:*", "--at", now(cluster), "--prefix", "old-")):
         result = cluster.kvctl("keys", *words)
         assert result.returncode == REFUSED and "f:spread" in result.stderr and not client.keys("old-f:*"), result
         result = cluster.kvctl("keys", *words, "--incomplete", "-o", "json")
@@ -189,7 +191,7 @@ def test_the_largest_keys_and_a_hash_that_grew_are_restored(cluster, tmp_path):
         client.hset("g:grown", number, BINARY * 400)
     client.hset("g:large", mapping={number: BINARY * 400 for number in range(8)})
     assert client.object("encoding", "g:grown") == b"hashtable"
-    before, moment = state(client, "g:"), now()
+    before, moment = state(client, "g:"), now(cluster)
     keys(cluster, "export", "g:*", tmp_path / "live")
     keys(cluster, "export", "g:*", tmp_path / "past", "--at", moment)
     for words in (("restore", "g:*", "--at", moment), ("import", tmp_path / "live"), ("import", tmp_path / "past")):
@@ -238,11 +240,20 @@ def test_a_dry_run_counts_the_tables_that_it_would_create(cluster):
 @pytest.mark.extended
 def test_keys_in_two_groups_under_a_quota(own_cluster):
     cluster, entries = own_cluster, [string(f"i:{number:03}") for number in range(150)]
-    cluster.redis().set("other", 1)
+    client = cluster.redis()
+    client.set("other", 1)
     do(cluster, "split", "_keys", "--at", "i:140", "--to", "new", "--wait")
     do(cluster, "quota", "set", "--table", "_keys", "--requests", 100)
+
+    def is_throttled():
+        pipeline = client.pipeline(transaction=False)
+        for _ in range(300):
+            pipeline.get("other")
+        return any(isinstance(reply, Exception) for reply in pipeline.execute(raise_on_error=False))
+
+    wait_for(is_throttled)
     assert counts(keys(cluster, "import", "-", input=lines(*entries))) == {"created": 150}
-    for flags in ([], ["--at", now()]):
+    for flags in ([], ["--at", now(cluster)]):
         assert [json.loads(line) for line in do(cluster, "keys", "export", "i:*", *flags).stdout.splitlines()] == entries
 
 
@@ -251,7 +262,7 @@ def test_killed_readers_free_their_places(cluster):
     client = cluster.redis()
     for number in range(8):
         client.set(f"j:{number}", "v" * 300_000)
-    export = ("keys", "export", "j:*", "--at", now())
+    export = ("keys", "export", "j:*", "--at", now(cluster))
     readers = [subprocess.Popen([BINARIES / "kvctl", *export, "--dir", cluster.directory], stdout=subprocess.PIPE)
                for _ in range(4)]
     try:
@@ -268,10 +279,12 @@ def test_killed_readers_free_their_places(cluster):
 def test_a_damaged_backup_restores_nothing(own_cluster, tmp_path):
     cluster, client = own_cluster, own_cluster.redis()
     client.hset("users", "1", "Ann")
-    restore = ("restore", "*", "--at", now())
+    early = cluster.kvctl("keys", "export", "*", "--at", text(int(time.time() * 1000) + 2))
+    assert "users" in (early.stderr if early.returncode else early.stdout), "a lagging backup must not look empty"
+    restore = ("restore", "*", "--at", now(cluster))
     assert counts(keys(cluster, *restore)) == {"kept": 1}, "a cluster without _keys"
     client.set("k:1", 1)
-    restore = ("restore", "*", "--at", now(), "--prefix", "old-")
+    restore = ("restore", "*", "--at", now(cluster), "--prefix", "old-")
     assert counts(keys(cluster, *restore, "--dry-run")) == {"created": 2}
     do(cluster, "data-backup", "now")
     for path in (tmp_path / "backup").glob("*-[cpq]-*"):
@@ -291,7 +304,7 @@ def test_permissions_apply_to_the_backup_and_to_dry_runs(secure_cluster, tmp_pat
     for prefix in ("cart:", "pay:"):
         app.say("SET", prefix + "1", "v")
         app.say("KV.PUT", prefix + "t", "f", "v")
-    at = ("--at", now())
+    at = ("--at", now(cluster))
     for flags in ((), at):
         exported = do(ops, "keys", "export", "*", *flags).stdout
         assert {json.loads(line)["key"] for line in exported.splitlines()} == {"cart:1", "cart:t"}
