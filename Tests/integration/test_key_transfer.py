@@ -138,6 +138,7 @@ def test_an_interrupted_hash_is_completed_by_the_next_run(cluster):
     first, last = hash_of("c:t", "1", kind="table", more=True), hash_of("c:t", "2", kind="table")
     cut = cluster.kvctl("keys", "import", "-", input=lines(first))
     assert cut.returncode == FAILURE and "c:t" in cut.stderr and client.hexists("c:t", MARKER), cut
+    assert cluster.kvctl("keys", "export", "c:t").returncode == REFUSED
     assert counts(keys(cluster, "import", "-", input=lines(first, last))) == {"replaced": 1}
     assert client.hkeys("c:t") == [b"1", b"2"]
 
@@ -306,8 +307,9 @@ def test_permissions_apply_to_the_backup_and_to_dry_runs(secure_cluster, tmp_pat
         app.say("KV.PUT", prefix + "t", "f", "v")
     at = ("--at", now(cluster))
     for flags in ((), at):
-        exported = do(ops, "keys", "export", "*", *flags).stdout
-        assert {json.loads(line)["key"] for line in exported.splitlines()} == {"cart:1", "cart:t"}
+        exported = do(ops, "keys", "export", "*", *flags)
+        assert "may read" in exported.stderr
+        assert {json.loads(line)["key"] for line in exported.stdout.splitlines()} == {"cart:1", "cart:t"}
     refused = ops.kvctl("keys", "restore", "*", *at, "--replace", "--dry-run")
     assert refused.returncode == REFUSED and "NOPERM" in refused.stderr, refused
     assert counts(keys(ops, "restore", "*", *at, "--prefix", "old-")) == {"created": 2}

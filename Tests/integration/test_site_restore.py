@@ -160,9 +160,39 @@ def test_a_small_used_cluster_takes_the_restore_once_all_checks_pass(backup, tmp
         expect(0, new, *restore, "--replicas", "1")
         check_restored(new)
         assert new.kvctl("config", "get", "split.rate").stdout.strip() == "4321"
+        expect(0, new, "config", "set", "split.rate", "8765")
         again = json.loads(expect(0, new, *restore, "--replicas", "1").stdout)
         assert len(again["present"]) == 5 and not again["operations"]
+        assert new.kvctl("config", "get", "split.rate").stdout.strip() == "8765"
+        expect(0, new, *restore, "--replicas", "1", "--reapply-metadata")
+        assert new.kvctl("config", "get", "split.rate").stdout.strip() == "4321"
         assert client.delete("cart:9") and client.set("cart:9", "free again")
+
+
+def test_missing_metadata_is_reported(tmp_path):
+    backup = tmp_path / "backup"
+    with site(tmp_path / "lost", *ONE_NODE, "--backup-destination", backup) as lost:
+        flush(lost)
+        early = set(backup.glob("metadata/snapshot-*"))
+        expect(0, lost, "user", "add", "anna", "--no-password")
+        expect(0, lost, "table", "create", "orders")
+        moment = text(int(time.time() * 1000) + 1)
+        flush(lost)
+        lost.kill(*lost.daemons)
+    with site(tmp_path / "new", *ONE_NODE) as new:
+        def plan(code, *flags):
+            return json.loads(expect(code, new, "backup", "restore", "--dry-run", "-o", "json", *flags).stdout)
+
+        plan(0, "--from", backup, "--at", moment)
+        plan(0, "--data-from", backup / "data")
+        expect(1, new, "backup", "restore", "--from", tmp_path / "nowhere")
+        for path in backup.glob("metadata/log-*"):
+            path.unlink()
+        for source in [backup / "data"], [backup, "--at", moment]:
+            assert [problem["name"] for problem in plan(7, "--from", *source)["problems"]] == ["metadata"]
+        for path in set(backup.glob("metadata/*")) - early:
+            path.unlink()
+        assert any("orders" in note for note in plan(0, "--from", backup)["notes"])
 
 
 def restores(cluster):

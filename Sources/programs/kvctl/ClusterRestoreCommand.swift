@@ -37,6 +37,8 @@ extension Command {
             .option("at", "TIME", "a point in time or an age; default: the latest recovery point"),
             .toggle(
                 "incomplete", "restore what is possible, and exit with 5 if anything is missing"),
+            .toggle(
+                "reapply-metadata", "in a repeated restore, reset users, quotas and settings again"),
             .toggle("dry-run", "run all checks, and change nothing"),
         ],
         examples: [
@@ -47,7 +49,12 @@ extension Command {
             guard invocation.has("from") || invocation.has("data-from") else {
                 throw invocation.usage("--from is missing: the lost cluster's backup.destination")
             }
-            return try restoreCluster(invocation)
+            do throws(Failure) {
+                return try restoreCluster(invocation)
+            } catch {
+                // Exit code 5 means that the rest was restored.
+                throw error.code == .unhealthy ? Failure(.failure, error.message) : error
+            }
         })
 
     static func restoreCluster(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -62,6 +69,8 @@ private struct ClusterRestore {
     private let access: RestoreAccess?
     private var request: API.PlanClusterRestore
     private var inherited: InheritedMetadata?
+    /// The last change that `inherited` reflects, in Unix milliseconds.
+    private var metadataTime: UInt64 = 0
     private var metadataProblem: String?
 
     private var acceptsLoss: Bool { invocation.has("incomplete") || invocation.has("skip-gaps") }
@@ -83,7 +92,13 @@ private struct ClusterRestore {
         access = source.flatMap { RestoreAccess($0) }
         (request.from, request.secret) = (access?.location, try access?.secrets())
         request.skipGaps = invocation.has("skip-gaps")
-        if let source, source.hasMetadata { try readMetadata(source.archive) }
+        if let source, source.hasMetadata {
+            try readMetadata(source.archive)
+        } else if let source, invocation.has("from") {
+            metadataProblem =
+                "\(source.place) holds no metadata backup, so users, revocations and settings would be "
+                + "missing; pass the whole destination, or use --data-from for the records alone"
+        }
         request.replaceKeys = try hasEmptyKeyspace()
     }
 
@@ -100,22 +115,25 @@ private struct ClusterRestore {
                 try InheritedMetadata(state.records)
             }
         } catch {
-            let problem = "users, revocations and settings cannot be restored: \(error.message)"
+            let problem =
+                "cannot read the metadata backup (users, revocations, settings): \(error.message)"
             guard acceptsLoss, !invocation.has("data") else { throw Failure(error.code, problem) }
             metadataProblem = problem
             return
         }
         let objects = try failing { () throws(DatabaseError) in try archive.catalog().objects }
-        let end: UInt64 = if case .time(let time) = point { time } else { .max }
-        // A later log that does not continue the state reveals a missing object.
-        if let later = objects.first(where: { $0.to > state.revision && $0.at <= end }),
-            later.kind == .log, later.from > state.revision.next()
+        // Unless a log continues the state, the missing revisions may precede the requested time.
+        let later = objects.filter {
+            $0.to > state.revision && ($0.kind == .log || request.at != nil)
+        }
+        if let resumed = later.map({ $0.kind == .log ? $0.from : $0.to }).min(),
+            !later.contains(where: { $0.kind == .log && $0.from <= state.revision.next() })
         {
             metadataProblem =
-                "the metadata backup lacks the revisions between \(state.revision) and \(later.from): "
+                "the metadata backup lacks the revisions between \(state.revision) and \(resumed): "
                 + "users, revocations and settings are as of \(Clock.text(state.at))"
         }
-        inherited = metadata
+        (inherited, metadataTime) = (metadata, state.at)
         if request.at != nil {
             // Going back to before an intrusion must not let the intruder in again.
             do throws(DatabaseError) {
@@ -143,24 +161,23 @@ private struct ClusterRestore {
             }),
             let router = try? cluster.router()
         else { return false }
-        func reply(_ words: String...) -> RESPReply? {
-            try? router.call(words.map { Bytes($0.utf8) }, deadline: cluster.deadline)
-        }
-        guard let name = reply("ACL", "WHOAMI")?.text else { return false }
-        // DBSIZE counts only the keys that the user may read.
-        let user = try cluster.call(API.ListUsers()).users.first { $0.name == name }
-        let readsAll = user?.rules.contains {
-            $0.pattern == "*" && TablePermissions($0.rights)?.contains(.read) == true
-        }
-        return readsAll != false && reply("DBSIZE") == .integer(0)
+        return cluster.mayReadAllKeys(at: router) == true
+            && (try? router.call(redis("DBSIZE"), deadline: cluster.deadline)) == .integer(0)
     }
 
     func run() throws(Failure) -> ExitCode {
         let isDry = invocation.has("dry-run")
         let renewal = isDry ? nil : try access?.startRenewal(invocation)
         defer { renewal?.stop() }
-        let (job, reply) = try BackupJob.onData(request, cluster)
-        var plan = reply.body
+        let job: UInt64
+        var plan: ClusterRestoreView
+        do throws(Failure) {
+            let (id, reply) = try BackupJob.onData(request, cluster)
+            (job, plan) = (id, reply.body)
+        } catch {
+            throw Failure(
+                error.code, "\(error.message)\nnothing was changed; the command can be repeated")
+        }
         guard plan.source == request.from ?? "" else {
             throw Failure(
                 .refused, "the controller is too old to restore from a separate source: upgrade it")
@@ -175,14 +192,43 @@ private struct ClusterRestore {
         } else if inherited == nil {
             plan.notes.append("users, revocations and settings need the metadata backup (--from)")
         }
+        plan.notes += metadataNotes(plan)
         let mayProceed = plan.problems.isEmpty || acceptsLoss
         guard isDry || !mayProceed else { return try restore(plan, job: job) }
         Command.print(JSONValue(encoding: plan), invocation) { ClusterRestoreReport.plan(plan, $1) }
-        guard !mayProceed else { return exitCode(plan) }
+        guard !mayProceed else {
+            Terminal.say("dry run: the restore can start; nothing was changed")
+            return exitCode(plan)
+        }
         Terminal.say(
             "kvctl: nothing is restored, because the result would be incomplete; --incomplete restores "
                 + "the tables as listed, and --skip-gaps adds the writes after a gap")
         return .refused
+    }
+
+    /// The metadata is applied before the first table. Applying it again would undo later changes, such as the
+    /// removal of a user.
+    private func keepsMetadata(_ plan: ClusterRestoreView) -> Bool {
+        guard !invocation.has("data"), !invocation.has("reapply-metadata") else { return false }
+        return !plan.running.isEmpty || !Set(plan.present).isSubset(of: plan.problems.map(\.name))
+    }
+
+    private func metadataNotes(_ plan: ClusterRestoreView) -> [String] {
+        guard let inherited else { return [] }
+        guard !keepsMetadata(plan) else {
+            return [
+                "this continues an earlier restore, so users, quotas and settings are left as they are; "
+                    + "--reapply-metadata resets them to the backup"
+            ]
+        }
+        var notes = ["users, quotas and settings are as of \(Clock.text(metadataTime))"]
+        if let newer = Set(plan.tables.map(\.table)).subtracting(inherited.tables.map(\.name)).min()
+        {
+            notes.append(
+                "the metadata backup ends before table \(newer) was created: later changes to them are missing"
+            )
+        }
+        return notes
     }
 
     private func restore(_ planned: ClusterRestoreView, job: UInt64) throws(Failure) -> ExitCode {
@@ -192,7 +238,13 @@ private struct ClusterRestore {
                 .refused, "nothing is restored: clients are writing to the cluster; stop them first"
             )
         }
-        if let inherited { try MetadataInheritance.apply(inherited, to: cluster) }
+        var metadata = inherited
+        if keepsMetadata(plan) {
+            metadata?.users = []
+            metadata?.quotas = []
+            metadata?.settings = []
+        }
+        if let metadata { try MetadataInheritance.apply(metadata, to: cluster) }
         var operations = plan.running.map { (table: $0.table, id: $0.operation) }
         let skipped = Set(plan.present + plan.running.map(\.table))
         var isRefused = false
@@ -228,7 +280,7 @@ private struct ClusterRestore {
             }
         }
         plan.running = []
-        report(plan, ended, restored: restored)
+        report(plan, ended, restored: restored, metadata)
         return restored < ended.count ? .failure : isRefused ? .refused : exitCode(plan)
     }
 
@@ -238,7 +290,10 @@ private struct ClusterRestore {
         return plan.problems.isEmpty ? .ok : .unhealthy
     }
 
-    private func report(_ plan: ClusterRestoreView, _ operations: [JSONValue], restored: Int) {
+    private func report(
+        _ plan: ClusterRestoreView, _ operations: [JSONValue], restored: Int,
+        _ inherited: InheritedMetadata?
+    ) {
         let (users, settings) = (inherited?.users.count ?? 0, inherited?.settings.count ?? 0)
         var fields = JSONValue(encoding: plan).fields
         fields["operations"] = .array(operations)

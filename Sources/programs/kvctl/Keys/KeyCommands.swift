@@ -84,6 +84,12 @@ extension Command {
             invocation.has("at")
             ? try backedUpKeys(invocation)
             : LiveKeys(matching: pattern, try KeyspaceConnection(Cluster(invocation)))
+        if !invocation.has("at") {
+            let cluster = try Cluster(invocation)
+            if cluster.mayReadAllKeys(at: try cluster.router()) != true {
+                Terminal.say(KeyTransfer.restrictionNote)
+            }
+        }
         let file = try OutputFile(path, packer: kind.packing?.packer, keeping: 0)
         return try KeyTransfer(source, invocation).export(to: file, isNamed: target != nil)
     }

@@ -71,7 +71,7 @@ final class BackedUpKeys: KeySource {
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
         let opened = try cluster.call(API.OpenKeyRead(pattern: pattern, at: moment ?? at)).body
         if opened.isRestricted, moment == nil {
-            Terminal.say("the pattern applies only to keys that your user may read")
+            Terminal.say(KeyTransfer.restrictionNote)
         }
         moment = opened.moment
         var reader = KeyFileReader()

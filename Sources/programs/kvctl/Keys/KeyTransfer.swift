@@ -13,6 +13,7 @@ struct KeyTransfer {
         var exitCode: ExitCode { omitted.isEmpty ? .ok : .unhealthy }
     }
 
+    static let restrictionNote = "the pattern applies only to keys that your user may read"
     private static let bufferBytes = 256 << 10
 
     private let source: any KeySource
@@ -35,6 +36,12 @@ struct KeyTransfer {
         do throws(Failure) {
             pass = try read("exports", isShown: isNamed || !Terminal.outputIsTTY) {
                 (entry) throws(Failure) in
+                // An import would refuse the whole file.
+                guard !entry.fields.contains(where: { $0.name == KeyWrites.marker }) else {
+                    throw Failure(
+                        key: entry.key,
+                        "its import is unfinished; repeat that import, or delete the key")
+                }
                 KeyLine.append(entry, to: &buffer)
                 if buffer.count >= Self.bufferBytes { try flush() }
             }
