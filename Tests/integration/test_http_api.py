@@ -262,6 +262,8 @@ def test_every_call_matches_the_document(tmp_path):
     with secure_cluster(tmp_path) as (_, api):
         examples = {"split": plan_split(api, "t"), "table.describe": {"name": "t"}, "heat": {"table": "t"},
                     "replace": {"node": "node-1", "dryRun": True}}
+        # The run rotates the CA, possibly several times, so no CA file stays valid.
+        api.flags = ("--insecure",)
         # These run separately: they would turn authentication off, or revoke the token that `api-token.list` names.
         last = ("security.accept", "security.open", "api-token.revoke")
         schemathesis(api, tmp_path, examples, "--phases", "examples,coverage,fuzzing", "--max-examples", "15",
