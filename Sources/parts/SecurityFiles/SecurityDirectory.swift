@@ -95,23 +95,23 @@ public struct SecurityDirectory: Sendable {
 
     private func read(_ directory: String) throws(DatabaseError) -> Content {
         var content = Content()
-        let anew =
+        let remedy =
             "restore it from a backup; or remove \(File.key.rawValue) and"
             + " \(File.certificate.rawValue) there, and let this daemon join again (kvctl"
             + " join-token)"
         if let bytes = try bytes(of: .key, in: directory) {
             content.key = PrivateKey(pem: bytes)
-            guard content.key != nil else { throw damage(.key, directory, anew) }
+            guard content.key != nil else { throw damage(.key, directory, remedy) }
         }
         if let bytes = try bytes(of: .certificate, in: directory) {
             guard let chain = Certificate.all(inPEM: bytes), let own = chain.first else {
-                throw damage(.certificate, directory, anew)
+                throw damage(.certificate, directory, remedy)
             }
             guard let key = content.key else {
                 throw DatabaseError(
                     .damaged,
                     "the directory \(directory) has \(File.certificate.rawValue) without its "
-                        + "key: \(anew)")
+                        + "key: \(remedy)")
             }
             // A different key means that the daemon was about to rejoin, and the certificate is
             // stale.
