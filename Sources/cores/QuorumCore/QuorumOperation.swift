@@ -372,7 +372,7 @@ public struct QuorumOperation: Sendable {
         if phase == .asking {
             if case .put(let value, let context) = goal, sequencer == nil {
                 guard putter == nil else { return }
-                let owner = placement.readers[putsAsked % placement.readers.count]
+                let owner = putCandidates[putsAsked % placement.readers.count]
                 putter = owner
                 putsAsked += 1
                 effects.append(.send(.put(value, context: context), to: owner))
@@ -391,6 +391,16 @@ public struct QuorumOperation: Sendable {
         }
     }
 
+    /// The readers in their order, but an owner that is being replaced last: if it left as the only holder of a put,
+    /// the outcome could not be determined.
+    private var putCandidates: [ReplicaID] {
+        guard !placement.isSettled, let staying = placement.sets.last else {
+            return placement.readers
+        }
+        return placement.readers.filter(staying.contains)
+            + placement.readers.filter { !staying.contains($0) }
+    }
+
     /// Who gets the record besides, when owners do not answer in time. A read leaves no hints in a strict table.
     private var substitutes: [ReplicaID] {
         switch goal {
@@ -405,7 +415,8 @@ public struct QuorumOperation: Sendable {
         if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }
         }
-        let isFirst = attempts == 1
+        // A put asks after a placement change, when only one owner may have it.
+        let isFirst = if case .put = goal { false } else { attempts == 1 }
         var asked = placement.readers
         if isFirst {
             asked = Array(asked.prefix(terms.reads))

@@ -211,6 +211,31 @@ private struct Bench {
         #expect(bench.outcomes.count == 1 && bench.held[1] == record)
     }
 
+    @Test(arguments: [1, 2, 3] as [UInt32])
+    func aPutSurvivesTheReplacementOfAnOwner(leaving: UInt32) {
+        let filling = Bench.placement.substituting([])
+            .filling(ReplicaID(4), for: ReplicaID(leaving))
+        var bench = Bench(.put([1], context: []), placement: filling)
+        bench.tick()
+        bench.answer(1, 2, 3)
+        // The copies arrive after the epoch has changed, and are rejected.
+        bench.answer()
+        var finished = filling.switched().finished()
+        finished.readers.reverse()
+        bench.place(finished)
+        for _ in 0..<2 { bench.answer(1, 2, 3, 4) }
+        #expect(bench.outcomes == [.written(bench.held[3]?.newest ?? .zero)])
+    }
+
+    @Test func aLeavingOwnerTakesAPutThatTheOthersRefuse() {
+        let filling = Bench.placement.substituting([]).filling(ReplicaID(4), for: ReplicaID(1))
+        var bench = Bench(.put([1], context: []), placement: filling)
+        bench.tick()
+        bench.refuse(2)
+        bench.refuse(3)
+        #expect(bench.sent.map(\.to) == [2, 3, 1])
+    }
+
     @Test func ownersThatAreLeftAnswerAlone() {
         let left = Bench.placement.without([ReplicaID(1), ReplicaID(2)])
         var bench = Bench(.read, placement: left)
