@@ -129,6 +129,8 @@ package.targets += libraries(
         ],
         "RouterCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore"],
         "BalanceCore": ["KVBase"],
+        "TelemetryCore": ["KVBase"],
+        "HealthCore": ["KVBase", "TelemetryCore"],
         "ControllerCore": [
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "BalanceCore",
         ],
@@ -223,7 +225,8 @@ package.targets += libraries(
             "ReplicatedLog", "MetadataStore", "EtcdMetadata", "ObjectStore", "MetadataBackup",
             "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "Trust", "AdminHTTP", "Configuration", "SystemdSupport", "FleetCore", "OperatorClient",
-            "CConsole", "BalanceCore", "AdminAPI", "RecordFiles", "ValueCore",
+            "CConsole", "BalanceCore", "AdminAPI", "RecordFiles", "ValueCore", "TelemetryCore",
+            "HealthCore",
         ],
         "OperatorClient": [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
@@ -241,7 +244,7 @@ package.targets += programs([
         "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
         "OperatorClient",
         "SecurityCore", "SecurityFiles", "Compression", "Deflate", "RecordFiles", "AdminAPI",
-        "BackupCore",
+        "BackupCore", "HealthCore",
     ],
     "kvbench": [
         "KVBase", "BuildInfo", "Threads", "Cryptography", "Deflate", "RESP", "EventLoop", "Metrics",
@@ -293,6 +296,8 @@ package.targets += tests([
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
         "NodeCore", "ControllerCore", "Cryptography", "ControllerKit", "TestKit", "BalanceCore",
     ],
+    "TelemetryCoreTests": ["KVBase", "TelemetryCore"],
+    "HealthCoreTests": ["KVBase", "TelemetryCore", "HealthCore"],
     "BalanceCoreTests": ["KVBase", "BalanceCore"],
     "ScoreboardTests": ["KVBase", "Scoreboard"],
     "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore", "TestKit"],
@@ -335,6 +340,7 @@ package.targets += tests([
         "MetadataBackup", "WireProtocol", "RPC", "ReplicationCore", "MetadataCore",
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
         "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore", "AdminAPI", "OperatorClient",
+        "TelemetryCore", "HealthCore",
     ],
     "ShellTests": [
         "KVBase", "Threads", "SecurityCore", "Cryptography", "EventLoop", "Metrics", "AdminHTTP",

@@ -1,0 +1,1 @@
+// What `kvctl doctor` reports.

@@ -1,0 +1,1 @@
+// What a daemon reports about its load and resources.
