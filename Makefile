@@ -183,6 +183,10 @@ deps-playground: deps-build
 playground: deps-playground build ## a whole cluster on this machine, in the foreground, under ./playground
 	exec .build/release/kvctl playground up --dir playground $(if $(shell type -P prometheus),--with-prometheus)
 
+.PHONY: demo
+demo: build ## watch the controller split a hot table and replace a killed node; ARGS=7200 sets the first port
+	@exec scripts/demo $(ARGS)
+
 .PHONY: sim
 sim: kvsim ## the simulators; ARGS="cluster --seeds 100" goes to kvsim
 	.build/release/kvsim $(ARGS)
