@@ -8,10 +8,11 @@ SHELL := /bin/bash
 # libgcrypt20 for release 0.3.
 BUILD_PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-dev libisal-dev \
     libssl-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev libexpat1-dev libjansson-dev \
-    pkg-config binutils libjemalloc2
+    libjs-dygraphs pkg-config binutils libjemalloc2
 DEB_PACKAGES := debhelper chrpath python3
 PYTHON_PACKAGES := python3 python3-venv
-TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) redis-tools curl gcc iproute2 openssl zstd \
+LINT_PACKAGES := nodejs node-typescript
+TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) $(LINT_PACKAGES) redis-tools curl gcc iproute2 openssl zstd \
     systemd-container lintian man-db bash-completion zsh fish prometheus prometheus-alertmanager \
     etcd-server etcd-client nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
     golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1 libgcrypt20
@@ -163,7 +164,9 @@ sessions: deps build .build/venv ## drawn sessions, troubles and disasters, the 
 	RANGEKEEPER_SEED=$(SEED) $(PYTEST) -m "" $(DRAWN)
 
 .PHONY: lint
-lint: .build/venv ## check the format of all Swift sources, and newer Python
+lint: .build/venv ## check the format of all Swift sources, newer Python, and the console's JavaScript
+	@scripts/install-packages $(LINT_PACKAGES)
+	/usr/bin/tsc --project dashboards/console
 	$(SWIFT) format lint --strict --parallel --recursive $(LINTED)
 	.build/venv/bin/ruff check .
 	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py scripts/bench.py scripts/mutations.py
