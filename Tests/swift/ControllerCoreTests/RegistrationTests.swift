@@ -221,6 +221,21 @@ import Testing
         #expect(bench.controller.unreachedNodes(now: bench.now).isEmpty, "nobody says so any more")
     }
 
+    @Test func onlyPersistentReportersOfAnUnreachableNodeAreNamed() throws {
+        let bench = try Bench()
+        for (connection, name) in [(1, "a"), (2, "b"), (3, "c"), (4, "d")] as [(UInt64, String)] {
+            bench.register(connection, Bench.registration(name))
+        }
+        bench.step(.unreachable(ConnectionID(2), node: NodeID(1)))
+        for _ in 0..<4 {
+            bench.step(.unreachable(ConnectionID(3), node: NodeID(1)))
+            bench.step(.unreachable(ConnectionID(4), node: NodeID(1)))
+            bench.beat(1, node: 1)
+            bench.pass(.seconds(1))
+        }
+        #expect(bench.controller.unreachedNodes(now: bench.now).map(\.by) == ["c", "d"])
+    }
+
     @Test func aLostAnswerDoesNotCostTheIdentity() throws {
         let bench = try Bench()
         bench.register(1, Bench.registration("a", incarnation: 5))

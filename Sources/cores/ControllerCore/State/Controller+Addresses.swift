@@ -3,11 +3,10 @@
 import KVBase
 import ShardCore
 
-/// Others did not reach a node whose heartbeats came.
+/// One daemon's consecutive failures to connect to a node that is connected to the controller.
 struct Unreached: Sendable {
     var since: Instant
     var last: Instant
-    /// Who said so first.
     var by: ConnectionID
 }
 
@@ -16,6 +15,8 @@ extension Controller {
     private static let complaintPause = Nanoseconds.seconds(5)
     /// Links that were about to be made count for nothing.
     private static let complaintPatience = Nanoseconds.seconds(3)
+    /// Reporters tracked per node, which keeps the state linear in the size of the cluster.
+    private static let reportersMax = 16
 
     /// The registration with addresses that mean the same to everybody: in place of "every interface" stands
     /// the host at which the node is seen.
@@ -78,24 +79,28 @@ extension Controller {
     mutating func noteUnreached(_ id: NodeID, by reporter: ConnectionID, now: Instant) {
         nodes.update(id) { node in
             guard node.connection != nil else { return }
-            if let known = node.unreached, now - known.last < Self.complaintPause {
-                node.unreached?.last = now
-            } else {
-                node.unreached = Unreached(since: now, last: now, by: reporter)
+            node.unreached.removeAll { now - $0.last >= Self.complaintPause }
+            if let index = node.unreached.firstIndex(where: { $0.by == reporter }) {
+                node.unreached[index].last = now
+            } else if node.unreached.count < Self.reportersMax {
+                node.unreached.append(Unreached(since: now, last: now, by: reporter))
             }
         }
     }
 
-    /// Nodes that are heard here while others do not reach them, and the name of one of those; nil for a
-    /// router.
+    /// Connected nodes that another daemon keeps failing to reach, each with that daemon's connection.
+    public func brokenLinks(now: Instant) -> [(from: ConnectionID, to: Node)] {
+        nodes.elements.filter { $0.connection != nil && !$0.unreached.isEmpty }.flatMap { node in
+            node.unreached.filter {
+                now - $0.last < Self.complaintPause && $0.last - $0.since >= Self.complaintPatience
+            }.map { (from: $0.by, to: node.record) }
+        }
+    }
+
+    /// The same with the name of the reporting node; nil for a router.
     public func unreachedNodes(now: Instant) -> [(node: Node, by: String?)] {
-        nodes.elements.compactMap { node in
-            guard node.connection != nil, let unreached = node.unreached,
-                now - unreached.last < Self.complaintPause,
-                unreached.last - unreached.since >= Self.complaintPatience
-            else { return nil }
-            let reporter = nodes.id(on: unreached.by).flatMap { nodes[$0]?.record.name }
-            return (node.record, reporter)
+        brokenLinks(now: now).map { link in
+            (link.to, nodes.id(on: link.from).flatMap { nodes[$0]?.record.name })
         }
     }
 }

@@ -81,8 +81,8 @@ public struct NodeStatus: Sendable {
     var silentFollowers: [ReplicaID]?
     /// Who found it unreachable since the last heartbeat.
     var reporters: [ConnectionID] = []
-    /// Since it registered, while it was heard here.
-    var unreached: Unreached?
+    /// Since it registered, while it was heard here. One entry per reporter.
+    var unreached: [Unreached] = []
     /// On which machine it was seen last; nil when this controller has not seen it.
     var machine: String?
 
@@ -267,7 +267,7 @@ public struct Nodes: RecordOwner, Sendable {
             node.unsettledAt = now
             node.hasReported = false
             node.reporters = []
-            node.unreached = nil
+            node.unreached = []
             node.machine = admission.machine
         }
         if firstAdmittedAt == nil { firstAdmittedAt = now }
