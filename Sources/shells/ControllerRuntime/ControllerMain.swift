@@ -104,6 +104,10 @@ public enum ControllerMain {
             help: "auto: a node that is much slower than its peers is marked "
                 + "degraded, and one that keeps failing is put on probation."),
         Setting(
+            "traffic.detection", .choice(["off", "auto"]), default: "auto",
+            help: "auto: client errors, unusual latency and noisy clients are reported as findings."
+        ),
+        Setting(
             "backup.to", .string,
             help:
                 "Instead of backup.destination, a destination for the metadata backup alone: a directory, or "
@@ -201,6 +205,7 @@ struct ControllerServerSettings: Sendable {
     var warnings: [String]
     var dataDirectory: String
     var redactsKeys = false
+    var checksTraffic = true
     var core: ControllerSettings
     var quorum: MetadataRaftNode.Settings
     /// Nil when the metadata is not in etcd.
@@ -253,6 +258,7 @@ extension ControllerServerSettings {
         core.repairAfter = settings.duration("repair.after")
         core.illAfter = settings.duration("ill.after")
         core.detectsGrayFailures = settings.string("gray.detection") == "auto"
+        checksTraffic = settings.string("traffic.detection") == "auto"
         guard core.nodeSuspectAfter < core.nodeDownAfter else {
             throw DatabaseError(
                 .invalidRequest, "node.suspect.after must be shorter than node.down.after")

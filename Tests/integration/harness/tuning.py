@@ -4,7 +4,7 @@ Several clusters share a few cores, so a healthy daemon can miss a sub-second ti
 repair or an automatic split. By default a playground therefore gets relaxed timers, no disk syncs and no rules; the
 markers in pytest.ini restore them. A fixture follows the markers of its own scope: a module's shared cluster follows
 `pytestmark`. Clusters in network namespaces exist to test failure detection, and keep all but
-gray failure detection.
+gray failure and traffic detection.
 """
 
 import os
@@ -18,6 +18,8 @@ import pytest
 RULES = ("repair", "split.hot", "rebalance")
 #: A test that fails a node again and again would have to wait out its probation.
 NO_GRAY_DETECTION = {"KVCONTROLLERD_GRAY_DETECTION": "off"}
+#: Latency depends on the tests that run alongside, and findings about errors outlast a fault by seconds.
+NO_TRAFFIC_DETECTION = {"KVCONTROLLERD_TRAFFIC_DETECTION": "off"}
 NO_SYNC = next(Path("/usr/lib").glob(f"{platform.machine()}-*/libeatmydata.so"), None)
 
 
@@ -29,6 +31,7 @@ class Tuning:
     real_timers: bool = True
     real_syncs: bool = True
     gray_detection: bool = True
+    traffic_detection: bool = True
 
     @property
     def environment(self) -> dict[str, str]:
@@ -43,6 +46,8 @@ class Tuning:
             settings["LD_PRELOAD"] = str(NO_SYNC)
         if not self.gray_detection:
             settings |= NO_GRAY_DETECTION
+        if not self.traffic_detection:
+            settings |= NO_TRAFFIC_DETECTION
         if "repair" not in self.rules:
             # Postponed rather than off, which `kvctl doctor` would report.
             settings |= {"KVCONTROLLERD_REPAIR_AFTER": "10m", "KVCONTROLLERD_ILL_AFTER": "10m"}
@@ -70,15 +75,16 @@ def _of(node) -> Tuning:
     if node.config.getoption("untuned"):
         return Tuning()
     gray_detection = node.get_closest_marker("gray_detection") is not None
+    traffic_detection = node.get_closest_marker("traffic_detection") is not None
     if node.get_closest_marker("long"):
-        return Tuning(gray_detection=gray_detection)
+        return Tuning(gray_detection=gray_detection, traffic_detection=traffic_detection)
     rules = tuple(rule for marker in node.iter_markers("rules") for rule in marker.args or RULES)
     if unknown := set(rules) - set(RULES):
         raise ValueError(f"unknown rules {sorted(unknown)}; there are {', '.join(RULES)}")
     markers = {marker.name for marker in node.iter_markers()}
     real_timers = bool(markers & {"real_timers", "timing"})
     real_syncs = "real_syncs" in markers or (real_timers and bool(markers & {"fault", "extended"}))
-    return Tuning(rules, real_timers, real_syncs, gray_detection)
+    return Tuning(rules, real_timers, real_syncs, gray_detection, traffic_detection)
 
 
 def _apply(node):

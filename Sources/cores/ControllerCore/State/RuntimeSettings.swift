@@ -58,7 +58,10 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         disksReserved,
         rebalanceQuiet, rebalanceSustain, balanceBudget,
         holdAfterCancel, holdAfterTransfer, upgradeAfter, upgradeHold,
-        dataBackupKeep, dataBackupDrill, dataBackupDrillHour, dataBackupInterval
+        dataBackupKeep, dataBackupDrill, dataBackupDrillHour, dataBackupInterval,
+        healthSustain, healthErrorsPercent, healthLatencyFactor, healthLatencyMin,
+        healthClientPercent, healthClientRate, healthStuckAfter, healthCertificateBefore,
+        healthLimitPercent
 
     enum Form: Sendable {
         case mode
@@ -113,6 +116,15 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .dataBackupDrill: "data-backup.drill"
         case .dataBackupDrillHour: "data-backup.drill.hour"
         case .dataBackupInterval: "data-backup.interval"
+        case .healthSustain: "health.sustain"
+        case .healthErrorsPercent: "health.errors.percent"
+        case .healthLatencyFactor: "health.latency.factor"
+        case .healthLatencyMin: "health.latency.min"
+        case .healthClientPercent: "health.client.percent"
+        case .healthClientRate: "health.client.rate"
+        case .healthStuckAfter: "health.stuck.after"
+        case .healthCertificateBefore: "health.certificate.before"
+        case .healthLimitPercent: "health.limit.percent"
         }
     }
 
@@ -144,6 +156,15 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .dataBackupDrillHour: return .count(0...23)
         case .dataBackupInterval:
             return .duration(UploadSchedule.intervalMin...UploadSchedule.intervalMax)
+        case .healthSustain: return .duration(.seconds(4)...Nanoseconds.seconds(600))
+        case .healthErrorsPercent: return .count(1...100)
+        case .healthLatencyFactor: return .count(2...1_000)
+        case .healthLatencyMin: return .duration(.milliseconds(1)...Nanoseconds.seconds(60))
+        case .healthClientPercent: return .count(51...100)
+        case .healthClientRate: return .count(1...10_000_000)
+        case .healthStuckAfter: return .duration(.seconds(1)...day * 7)
+        case .healthCertificateBefore: return .duration(.zero...day * 365)
+        case .healthLimitPercent: return .count(1...100)
         }
     }
 
@@ -183,6 +204,15 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .dataBackupKeep: Nanoseconds.seconds(7 * 86_400).count
         case .dataBackupDrillHour: 2
         case .dataBackupInterval: UploadSchedule.intervalMin.count
+        case .healthSustain: Nanoseconds.seconds(10).count
+        case .healthErrorsPercent: 1
+        case .healthLatencyFactor: 5
+        case .healthLatencyMin: Nanoseconds.milliseconds(50).count
+        case .healthClientPercent: 80
+        case .healthClientRate: 1_000
+        case .healthStuckAfter: Nanoseconds.seconds(300).count
+        case .healthCertificateBefore: Nanoseconds.seconds(10 * 86_400).count
+        case .healthLimitPercent: 80
         }
     }
 
@@ -256,6 +286,20 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .dataBackupInterval:
             "time between uploads of a node to the data backup; a longer one saves requests, "
                 + "and raises the RPO by as much"
+        case .healthSustain:
+            "how long errors, high latency or a noisy client must last to be reported"
+        case .healthErrorsPercent: "percentage of failed client requests that is reported"
+        case .healthLatencyFactor: "multiple of the usual p99 latency that is reported"
+        case .healthLatencyMin: "p99 latency below which no increase is reported"
+        case .healthClientPercent:
+            "percentage of the load from which a client can be reported as noisy"
+        case .healthClientRate: "load, in small requests per second, below which no client is noisy"
+        case .healthStuckAfter:
+            "time without progress after which an operation is reported as stuck"
+        case .healthCertificateBefore:
+            "how long before its expiry a certificate from an external CA is reported"
+        case .healthLimitPercent:
+            "percentage of a disk or of the table, connection or file limit that is reported"
         }
     }
 

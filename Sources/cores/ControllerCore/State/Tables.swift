@@ -111,7 +111,7 @@ public struct Tables: RecordOwner, Sendable {
     }
 
     /// Those included that are on their way in or out. A table that is dropped has no name any more.
-    var total: Int { names.count + procedures.elements.count(where: \.isDrop) }
+    public var total: Int { names.count + procedures.elements.count(where: \.isDrop) }
 
     func id(named name: String) -> TableID? { names[name] }
 
