@@ -64,6 +64,8 @@ TOKEN = re.compile(r"""
 LISTS = {"by", "without", "on", "ignoring", "group_left", "group_right"}
 WORDS = {"and", "or", "unless", "bool", "offset", "sum", "min", "max", "avg", "count", "topk",
          "bottomk", "quantile", "stddev", "group"}
+#: Labels that only some scrape configurations produce.
+OPTIONAL_LABELS = {"cluster", "exported_role"}
 
 
 class Selector:
@@ -124,7 +126,7 @@ def strangers(expression, series):
     """What an expression names that does not exist among `series`: metrics, labels, values."""
     found = []
     selectors, grouped = parse(expression)
-    known_labels = set()
+    known_labels = set(OPTIONAL_LABELS)
     for selector in selectors:
         candidates = series.get(selector.metric)
         if not candidates:
@@ -133,11 +135,13 @@ def strangers(expression, series):
         for labels in candidates:
             known_labels |= set(labels)
         for label, operator, value in selector.matchers:
+            if label in OPTIONAL_LABELS:
+                continue
             values = {labels[label] for labels in candidates if label in labels}
             if not values:
                 found.append(f"label {selector.metric}{{{label}}}")
             elif operator in ("=", "!="):
-                if value not in values:
+                if value not in values | {""}:
                     found.append(f"value {selector.metric}{{{label}{operator}{value!r}}}")
             else:
                 found += [f"value {selector.metric}{{{label}{operator}{one!r}}}"

@@ -10,6 +10,7 @@ import threading
 import urllib.request
 
 import pytest
+import yaml
 from conftest import REPOSITORY, free_port, wait_for
 
 SHIPPED = REPOSITORY / "dashboards" / "prometheus"
@@ -59,8 +60,9 @@ def test_inhibitions_name_alerts_that_exist():
         assert "cluster" in equal, block
         weights = {name: {severity for one, severity in ALERTS if one == name}
                    for name in causes | followers}
-        for name in causes:
-            assert "critical" in weights[name], block
+        if any("critical" in weights[name] for name in followers) and '"warning"' not in target:
+            for name in causes:
+                assert "critical" in weights[name], block
         assert "KVWatchdog" not in followers
 
 
@@ -95,7 +97,11 @@ def manager(tmp_path):
     text = EXAMPLE.read_text()
     assert text.count("https://deadman.example/rangekeeper") == 1
     config = tmp_path / "alertmanager.yml"
-    config.write_text(text.replace("https://deadman.example/rangekeeper", receiver.url))
+    settings = yaml.safe_load(text.replace("https://deadman.example/rangekeeper", receiver.url))
+    # Send nothing to PagerDuty or to a mail server.
+    settings["receivers"] = [one if "webhook_configs" in one else {"name": one["name"]}
+                             for one in settings["receivers"]]
+    config.write_text(yaml.safe_dump(settings))
     address = f"127.0.0.1:{free_port()}"
     log = (tmp_path / "alertmanager.log").open("w")
     process = subprocess.Popen(
@@ -146,6 +152,7 @@ def test_what_follows_from_an_alert_is_held_back(manager):
         # Of another cluster, of another disk, of another matter.
         alert("KVNodeDown", cluster="other", instance="node-3"),
         alert("KVDiskLow", instance="node-3", disk="1", severity="warning"),
+        {"labels": {"alertname": "KVNodeDownstream", "cluster": "main", "severity": "warning"}},
         alert("KVVersionSkew")])
 
     def held_back():

@@ -15,6 +15,7 @@ import pytest
 from conftest import BINARIES, REPOSITORY, Cluster, wait_for
 from harness import tuning
 from prometheus import Prometheus, parse, strangers
+from promtool_cases import groups
 from test_metrics import documented
 
 pytestmark = pytest.mark.rules("split.hot")
@@ -116,7 +117,7 @@ def test_board(uid):
     assert board["uid"] == uid and board["schemaVersion"] >= 39 and not board["editable"]
     assert board["graphTooltip"] == 1 and "rangekeeper" in board["tags"] and board["description"]
     variables = {variable["name"]: variable for variable in board["templating"]["list"]}
-    assert list(variables) == ["datasource", "job", "instance", "runbooks"]
+    assert list(variables) == ["datasource", "cluster", "job", "instance", "runbooks"]
     assert variables["datasource"]["query"] == "prometheus"
     assert variables["job"]["refresh"] == variables["instance"]["refresh"] == 2
     assert len(panels(board)) <= 60
@@ -243,7 +244,7 @@ def test_rules_run(watched):
             assert notes["runbook_url"] == "{{ $externalLabels.runbooks }}/" + name + ".md"
             # Empty where no address of Grafana is set.
             uid = re.fullmatch(r"\{\{ with \$externalLabels\.grafana \}\}\{\{ \. \}\}/d/([\w-]+)"
-                               r"(\?.*)?\{\{ end \}\}", notes["dashboard_url"])
+                               r"(\?.*)?\{\{ with \$labels\.cluster \}\}[?&]var-cluster=.*\{\{ end \}\}", notes["dashboard_url"])
             assert uid and uid[1] in BOARDS, f"{name}: {notes['dashboard_url']}"
 
 
@@ -274,7 +275,7 @@ def expressions(boards=BOARDS, runbooks=RUNBOOKS):
     for uid, board in boards.items():
         for panel in panels(board):
             for target in panel["targets"]:
-                yield f"{uid}, {panel['title']}", target["expr"], True
+                yield f"{uid}, {panel['title']}", target["expr"], "ALERTS{" not in target["expr"]
         for mark in board["annotations"]["list"]:
             yield f"{uid}, annotation {mark['name']}", mark["expr"], False
         for variable in board["templating"]["list"]:
@@ -290,6 +291,7 @@ def expressions(boards=BOARDS, runbooks=RUNBOOKS):
 
 def filled(expression):
     """As Grafana asks Prometheus."""
+    expression = expression.replace("$cluster", "")
     return re.sub(r"\$(job|instance)\b", ".+", expression.replace("$__rate_interval", "30s"))
 
 
@@ -304,9 +306,22 @@ def of_etcd():
     return series
 
 
+def of_incidents(series):
+    """`series` and those that a healthy cluster lacks: every alert and every finding."""
+    alerts = [{"alertname": rule["alert"], "alertstate": "firing", "job": job, "instance": "node-1"} | rule["labels"]
+              for group in groups("alerts") for rule in group["rules"]
+              for job in ("kvnode", "kvrouter", "kvcontrollerd", "")]
+    findings = [series["kvcontroller_findings"][0] | {"code": page.stem, "severity": severity}
+                for page in RUNBOOKS.glob("RK*.md") for severity in ("notice", "warning", "critical")]
+    # Prometheus drops empty labels, and the findings here may have no subjects.
+    details = [labels | {"nodes": "node-1", "tables": "stocks", "subjects": "group 1"}
+               for labels in series["kvcontroller_finding_info"]]
+    return series | {"ALERTS": alerts, "kvcontroller_findings": findings, "kvcontroller_finding_info": details}
+
+
 def test_every_expression_names_what_exists(watched):
     etcd = of_etcd()
-    series = watched.prometheus.series() | etcd
+    series = of_incidents(watched.prometheus.series()) | etcd
     wrong = []
     for kind in ("record", "alert"):
         for name, rules in watched.prometheus.rules(kind).items():

@@ -5,31 +5,52 @@ global:
   smtp_from: alertmanager@example.org
 
 route:
-  # The default for alerts that match no route below.
+  # Your own default and routes go here. Nothing below matches the alerts of other products.
   receiver: working-day
-  group_by: [cluster, alertname]
-  group_wait: 30s
-  group_interval: 5m
-  repeat_interval: 1d
   routes:
-    # Always fires: a gap of a few minutes means that alerting is broken.
-    - matchers: ['alertname = "KVWatchdog"']
-      receiver: dead-mans-switch
-      group_wait: 0s
-      group_interval: 30s
-      repeat_interval: 1m
-    # Page when clients or data are affected, or repair has stopped.
-    - matchers: ['severity = "critical"']
-      receiver: on-call
-      group_wait: 10s
-      repeat_interval: 1h
-    - matchers: ['severity = "warning"']
+    - matchers:
+        - "alertname =~ \"KV(\
+          AccessRefused|BackupBehind|BackupDamaged|CertificateExpiring|CertificateNotRenewed|\
+          ChecksumFailure|ClientsAffected|ClockOffset|ClusterOutage|CompactionDebt|ConfigReloadFailed|\
+          ControllerDown|ControllerNoQuorum|ControllerNotServing|ControllerQuorumAtRisk|\
+          ControllerTwoLeaders|DataBackupBehind|DataBackupDamaged|DataBackupGap|DeletesKept|DiskFailed|\
+          DiskFilling|DiskLow|DomainMajority|ErrorBudgetFast|ErrorBudgetSlow|FileDescriptors|Finding|\
+          GroupsNoQuorum|HealthUnknown|Hotspot|LatencyBudget|LeaderChurn|LimitNear|MetadataStoreDown|\
+          MetadataSyncSlow|MetadataWentBack|NoRouter|NodeDown|NodeFlapping|NodeUnwell|OperationFailed|\
+          OperationStuck|PeersUnreachable|ProcessFlapping|ReconcileStuck|ReplicasDiverged|\
+          ReplicationLag|RequestsShed|RouterDown|RouterStaleRoutes|RouterUnroutable|ScrubStale|\
+          ShardsUnavailable|ShardsUnderReplicated|SparePoolEmpty|TargetsAbsent|VersionSkew|\
+          WalFsyncSlow|Watchdog|WriteStall|WritesKept)\""
       receiver: working-day
+      group_by: [cluster, alertname]
+      group_wait: 30s
+      group_interval: 5m
+      repeat_interval: 1d
+      routes:
+        # Always fires: a gap of a few minutes means that alerting is broken.
+        - matchers: ['alertname = "KVWatchdog"']
+          receiver: dead-mans-switch
+          group_wait: 0s
+          group_interval: 30s
+          repeat_interval: 1m
+        # Page when clients or data are affected, or repair has stopped. The wait exceeds a scrape
+        # interval, so that daemons which fail together share a page.
+        - matchers: ['severity = "critical"']
+          receiver: on-call
+          group_wait: 20s
+          repeat_interval: 1h
+        # One notification for all daemons of a lost machine or zone.
+        - matchers: ['alertname =~ "KVNodeDown|KVRouterDown|KVControllerDown"']
+          group_by: [cluster]
+          group_wait: 1m
+        # Explicit, so that warnings still arrive if a route with `continue` is added above.
+        - matchers: ['severity = "warning"']
 
 receivers:
   - name: on-call
     pagerduty_configs:
       - routing_key_file: /etc/prometheus/pagerduty.key
+        description: '{{ .CommonLabels.cluster }}: {{ range .Alerts }}{{ .Annotations.summary }}. {{ .Annotations.description }} {{ end }}'
         links:
           - text: Runbook
             href: '{{ .CommonAnnotations.runbook_url }}'
@@ -46,7 +67,8 @@ receivers:
         send_resolved: false
 
 # Alerts that result from another firing alert are inhibited, but remain visible in
-# Prometheus. Inhibition applies only within one cluster.
+# Prometheus. Inhibition applies only within one cluster. A source must start before its targets and
+# end after them: the `for` and `keep_firing_for` periods of the rules ensure that.
 inhibit_rules:
   # The same alert with a lower threshold.
   - source_matchers: ['alertname = "KVDiskLow"', 'severity = "critical"']
@@ -64,22 +86,64 @@ inhibit_rules:
   - source_matchers: ['alertname = "KVErrorBudgetFast"']
     target_matchers: ['alertname = "KVErrorBudgetSlow"']
     equal: [cluster]
+  # Outages that began together.
+  - source_matchers: ['alertname = "KVClusterOutage"']
+    target_matchers:
+      - 'alertname =~ "KVShardsUnavailable|KVGroupsNoQuorum|KVControllerNotServing|KVNoRouter|KVTargetsAbsent|KVNodeDown|KVRouterDown|KVControllerDown"'
+    equal: [cluster]
   # Data is not served: causes and lesser damage.
+  - source_matchers: ['alertname = "KVShardsUnavailable"']
+    target_matchers: ['alertname = "KVGroupsNoQuorum"']
+    equal: [cluster]
   - source_matchers: ['alertname =~ "KVShardsUnavailable|KVGroupsNoQuorum"']
     target_matchers:
-      - 'alertname =~ "KVNodeDown|KVNodeUnwell|KVShardsUnderReplicated|KVReplicationLag|KVLeaderChurn|KVPeersUnreachable|KVRouterUnroutable|KVRequestsShed"'
+      - 'alertname =~ "KVNodeDown|KVNodeUnwell|KVShardsUnderReplicated|KVReplicationLag|KVLeaderChurn|KVPeersUnreachable|KVRouterUnroutable|KVRequestsShed|KVDataBackupBehind"'
     equal: [cluster]
   - source_matchers: ['alertname = "KVNoRouter"']
-    target_matchers: ['alertname =~ "KVRouterDown|KVRouterStaleRoutes|KVRouterUnroutable"']
+    target_matchers: ['alertname =~ "KVRouterDown|KVRouterStaleRoutes|KVRouterUnroutable|KVHealthUnknown"']
+    equal: [cluster]
+  - source_matchers: ['alertname =~ "KVNoRouter|KVControllerNotServing"']
+    target_matchers: ['alertname = "KVTargetsAbsent"']
+    equal: [cluster, job]
+  - source_matchers: ['alertname =~ "KVShardsUnavailable|KVNoRouter|KVErrorBudgetFast|KVLatencyBudget"']
+    target_matchers: ['alertname = "KVClientsAffected"']
     equal: [cluster]
   # No control plane.
-  - source_matchers: ['alertname = "KVControllerNoQuorum"']
-    target_matchers: ['alertname =~ "KVControllerNotServing|KVControllerQuorumAtRisk|KVControllerDown"']
+  - source_matchers: ['alertname = "KVMetadataWentBack"']
+    target_matchers: ['alertname = "KVControllerNotServing"']
+    equal: [cluster]
+  - source_matchers: ['alertname = "KVControllerNotServing"']
+    target_matchers:
+      - 'alertname =~ "KVControllerNoQuorum|KVControllerQuorumAtRisk|KVControllerDown|KVMetadataStoreDown|KVRouterStaleRoutes"'
     equal: [cluster]
   - source_matchers: ['alertname =~ "KVControllerNoQuorum|KVControllerNotServing"']
     target_matchers: ['alertname =~ "KVReconcileStuck|KVOperationStuck|KVBackupBehind"']
     equal: [cluster]
+  # A lost machine. KVNodeDown reports under-replication and spare capacity in its description.
+  - source_matchers: ['alertname = "KVNodeDown"']
+    target_matchers:
+      - 'alertname =~ "KVShardsUnderReplicated|KVSparePoolEmpty|KVReplicationLag|KVWritesKept|KVDeletesKept"'
+    equal: [cluster]
+  - source_matchers: ['alertname = "KVNodeDown"']
+    target_matchers: ['alertname = "KVFinding"', 'code = "RK032"']
+    equal: [cluster]
+  - source_matchers: ['alertname = "KVControllerDown"']
+    target_matchers: ['alertname = "KVControllerQuorumAtRisk"']
+    equal: [cluster]
+  - source_matchers: ['alertname =~ "KVControllerDown|KVControllerQuorumAtRisk"']
+    target_matchers: ['alertname = "KVFinding"', 'code = "RK002"']
+    equal: [cluster]
   # A failed disk is slow and holds its followers up, too.
   - source_matchers: ['alertname = "KVDiskFailed"']
-    target_matchers: ['alertname =~ "KVWalFsyncSlow|KVWriteStall|KVCompactionDebt"']
+    target_matchers: ['alertname =~ "KVChecksumFailure|KVWalFsyncSlow|KVWriteStall|KVCompactionDebt"']
     equal: [cluster, instance]
+  # Findings that another alert has reported.
+  - source_matchers: ['alertname =~ "KVDiskFailed|KVWalFsyncSlow|KVNodeUnwell"']
+    target_matchers: ['alertname = "KVFinding"', 'code = "RK021"']
+    equal: [cluster]
+  - source_matchers: ['alertname = "KVReplicasDiverged"']
+    target_matchers: ['alertname = "KVFinding"']
+    equal: [cluster, code]
+  - source_matchers: ['alertname = "KVFileDescriptors"']
+    target_matchers: ['alertname = "KVLimitNear"', 'code = "RK086"']
+    equal: [cluster]

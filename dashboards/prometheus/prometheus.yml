@@ -13,9 +13,11 @@ rule_files:
   - alerts/*.yml
 
 # One file for each kind of daemon, reread when it changes. `instance` is the daemon's name, as kvctl
-# calls it.
+# calls it. With several clusters, give every target a `cluster` label. `honor_labels` keeps a target
+# label such as `state` or `disk` from displacing a metric's own.
 scrape_configs:
   - job_name: kvcontrollerd
+    honor_labels: true
     file_sd_configs:
       - files: [targets/kvcontrollerd.yml]
     # In each job whose daemons have admin.tls: the file is what `kvctl certs authority` prints.
@@ -24,6 +26,7 @@ scrape_configs:
     # Where admin.open leaves metrics out: a file with admin.token.
     # authorization: {credentials_file: admin.token}
   - job_name: kvnode
+    honor_labels: true
     file_sd_configs:
       - files: [targets/kvnode.yml]
     # Or, in each job, instead of the file: service discovery. List all controllers.
@@ -32,6 +35,7 @@ scrape_configs:
     #   - url: http://10.0.1.1:7301/targets/kvnode
     #   - url: http://10.0.1.2:7301/targets/kvnode
   - job_name: kvrouter
+    honor_labels: true
     file_sd_configs:
       - files: [targets/kvrouter.yml]
 

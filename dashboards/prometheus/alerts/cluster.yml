@@ -2,47 +2,30 @@
 groups:
   - name: rangekeeper-cluster
     rules:
-      - alert: KVShardsUnavailable
-        expr: job:kvcontroller_shards:max{health="unavailable"} > 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $value }} shards are unavailable"
-          description: >-
-            {{ $value }} shards are in groups with no serving leader or too few live replicas. Requests
-            to them wait, then fail.
-          runbook_url: "{{ $externalLabels.runbooks }}/KVShardsUnavailable.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
-      - alert: KVGroupsNoQuorum
-        expr: job:kvcontroller_groups:max{health="no_quorum"} > 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $value }} groups have lost quorum"
-          description: >-
-            {{ $value }} groups lack a majority of live replicas and are unavailable until their nodes
-            return.
-          runbook_url: "{{ $externalLabels.runbooks }}/KVGroupsNoQuorum.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
       - alert: KVShardsUnderReplicated
         expr: |2
             job:kvcontroller_shards:max{health="under_replicated"} > 0
           and
             delta(job:kvcontroller_shards:max{health="under_replicated"}[30m]) >= 0
         for: 30m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
           summary: "{{ $value }} shards are under-replicated"
           description: >-
             {{ $value }} shards are missing a live replica, and the count has not fallen in 30 minutes.
+            {{- range printf `kvcontroller_finding_info{cluster=%q, code="RK011"}` $labels.cluster | query }}
+            {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
+            {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVShardsUnderReplicated.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVWritesKept
         # A new active controller starts from zero.
-        expr: max without (instance) (max_over_time(kvcontroller_kept_writes_age_seconds[5m])) > 3600
+        expr: |2
+            max by (job, cluster) (max_over_time(kvcontroller_kept_writes_age_seconds[5m])) > 3600
+          unless on (cluster)
+            (kvcontroller_kept_writes_age_seconds == 0 and min_over_time(kvcontroller_serving[5m]) == 1)
         for: 5m
         labels:
           severity: warning
@@ -52,10 +35,11 @@ groups:
             Hints for quorum table replicas have been undelivered for {{ $value | humanizeDuration }}.
             With a sloppy quorum, they may be the only copy of these writes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWritesKept.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDeletesKept
-        expr: max without (instance) (kvcontroller_kept_deletes_age_seconds) > 3600
+        expr: max by (job, cluster) (kvcontroller_kept_deletes_age_seconds) > 3600
         for: 5m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -64,14 +48,16 @@ groups:
             Quorum tables have retained tombstones for {{ $value | humanizeDuration }} because a node
             has not acknowledged the deletes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDeletesKept.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVNodeUnwell
         expr: |2
-            job:kvcontroller_nodes:max{state=~"ill|suspect"} > 0
-          or
-            # Those that Prometheus misses too are KVNodeDown's.
-            job:kvcontroller_nodes:max{state="down"} > scalar(count(up{job="kvnode"} == 0) or vector(0))
+            job:kvcontroller_nodes:max{state=~"ill|suspect|down"} > 0
+          unless
+            # KVNodeDown reports the nodes that Prometheus cannot reach either.
+            job:kvcontroller_nodes:max{state="down"}
+              <= on (cluster) group_left () count by (cluster) (up{job="kvnode"} == 0)
         for: 5m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -79,11 +65,19 @@ groups:
           description: >-
             The active controller has reported {{ $value }} nodes in state {{ $labels.state }} for five
             minutes. They are partitioned, degraded, or were retired without kvctl node remove.
+            {{- range printf `kvcontroller_finding_info{cluster=%q, code=~"RK020|RK021|RK024"}` $labels.cluster | query }}
+            {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
+            {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeUnwell.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVNodeFlapping
-        expr: max without (instance) (kvcontroller_node_probation) == 1
+        expr: |2
+          # A target label `node` renames the metric's own to `exported_node`.
+          max by (job, cluster, node) (
+            label_replace(kvcontroller_node_probation, "node", "$1", "exported_node", "(.+)")
+          ) == 1
         for: 3m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -92,7 +86,7 @@ groups:
             {{ $labels.node }} has been on probation for three minutes after repeated crashes, freezes
             or stalls. It is avoided as a leader and will be replaced if the failures continue.
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeFlapping.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVLeaderChurn
         # Not by group: one that keeps electing would be nothing on the average of many. A restart
         # moves leaders too, yet not for so long.
@@ -106,4 +100,4 @@ groups:
             Leaders have changed more than once a minute for 15 minutes ({{ $value | humanize }} times
             in the last five).
           runbook_url: "{{ $externalLabels.runbooks }}/KVLeaderChurn.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -7,9 +7,15 @@ groups:
             kvcontroller_metadata_members_reachable <= floor(kvcontroller_metadata_members / 2) + 1
           and
             kvcontroller_metadata_members > 1
-          and on (job, instance)
-            kvcontroller_metadata_role{role="leader"} == 1
-        for: 1m
+          and on (job, cluster, instance)
+            # A target label `role` renames the metric's own to `exported_role`.
+            (
+                kvcontroller_metadata_role{role="leader", exported_role=""}
+              or
+                kvcontroller_metadata_role{exported_role="leader"}
+            ) == 1
+        # Longer than KVControllerDown, which inhibits it.
+        for: 3m
         labels:
           severity: warning
         annotations:
@@ -18,57 +24,22 @@ groups:
             The active controller, {{ $labels.instance }}, reaches only {{ $value }} controllers,
             including itself. One more failure stops the control plane.
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerQuorumAtRisk.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
-      - alert: KVControllerNoQuorum
-        expr: |2
-            sum without (instance) (up{job="kvcontrollerd"})
-          <=
-            floor(count without (instance) (up{job="kvcontrollerd"}) / 2)
-          unless
-            # An active controller has a quorum, whatever Prometheus reaches.
-            max without (instance) (kvcontroller_serving) == 1
-          unless
-            # With metadata in etcd one controller is enough.
-            count without (instance) (kvcontroller_etcd_up)
-        for: 3m
-        labels:
-          severity: critical
-        annotations:
-          summary: "Controllers have lost quorum"
-          description: >-
-            Only {{ $value }} controllers are reachable. Reads, writes and leader elections continue;
-            table creation, moves and repair have stopped.
-          runbook_url: "{{ $externalLabels.runbooks }}/KVControllerNoQuorum.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVControllerDown
         expr: up{job="kvcontrollerd"} == 0
         for: 2m
+        keep_firing_for: 90s
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: >-
-            Controller {{ $labels.instance }} of cluster {{ $externalLabels.cluster }} could not be
+            Controller {{ $labels.instance }} of cluster {{ or $labels.cluster $externalLabels.cluster }} could not be
             scraped for 2 minutes. Another controller takes over if enough remain.
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerDown.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
-      - alert: KVControllerNotServing
-        expr: |2
-            max without (instance) (kvcontroller_serving) == 0
-          or
-            absent(kvcontroller_serving)
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "No active controller"
-          description: >-
-            No controller has been active for a minute. Reads, writes and leader elections continue;
-            table creation, moves and repair have stopped.
-          runbook_url: "{{ $externalLabels.runbooks }}/KVControllerNotServing.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVControllerTwoLeaders
-        expr: sum without (instance) (kvcontroller_is_leader) > 1
+        expr: sum by (job, cluster) (kvcontroller_is_leader) > 1
         for: 1m
         labels:
           severity: critical
@@ -77,11 +48,13 @@ groups:
           description: >-
             {{ $value }} controllers have reported themselves active for a minute. This indicates a bug,
             or an old controller running after a metadata restore.
+            {{- range printf `kvcontroller_is_leader{cluster=%q} == 1` $labels.cluster | query | sortByLabel "instance" }}
+            {{ .Labels.instance }} is active.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerTwoLeaders.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVReconcileStuck
         expr: |
-          time() - max without (instance) (kvcontroller_reconcile_last_success_timestamp_seconds) > 60
+          time() - max by (job, cluster) (kvcontroller_reconcile_last_success_timestamp_seconds) > 60
         for: 2m
         labels:
           severity: critical
@@ -90,20 +63,22 @@ groups:
           description: >-
             The active controller last reconciled the cluster {{ $value | humanizeDuration }} ago.
             Repair and operations have stopped.
+            {{- range printf `kvcontroller_is_leader{cluster=%q} == 1` $labels.cluster | query | sortByLabel "instance" }}
+            {{ .Labels.instance }} is active.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVReconcileStuck.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVOperationStuck
         expr: |2
-            sum without (kind) (
+            sum by (job, cluster) (
                 job:kvcontroller_operations_in_flight:max
               unless
-                sum without (instance, result) (increase(kvcontroller_operations_total[1h])) > 0
+                sum by (job, cluster, kind) (increase(kvcontroller_operations_total[1h])) > 0
               unless
                 # Sub-operations count as progress of their parent.
                 (
                     job:kvcontroller_operations_in_flight:max{kind=~"replaceNode|drain|rebalance"}
-                  and on (job)
-                    sum without (instance, kind, result) (
+                  and on (job, cluster)
+                    sum by (job, cluster) (
                       increase(kvcontroller_operations_total{kind=~"replaceReplica|move|transfer"}[1h])
                     ) > 0
                 )
@@ -111,19 +86,23 @@ groups:
                 # Large replicas and shards take long to copy.
                 (
                     job:kvcontroller_operations_in_flight:max{kind=~"replace.*|addReplica|drain|rebalance"}
-                  and on ()
-                    sum(increase(kvnode_snapshot_bytes_total{direction="received"}[1h])) > 0
+                  and on (cluster)
+                    sum by (cluster) (increase(kvnode_snapshot_bytes_total{direction="received"}[1h])) > 0
                 )
               unless
                 (
                     job:kvcontroller_operations_in_flight:max{kind=~"split|move|merge|rebalance"}
-                  and on (job)
-                    sum without (instance) (increase(kvcontroller_copied_bytes_total[1h])) > 0
+                  and on (job, cluster)
+                    sum by (job, cluster) (increase(kvcontroller_copied_bytes_total[1h])) > 0
                 )
             )
           >
-            max without (instance) (kvcontroller_operations_paused)
+            max by (job, cluster) (kvcontroller_operations_paused)
+          unless on (cluster)
+            # Controllers that export the health model track each operation: see health.yml.
+            kvcontroller_health
         for: 1h
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -132,10 +111,10 @@ groups:
             {{ $value }} operations have copied nothing for an hour, and none of their kind has
             finished. At least one is not paused.
           runbook_url: "{{ $externalLabels.runbooks }}/KVOperationStuck.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVOperationFailed
         expr: |
-          sum without (instance, result) (increase(kvcontroller_operations_total{result="failed"}[1h])) > 0
+          sum by (job, cluster, kind) (increase(kvcontroller_operations_total{result="failed"}[1h])) > 0
         labels:
           severity: warning
         annotations:
@@ -143,10 +122,11 @@ groups:
           description: >-
             An operation of kind {{ $labels.kind }} failed within the last hour.
           runbook_url: "{{ $externalLabels.runbooks }}/KVOperationFailed.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDomainMajority
         # The window bridges a change of the active controller.
-        expr: max without (instance) (max_over_time(kvcontroller_groups_domain_majority[2m])) > 0
+        expr: |
+          max by (job, cluster, domain, avoidable) (max_over_time(kvcontroller_groups_domain_majority[2m])) > 0
         for: 15m
         labels:
           severity: warning
@@ -155,11 +135,17 @@ groups:
           description: >-
             {{ $value }} groups have a majority of their replicas in one {{ $labels.domain }} and lose
             quorum if it fails. Run kvctl doctor to identify it.
+            {{- range printf `kvcontroller_finding_info{cluster=%q, code="RK036"}` $labels.cluster | query }}
+            {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
+            {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVDomainMajority.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVSparePoolEmpty
         # A new active controller has to count first.
-        expr: max without (instance) (max_over_time(kvcontroller_replicas_irreplaceable[5m])) > 0
+        expr: |2
+            max by (job, cluster) (max_over_time(kvcontroller_replicas_irreplaceable[5m])) > 0
+          unless on (cluster)
+            (kvcontroller_replicas_irreplaceable == 0 and min_over_time(kvcontroller_serving[5m]) == 1)
         for: 15m
         labels:
           severity: warning
@@ -169,7 +155,7 @@ groups:
             {{ $value }} replicas could not be rebuilt after a node failure. There is no spare, and
             every other node is in the same group or lacks space.
           runbook_url: "{{ $externalLabels.runbooks }}/KVSparePoolEmpty.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVMetadataSyncSlow
         expr: |
           histogram_quantile(0.99, rate(kvcontroller_metadata_fsync_duration_seconds_bucket[5m])) > 0.5
@@ -182,10 +168,11 @@ groups:
             The p99 fsync latency of the metadata log on {{ $labels.instance }} is
             {{ $value | humanizeDuration }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataSyncSlow.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVBackupBehind
-        expr: max without (instance) (kvcontroller_backup_lag_seconds) > 60
+        expr: max by (job, cluster) (kvcontroller_backup_lag_seconds) > 60
         for: 5m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -194,9 +181,10 @@ groups:
             The metadata backup is {{ $value | humanizeDuration }} behind. A restore would start from
             older metadata.
           runbook_url: "{{ $externalLabels.runbooks }}/KVBackupBehind.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVBackupDamaged
-        expr: max without (instance) (kvcontroller_backup_verify_findings) > 0
+        expr: max by (job, cluster) (kvcontroller_backup_verify_findings) > 0
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -205,12 +193,13 @@ groups:
             The last verification found {{ $value }} problems: corrupt objects or revisions that cannot
             be restored.
           runbook_url: "{{ $externalLabels.runbooks }}/KVBackupDamaged.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDataBackupBehind
         expr: >-
-          max without (instance) (kv_data_backup_risk_seconds > 2
+          max by (job, cluster) (kv_data_backup_risk_seconds{job="kvcontrollerd"} > 2
             unless kv_data_backup_risk_seconds <= kv_data_backup_objective_seconds)
         for: 1m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -218,11 +207,15 @@ groups:
           description: >-
             A group's data backup is {{ $value | humanizeDuration }} behind. Losing all nodes would lose
             these writes.
+            {{- range printf `kvcontroller_finding_info{cluster=%q, code="RK062"}` $labels.cluster | query }}
+            {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
+            {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVDataBackupBehind.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDataBackupGap
-        expr: max without (instance) (kv_data_backup_gap_seconds) > 0
+        expr: max by (job, cluster) (kv_data_backup_gap_seconds{job="kvcontrollerd"}) > 0
         for: 15m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -231,9 +224,10 @@ groups:
             Some tables cannot be restored to any point in the last {{ $value | humanizeDuration }}.
             Changes never reached the backup, and new copies are not complete yet.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDataBackupGap.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDataBackupDamaged
-        expr: max without (instance) (kv_data_backup_verify_findings) > 0
+        expr: max by (job, cluster) (kv_data_backup_verify_findings{job="kvcontrollerd"}) > 0
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -241,7 +235,7 @@ groups:
           description: >-
             The last verification of the data backup found {{ $value }} corrupt or missing objects.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDataBackupDamaged.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVMetadataStoreDown
         expr: kvcontroller_etcd_up == 0
         for: 2m
@@ -253,9 +247,10 @@ groups:
             etcd has been unavailable to {{ $labels.instance }} for two minutes, so that controller
             cannot be active. Reads, writes and leader elections continue.
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataStoreDown.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVMetadataWentBack
         expr: kvcontroller_etcd_history_lost == 1
+        keep_firing_for: 5m
         labels:
           severity: critical
         annotations:
@@ -264,4 +259,4 @@ groups:
             {{ $labels.instance }} found stale or missing metadata in etcd and stays inactive. Reads and
             writes continue; table creation, moves and repair need a metadata restore.
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataWentBack.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -14,14 +14,16 @@ groups:
             The slowest follower of a group led by {{ $labels.instance }} is {{ $value | humanize }} log
             entries behind.
           runbook_url: "{{ $externalLabels.runbooks }}/KVReplicationLag.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVPeersUnreachable
         expr: |
           # A node that is down, or off for maintenance, is lost to all others, until it is removed. Without
           # an active controller node states are unknown: KVControllerNotServing fires, and this is quiet.
           kvnode_peers{state="lost"}
-            > scalar(sum without (state) (job:kvcontroller_nodes:max{state=~"down|maintenance"}))
+            > on (cluster) group_left ()
+              sum by (cluster) (job:kvcontroller_nodes:max{state=~"down|maintenance"})
         for: 5m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -29,8 +31,11 @@ groups:
           description: >-
             {{ $labels.instance }} has lost {{ $value }} peers, more than the controller reports down.
             Check for a network partition.
+            {{- range printf `kvcontroller_finding_info{cluster=%q, code="RK026"}` $labels.cluster | query }}
+            {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
+            {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVPeersUnreachable.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVWalFsyncSlow
         expr: instance:kvnode_wal_fsync_duration_seconds:p99_5m > 0.5
         for: 10m
@@ -42,10 +47,19 @@ groups:
             The p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }},
             which delays writes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWalFsyncSlow.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVWalFsyncSlow
-        expr: instance:kvnode_wal_fsync_duration_seconds:p99_5m > 1
+        expr: |2
+            instance:kvnode_wal_fsync_duration_seconds:p99_5m > 1
+          unless on (cluster)
+            # Remains a warning if its effect on clients has paged first.
+            (
+                ALERTS{alertname=~"KVErrorBudgetFast|KVLatencyBudget", alertstate="firing"}
+              unless on (cluster)
+                ALERTS{alertname="KVWalFsyncSlow", alertstate="firing", severity="critical"}
+            )
         for: 10m
+        keep_firing_for: 2m
         labels:
           severity: critical
         annotations:
@@ -54,9 +68,10 @@ groups:
             The p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }},
             which delays writes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWalFsyncSlow.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDiskFailed
         expr: kvnode_disk_failed == 1
+        keep_firing_for: 3m
         labels:
           severity: critical
         annotations:
@@ -65,7 +80,7 @@ groups:
             {{ $labels.disk }} on {{ $labels.instance }} returned an error and is out of service. Its
             replicas are lost.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskFailed.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDiskLow
         expr: instance_disk:kvnode_disk_free:ratio < 0.15
         for: 5m
@@ -76,10 +91,12 @@ groups:
           description: >-
             {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskLow.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDiskLow
         expr: instance_disk:kvnode_disk_free:ratio < 0.08
-        for: 5m
+        # Shorter than KVErrorBudgetFast, so that a full disk pages before its errors do.
+        for: 1m
+        keep_firing_for: 2m
         labels:
           severity: critical
         annotations:
@@ -88,7 +105,7 @@ groups:
             {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free. A
             full disk accepts only deletes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskLow.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDiskFilling
         expr: |2
             predict_linear(kvnode_disk_free_bytes[4h], 4 * 3600) <= 0
@@ -106,7 +123,7 @@ groups:
             At the rate of the last four hours, {{ $labels.disk }} on {{ $labels.instance }} will fill
             in the next four.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskFilling.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVWriteStall
         expr: sum without (disk, reason) (rate(kvnode_write_stall_seconds_total[5m])) > 0.05
         for: 5m
@@ -118,7 +135,7 @@ groups:
             The LSM engine on {{ $labels.instance }} stalled writes {{ $value | humanizePercentage }} of
             the time because flushes or compactions cannot keep up.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWriteStall.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVCompactionDebt
         expr: |2
             kvnode_compaction_pending_bytes > 16e9
@@ -133,9 +150,21 @@ groups:
             {{ $labels.disk }} on {{ $labels.instance }} has a growing compaction backlog of
             {{ $value | humanize1024 }}B.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCompactionDebt.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVChecksumFailure
-        expr: increase(kvnode_checksum_failures_total[1h]) > 0
+        expr: |2
+            increase(kvnode_checksum_failures_total[1h]) > 0
+          unless
+            # KVDiskFailed has paged for these. Do not page again once the disk has been replaced.
+            (
+                increase(kvnode_checksum_failures_total{source!="network"}[1h])
+              and on (job, cluster, instance)
+                max_over_time(kvnode_disk_failed[1h]) == 1
+              unless on (job, cluster, instance)
+                kvnode_disk_failed == 1
+            )
+        # Lets KVDiskFailed, which inhibits it, fire first.
+        for: 30s
         labels:
           severity: critical
         annotations:
@@ -144,11 +173,11 @@ groups:
             {{ $labels.instance }} had {{ $value | humanize }} checksum failures in the last hour
             (source: {{ $labels.source }}).
           runbook_url: "{{ $externalLabels.runbooks }}/KVChecksumFailure.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVScrubStale
         expr: |2
             time() - kvnode_scrub_last_success_timestamp_seconds
-          > on (job, instance) group_left ()
+          > on (job, cluster, instance) group_left ()
             (2 * kvnode_scrub_period_seconds > 0)
         for: 1h
         labels:
@@ -160,7 +189,7 @@ groups:
             {{ $value | humanizeDuration }} ago, more than twice scrub.period. Latent corruption may go
             undetected.
           runbook_url: "{{ $externalLabels.runbooks }}/KVScrubStale.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVRequestsShed
         expr: |2
             instance:kvnode_requests_shed:ratio_rate5m > 0.01
@@ -175,4 +204,4 @@ groups:
             {{ $labels.instance }} ({{ $labels.job }}) rejected {{ $value | humanizePercentage }} of
             requests because a queue was full.
           runbook_url: "{{ $externalLabels.runbooks }}/KVRequestsShed.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -12,14 +12,18 @@ groups:
             This alert always fires. Route it to a dead man's switch to detect failures of alert
             delivery.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWatchdog.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVTargetsAbsent
         expr: |2
-            absent(up{job="kvnode"})
-          or
-            absent(up{job="kvrouter"})
-          or
-            absent(up{job="kvcontrollerd"})
+            (
+                label_replace(cluster:kv_targets:present1d or on () vector(1), "job", "kvnode", "", "")
+              or
+                label_replace(cluster:kv_targets:present1d or on () vector(1), "job", "kvrouter", "", "")
+              or
+                label_replace(cluster:kv_targets:present1d or on () vector(1), "job", "kvcontrollerd", "", "")
+            )
+          unless on (job, cluster)
+            up{job=~"kvnode|kvrouter|kvcontrollerd"}
         for: 15m
         labels:
           severity: critical
@@ -28,38 +32,48 @@ groups:
           description: >-
             Job {{ $labels.job }} has had no targets for 15 minutes, so its alerts cannot fire.
           runbook_url: "{{ $externalLabels.runbooks }}/KVTargetsAbsent.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVNodeDown
         expr: |2
             up{job="kvnode"} == 0
-          unless on (instance)
-            # Nodes in maintenance are exempt.
-            label_replace(max without (instance) (kvcontroller_node_maintenance) == 1, "instance", "$1", "node", "(.+)")
+          unless on (cluster, instance)
+            # Nodes in maintenance are exempt. A target label `node` renames ours to `exported_node`.
+            label_replace(
+              max by (cluster, node) (
+                label_replace(kvcontroller_node_maintenance, "node", "$1", "exported_node", "(.+)")
+              ) == 1,
+              "instance", "$1", "node", "(.+)"
+            )
         for: 2m
+        keep_firing_for: 90s
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: >-
-            {{ $labels.instance }} of cluster {{ $externalLabels.cluster }} could not be scraped
+            {{ $labels.instance }} of cluster {{ or $labels.cluster $externalLabels.cluster }} could not be scraped
             for 2 minutes, and is not in maintenance.{{ with
-            query `job:kvcontroller_shards:max{health="under_replicated"}` }}{{ if eq (. | first | value) 0.0
+            printf `job:kvcontroller_shards:max{cluster=%q, health="under_replicated"}` $labels.cluster | query
+            }}{{ if eq (. | first | value) 0.0
             }} No shard is under-replicated; restart or remove the node.{{ else
             }} {{ . | first | value }} shards are under-replicated.{{ end }}{{ end }}
+            {{- if printf `kvcontroller_replicas_irreplaceable{cluster=%q} > 0` $labels.cluster | query }}
+            The cluster has no spare capacity.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeDown.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVRouterDown
         expr: up{job="kvrouter"} == 0
         for: 2m
+        keep_firing_for: 90s
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: >-
-            {{ $labels.instance }} of cluster {{ $externalLabels.cluster }} could not be scraped
+            {{ $labels.instance }} of cluster {{ or $labels.cluster $externalLabels.cluster }} could not be scraped
             for 2 minutes. Its clients have to use another router.
           runbook_url: "{{ $externalLabels.runbooks }}/KVRouterDown.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVProcessFlapping
         expr: |
           changes(process_start_time_seconds{job=~"kvnode|kvrouter|kvcontrollerd"}[15m]) > 2
@@ -71,7 +85,7 @@ groups:
             {{ $labels.instance }} ({{ $labels.job }}) was started {{ $value }} times in 15
             minutes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVProcessFlapping.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVFileDescriptors
         expr: process_open_fds{job=~"kvnode|kvrouter|kvcontrollerd"} / process_max_fds > 0.8
         for: 10m
@@ -83,21 +97,29 @@ groups:
             {{ $labels.instance }} ({{ $labels.job }}) uses {{ $value | humanizePercentage }} of its
             open file limit. At the limit it cannot accept connections or open files.
           runbook_url: "{{ $externalLabels.runbooks }}/KVFileDescriptors.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVVersionSkew
-        expr: count(count by (version) (kv_build_info)) > 1
+        expr: |2
+          count by (cluster) (
+            count by (cluster, version) (
+              # A target label `version` renames the metric's own to `exported_version`.
+              label_replace(
+                kv_build_info{job=~"kvnode|kvrouter|kvcontrollerd"}, "version", "$1", "exported_version", "(.+)"
+              )
+            )
+          ) > 1
         for: 4h
         labels:
           severity: warning
         annotations:
           summary: "Daemons are running {{ $value }} different versions"
           description: >-
-            The daemons of cluster {{ $externalLabels.cluster }} have run {{ $value }} different
+            The daemons of cluster {{ or $labels.cluster $externalLabels.cluster }} have run {{ $value }} different
             versions for four hours. An upgrade is unfinished.
           runbook_url: "{{ $externalLabels.runbooks }}/KVVersionSkew.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVConfigReloadFailed
-        expr: kv_config_last_reload_successful == 0
+        expr: kv_config_last_reload_successful{job=~"kvnode|kvrouter|kvcontrollerd"} == 0
         for: 5m
         labels:
           severity: warning
@@ -107,11 +129,12 @@ groups:
             {{ $labels.instance }} ({{ $labels.job }}) found an error in its settings and kept the old
             ones. Its next start will fail.
           runbook_url: "{{ $externalLabels.runbooks }}/KVConfigReloadFailed.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVClockOffset
         # 60 % of the 500 ms that docs/internals/clocks.md allows.
-        expr: abs(kv_clock_offset_seconds) > 0.3
+        expr: abs(kv_clock_offset_seconds{job=~"kvnode|kvrouter|kvcontrollerd"}) > 0.3
         for: 5m
+        keep_firing_for: 1m
         labels:
           severity: warning
         annotations:
@@ -120,9 +143,9 @@ groups:
             The wall clock of {{ $labels.instance }} ({{ $labels.job }}) differs from the active
             controller's by {{ $value | humanizeDuration }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVClockOffset.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVCertificateExpiring
-        expr: (kv_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400) > 0
+        expr: (kv_tls_certificate_expiry_timestamp_seconds{job="kvcontrollerd"} - time() < 30 * 86400) > 0
         for: 1h
         labels:
           severity: warning
@@ -132,14 +155,15 @@ groups:
             A certificate of {{ $labels.instance }} ({{ $labels.use }}) expires in {{ $value |
             humanizeDuration }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateExpiring.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVCertificateExpiring
         expr: |2
             # 0: cannot be read.
-            kv_tls_certificate_expiry_timestamp_seconds == 0
+            kv_tls_certificate_expiry_timestamp_seconds{job="kvcontrollerd"} == 0
           or
-            kv_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+            kv_tls_certificate_expiry_timestamp_seconds{job="kvcontrollerd"} - time() < 7 * 86400
         for: 1h
+        keep_firing_for: 2m
         labels:
           severity: critical
         annotations:
@@ -151,9 +175,10 @@ groups:
             read{{ else if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{
             end }}. Without it no controller reaches etcd, and none is active.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateExpiring.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVCertificateNotRenewed
-        expr: kv_security_certificate_expiry_timestamp_seconds - time() < 10 * 86400
+        expr: |
+          kv_security_certificate_expiry_timestamp_seconds{job=~"kvnode|kvrouter|kvcontrollerd"} - time() < 10 * 86400
         for: 1h
         labels:
           severity: warning
@@ -163,10 +188,12 @@ groups:
             The mTLS certificate of {{ $labels.instance }} ({{ $labels.job }}) {{
             if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateNotRenewed.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVCertificateNotRenewed
-        expr: kv_security_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        expr: |
+          kv_security_certificate_expiry_timestamp_seconds{job=~"kvnode|kvrouter|kvcontrollerd"} - time() < 2 * 86400
         for: 15m
+        keep_firing_for: 2m
         labels:
           severity: critical
         annotations:
@@ -176,4 +203,4 @@ groups:
             if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}.
             After expiry, other daemons reject it if authentication is required.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateNotRenewed.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -2,24 +2,12 @@
 groups:
   - name: rangekeeper-router
     rules:
-      - alert: KVNoRouter
-        expr: sum without (instance) (up{job="kvrouter"}) == 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "All routers are down"
-          description: >-
-            None of the routers of cluster {{ $externalLabels.cluster }} could be scraped for a
-            minute: no client is served.
-          runbook_url: "{{ $externalLabels.runbooks }}/KVNoRouter.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router{{ end }}"
       - alert: KVRouterStaleRoutes
         expr: |2
             instance:kvrouter_stale_routes:ratio_rate5m > 0.05
           or
             # The offset allows for scrapes that are not simultaneous.
-            kvrouter_route_epoch < scalar(max(kvrouter_route_epoch offset 2m))
+            kvrouter_route_epoch < on (cluster) group_left () max by (cluster) (kvrouter_route_epoch offset 2m)
           or
             kvrouter_controller_connected == 0
         for: 10m
@@ -31,10 +19,11 @@ groups:
             {{ $labels.instance }} is sending requests to shards' former nodes, has an older map than
             another router, or has no controller connection.
           runbook_url: "{{ $externalLabels.runbooks }}/KVRouterStaleRoutes.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVRouterUnroutable
         expr: kvrouter_groups_unroutable > 0
-        for: 1m
+        # Longer than KVShardsUnavailable, which inhibits it.
+        for: 2m
         labels:
           severity: warning
         annotations:
@@ -43,7 +32,7 @@ groups:
             The leaders of {{ $value }} groups are unknown to {{ $labels.instance }} or unreachable from
             it. Requests to them wait, then fail.
           runbook_url: "{{ $externalLabels.runbooks }}/KVRouterUnroutable.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVAccessRefused
         expr: |2
             sum without (reason) (
@@ -59,4 +48,4 @@ groups:
             {{ $labels.instance }} has had authentication failures for 15 minutes, currently
             {{ $value | humanize }} per second. A client is misconfigured or guessing passwords.
           runbook_url: "{{ $externalLabels.runbooks }}/KVAccessRefused.md"
-          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ end }}"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

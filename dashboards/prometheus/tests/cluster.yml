@@ -2,50 +2,6 @@
 rule_files: [../rules/cluster.yml, ../alerts/cluster.yml]
 evaluation_interval: 1m
 tests:
-  - name: KVShardsUnavailable fires
-    interval: 1m
-    input_series:
-      - series: 'kvcontroller_shards{job="kvcontrollerd", instance="controller-1", health="unavailable"}'
-        values: '0 3x4'
-    promql_expr_test:
-      - expr: 'ALERTS{alertname="KVShardsUnavailable", alertstate="firing"}'
-        eval_time: 5m
-        exp_samples:
-          - labels: 'ALERTS{alertname="KVShardsUnavailable", alertstate="firing", severity="critical", health="unavailable", job="kvcontrollerd"}'
-            value: 1
-  - name: KVShardsUnavailable is quiet
-    interval: 1m
-    input_series:
-      - series: 'kvcontroller_shards{job="kvcontrollerd", instance="controller-1", health="unavailable"}'
-        values: '0 3 0x4'
-      - series: 'kvcontroller_shards{job="kvcontrollerd", instance="controller-1", health="ok"}'
-        values: '9x5'
-    promql_expr_test:
-      - expr: 'ALERTS{alertname="KVShardsUnavailable", alertstate="firing"}'
-        eval_time: 5m
-        exp_samples: []
-  - name: KVGroupsNoQuorum fires
-    interval: 1m
-    input_series:
-      - series: 'kvcontroller_groups{job="kvcontrollerd", instance="controller-1", health="no_quorum"}'
-        values: '0 1x4'
-    promql_expr_test:
-      - expr: 'ALERTS{alertname="KVGroupsNoQuorum", alertstate="firing"}'
-        eval_time: 5m
-        exp_samples:
-          - labels: 'ALERTS{alertname="KVGroupsNoQuorum", alertstate="firing", severity="critical", health="no_quorum", job="kvcontrollerd"}'
-            value: 1
-  - name: KVGroupsNoQuorum is quiet
-    interval: 1m
-    input_series:
-      - series: 'kvcontroller_groups{job="kvcontrollerd", instance="controller-1", health="no_quorum"}'
-        values: '0x5'
-      - series: 'kvcontroller_groups{job="kvcontrollerd", instance="controller-1", health="no_leader"}'
-        values: '1x5'
-    promql_expr_test:
-      - expr: 'ALERTS{alertname="KVGroupsNoQuorum", alertstate="firing"}'
-        eval_time: 5m
-        exp_samples: []
   - name: KVShardsUnderReplicated fires
     interval: 1m
     input_series:

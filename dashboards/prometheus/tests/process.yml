@@ -1,5 +1,5 @@
 # A firing and a quiet case for every alert of alerts/process.yml: promtool test rules process.yml
-rule_files: [../alerts/process.yml]
+rule_files: [../rules/cluster.yml, ../alerts/process.yml]
 evaluation_interval: 1m
 tests:
   - name: KVWatchdog fires
@@ -22,6 +22,21 @@ tests:
       - expr: 'ALERTS{alertname="KVTargetsAbsent", alertstate="firing"}'
         eval_time: 20m
         exp_samples:
+          - labels: 'ALERTS{alertname="KVTargetsAbsent", alertstate="firing", severity="critical", job="kvcontrollerd"}'
+            value: 1
+  - name: KVTargetsAbsent fires for a cluster that has disappeared
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvrouter", instance="router-1"}'
+        values: '1 1 stale'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVTargetsAbsent", alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVTargetsAbsent", alertstate="firing", severity="critical", job="kvnode"}'
+            value: 1
+          - labels: 'ALERTS{alertname="KVTargetsAbsent", alertstate="firing", severity="critical", job="kvrouter"}'
+            value: 1
           - labels: 'ALERTS{alertname="KVTargetsAbsent", alertstate="firing", severity="critical", job="kvcontrollerd"}'
             value: 1
   - name: KVTargetsAbsent is quiet

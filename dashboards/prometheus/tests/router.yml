@@ -2,30 +2,6 @@
 rule_files: [../rules/router.yml, ../alerts/router.yml]
 evaluation_interval: 1m
 tests:
-  - name: KVNoRouter fires
-    interval: 1m
-    input_series:
-      - series: 'up{job="kvrouter", instance="router-1"}'
-        values: '1 0x4'
-      - series: 'up{job="kvrouter", instance="router-2"}'
-        values: '1 0x4'
-    promql_expr_test:
-      - expr: 'ALERTS{alertname="KVNoRouter", alertstate="firing"}'
-        eval_time: 5m
-        exp_samples:
-          - labels: 'ALERTS{alertname="KVNoRouter", alertstate="firing", severity="critical", job="kvrouter"}'
-            value: 1
-  - name: KVNoRouter is quiet
-    interval: 1m
-    input_series:
-      - series: 'up{job="kvrouter", instance="router-1"}'
-        values: '1 0x4'
-      - series: 'up{job="kvrouter", instance="router-2"}'
-        values: '1x5'
-    promql_expr_test:
-      - expr: 'ALERTS{alertname="KVNoRouter", alertstate="firing"}'
-        eval_time: 5m
-        exp_samples: []
   - name: KVRouterStaleRoutes fires
     interval: 1m
     input_series:
