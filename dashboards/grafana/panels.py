@@ -1,5 +1,7 @@
 """What boards and panels are in Grafana's terms (schema 39: Grafana 10.4 and newer)."""
 
+from boards import ALERTS, CLUSTER, JOBS, OURS
+
 WIDTH = 24
 HEIGHT = 8
 DATASOURCE = {"type": "prometheus", "uid": "${datasource}"}
@@ -32,17 +34,30 @@ def timeseries(title, unit, description, *series, width=8, stacked=False, minimu
         "tooltip": {"mode": "multi", "sort": "desc"}})
 
 
-def stat(title, unit, description, expression, width=3, steps=(), decimals=None, runbook=None):
-    """One figure. `steps` are (value from which on, color); green below them."""
-    colors = [{"color": "green", "value": None}]
-    colors += [{"color": color, "value": value} for value, color in steps]
-    defaults = {"unit": unit, "thresholds": {"mode": "absolute", "steps": colors}}
+def stat(title, unit, description, expression, width=3, steps=(), decimals=None, runbook=None,
+         names=(), missing="No data"):
+    """One current figure, red if there is none. `steps` are (value from which on, color); without
+    them the figure is neither good nor bad. `names` replace the values 0, 1, and so on."""
+    colors = [{"color": "red", "value": None}]
+    colors += [{"color": color, "value": value} for value, color in steps or [(0, "blue")]]
+    mappings = [
+        {"type": "special", "options": {"match": "null", "result": {"text": missing, "color": "red"}}},
+        # A ratio of zero requests.
+        {"type": "special", "options": {"match": "nan", "result": {"text": "Idle", "color": "blue"}}}]
+    if names:
+        mappings.append({"type": "value",
+                         "options": {str(value): {"text": name} for value, name in enumerate(names)}})
+    defaults = {"unit": unit, "noValue": missing, "mappings": mappings,
+                "thresholds": {"mode": "absolute", "steps": colors}}
     if decimals is not None:
         defaults["decimals"] = decimals
-    return _panel("stat", title, description, [(expression, "")], width, runbook, defaults, {
-        "reduceOptions": {"calcs": ["lastNotNull"], "fields": "", "values": False},
-        "colorMode": "background" if steps else "value", "graphMode": "area",
+    made = _panel("stat", title, description, [(expression, "")], width, runbook, defaults, {
+        "reduceOptions": {"calcs": ["last"], "fields": "", "values": False},
+        "colorMode": "background" if steps else "value", "graphMode": "none",
         "textMode": "auto", "justifyMode": "auto", "orientation": "auto"}, height=4)
+    # A range query would keep showing the last value from before an outage.
+    made["targets"][0] |= {"instant": True, "range": False}
+    return made
 
 
 def histogram(title, description, expression, width=12, runbook=None):
@@ -107,13 +122,22 @@ def board(uid, title, description, presence, rows):
         "fiscalYearStartMonth": 0, "liveNow": False, "weekStart": "",
         "timepicker": {}, "templating": {"list": _variables(presence)},
         "annotations": {"list": _annotations()}, "panels": _placed(rows),
-        "links": [{"type": "dashboards", "title": "Rangekeeper", "tags": ["rangekeeper"],
-                   "asDropdown": True, "includeVars": False, "keepTime": True,
-                   "targetBlank": False, "icon": "external link", "tooltip": "", "url": ""},
+        "links": [*_board_links(uid),
                   {"type": "link", "title": "Runbooks", "url": "${runbooks}/README.md",
                    "targetBlank": True, "icon": "doc", "tooltip": "", "tags": [],
                    "asDropdown": False, "includeVars": False, "keepTime": False}],
     }
+
+
+def _board_links(uid):
+    """Links to the other boards. They keep the cluster, but not the job or instance."""
+    titles = {"rangekeeper-" + title.lower().replace(" ", "-"): title
+              for title in ("Overview", "Node", "Control plane", "Router", "Troubleshoot")}
+    return [{"type": "link", "title": title,
+             "url": f"/d/{other}?" + "${datasource:queryparam}&${cluster:queryparam}",
+             "targetBlank": False, "icon": "dashboard", "tooltip": "", "tags": [],
+             "asDropdown": False, "includeVars": False, "keepTime": True}
+            for other, title in titles.items() if other != uid]
 
 
 def _variables(presence):
@@ -128,8 +152,13 @@ def _variables(presence):
         {"type": "datasource", "name": "datasource", "label": "Data source",
          "query": "prometheus", "current": {}, "options": [], "regex": "", "refresh": 1,
          "hide": 0, "multi": False, "includeAll": False, "skipUrlSync": False},
-        values("job", "Job", f"label_values({presence}, job)"),
-        values("instance", "Instance", f'label_values({presence}{{job=~"$job"}}, instance)'),
+        # From `up`, which remains while a cluster is down. Without the label the variable is empty,
+        # and cluster="" selects the series that lack it.
+        values("cluster", "Cluster", f'label_values(up{{job=~"{JOBS}"}}, cluster)')
+        | {"multi": False, "includeAll": False, "current": {}},
+        # Other products export process_* too.
+        values("job", "Job", f"label_values({presence}{{{OURS}}}, job)") | {"allValue": JOBS},
+        values("instance", "Instance", f'label_values({presence}{{{CLUSTER}, job=~"$job"}}, instance)'),
         {"type": "textbox", "name": "runbooks", "label": "Runbooks at", "hide": 2,
          "query": RUNBOOKS_EXAMPLE, "current": example, "options": [example],
          "skipUrlSync": False},
@@ -141,15 +170,15 @@ def _annotations():
         return {"name": name, "datasource": DATASOURCE, "enable": True, "hide": False,
                 "iconColor": color, "expr": expression, "step": "30s"} | more
     return [
-        marks("Alerts", "red", 'ALERTS{alertstate="firing", alertname=~"KV[A-Z][a-z].*", alertname!="KVWatchdog"}',
+        marks("Alerts", "red", f'ALERTS{{{ALERTS}, alertstate="firing"}}',
               titleFormat="{{alertname}}", textFormat="{{instance}} {{severity}}"),
         marks("Starts", "blue",
-              'process_start_time_seconds{job=~"kvnode|kvrouter|kvcontrollerd"} * 1000',
+              f"process_start_time_seconds{{{OURS}}} * 1000",
               useValueForTime=True,
               titleFormat="{{instance}} started", textFormat="{{job}}"),
         marks("New versions", "purple",
-              "count by (version) (kv_build_info)"
-              " unless count by (version) (kv_build_info offset 5m)",
+              f"count by (version) (kv_build_info{{{OURS}}})"
+              f" unless count by (version) (kv_build_info{{{OURS}}} offset 5m)",
               titleFormat="version {{version}}", textFormat="first daemon of this version"),
     ]
 

@@ -1,7 +1,14 @@
 """The boards, one file each: what they show and why."""
 
+JOBS = "kvnode|kvrouter|kvcontrollerd"
+#: Every selector includes this matcher.
+CLUSTER = 'cluster="$cluster"'
+#: All daemons of the cluster.
+OURS = f'{CLUSTER}, job=~"{JOBS}"'
+#: The cluster's alerts. Some have no job.
+ALERTS = f'{CLUSTER}, job=~"{JOBS}|", alertname=~"KV[A-Z][a-z].*", alertname!="KVWatchdog"'
 #: What the variables of a board choose.
-CHOSEN = 'job=~"$job", instance=~"$instance"'
+CHOSEN = CLUSTER + ', job=~"$job", instance=~"$instance"'
 
 
 def rate(metric, matchers=""):
@@ -21,6 +28,15 @@ def quantile(share, metric, *by, matchers=""):
             + rate(f"{metric}_bucket", matchers) + "))")
 
 
-def cluster(metric, matchers=""):
-    """A gauge that only the active controller exports."""
-    return f"max without (instance) ({metric}{{{matchers}}})"
+def whole(metric, matchers=""):
+    """A metric of the whole cluster, whichever processes are chosen."""
+    return f"{metric}{{{', '.join(filter(None, [CLUSTER, matchers]))}}}"
+
+
+def cluster(metric, matchers="", by=""):
+    """A gauge that only the active controller exports, with its own labels `by`."""
+    series = whole(metric, matchers)
+    if by == "node":
+        # A target label `node` renames the metric's own to `exported_node`.
+        series = f'label_replace({series}, "node", "$1", "exported_node", "(.+)")'
+    return f"max by ({by}) ({series})" if by else f"max({series})"

@@ -1,6 +1,6 @@
 """What clients ask for, how it is routed, and who serves it."""
 
-from boards import CHOSEN, chosen, quantile, rate
+from boards import CHOSEN, chosen, quantile, rate, whole
 from panels import board, histogram, row, timeseries
 
 ERRORS = 'result=~"unknown|unavailable|overloaded|failed"'
@@ -60,7 +60,7 @@ BOARD = board(
             timeseries("Stale shard map", "short",
                        "1 while a router's map is older than the newest router's.",
                        (chosen("kvrouter_route_epoch")
-                        + " < bool scalar(max(kvrouter_route_epoch))",
+                        + " < bool scalar(max(" + whole("kvrouter_route_epoch") + "))",
                         "{{instance}}"), maximum=1, runbook="KVRouterStaleRoutes"),
             timeseries("Unroutable groups", "short",
                        "Groups that have no known leader, or no connection to it.",

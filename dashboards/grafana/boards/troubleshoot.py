@@ -1,6 +1,6 @@
 """By symptom: under each one the figures that tell its causes apart, the likeliest first."""
 
-from boards import chosen, cluster, quantile, rate
+from boards import chosen, cluster, quantile, rate, whole
 from panels import board, row, timeseries
 
 ERRORS = 'result=~"unknown|unavailable|overloaded|failed"'
@@ -26,7 +26,7 @@ BOARD = board(
                        (chosen("kvrouter_groups_unroutable"), "{{instance}}"), width=6,
                        runbook="KVRouterUnroutable"),
             timeseries("Groups by health", "short", "As seen by the active controller.",
-                       (cluster("kvcontroller_groups", 'health!="ok"'), "{{health}}"), width=6,
+                       (cluster("kvcontroller_groups", 'health!="ok"', by="health"), "{{health}}"), width=6,
                        runbook="KVGroupsNoQuorum"),
             timeseries("Requests shed", "reqps", "A queue was full.",
                        (by("instance, reason", rate("kvrouter_requests_shed_total")),
@@ -54,10 +54,10 @@ BOARD = board(
             timeseries("Event loop utilization", "percentunit", "Identifies a saturated node or router.",
                        (rate("kv_loop_busy_seconds_total"), "{{instance}}"), width=6, maximum=1),
             timeseries("Cache hits", "percentunit", "Low if the working set exceeds the cache.",
-                       ("instance:kvnode_cache_hits:ratio_rate5m", "{{instance}}"), width=6,
+                       (chosen("instance:kvnode_cache_hits:ratio_rate5m"), "{{instance}}"), width=6,
                        maximum=1),
             timeseries("Busiest shards", "reqps", "Shows whether one shard is hot.",
-                       (cluster("kvcontroller_shard_requests_per_second"), "{{rank}}"), width=6)),
+                       (cluster("kvcontroller_shard_requests_per_second", by="rank"), "{{rank}}"), width=6)),
         row("Leaders change frequently",
             timeseries("Leader changes", "ops", "By node and reason.",
                        (by("instance, reason", rate("kvnode_leader_changes_total")),
@@ -74,7 +74,7 @@ BOARD = board(
                         "{{instance}} {{stage}}"), width=6)),
         row("A disk is filling",
             timeseries("Free space", "percentunit", "Free fraction of each disk.",
-                       ("instance_disk:kvnode_disk_free:ratio", "{{instance}} {{disk}}"),
+                       (chosen("instance_disk:kvnode_disk_free:ratio"), "{{instance}} {{disk}}"),
                        width=6, maximum=1, runbook="KVDiskLow"),
             timeseries("Free in four hours", "bytes",
                        "Forecast from the last four hours; negative means full sooner. Needs an hour of history.",
@@ -98,15 +98,15 @@ BOARD = board(
                        (by("instance, direction", rate("kvnode_snapshot_bytes_total")),
                         "{{instance}} {{direction}}"), width=6),
             timeseries("Under-replicated shards", "short", "Shards still awaiting a replica.",
-                       ('job:kvcontroller_shards:max{health="under_replicated"}', "shards"),
+                       (whole("job:kvcontroller_shards:max", 'health="under_replicated"'), "shards"),
                        width=6, runbook="KVShardsUnderReplicated")),
         row("An operation is stuck",
             timeseries("In progress", "short", "Operations by kind.",
-                       ("job:kvcontroller_operations_in_flight:max", "{{kind}}"), width=6,
+                       (whole("job:kvcontroller_operations_in_flight:max"), "{{kind}}"), width=6,
                        runbook="KVOperationStuck"),
             timeseries("Paused or proposed", "short", "Operations waiting for an operator.",
                        (cluster("kvcontroller_operations_paused"), "paused"),
-                       (cluster("kvcontroller_proposals"), "proposed {{kind}}"), width=6),
+                       (cluster("kvcontroller_proposals", by="kind"), "proposed {{kind}}"), width=6),
             timeseries("Copy throughput", "Bps", "Bytes copied per second.",
                        (by("instance", rate("kvcontroller_copied_bytes_total")), "{{instance}}"),
                        width=6),
