@@ -65,7 +65,7 @@ public enum ControllerEvent: Sendable {
     /// What is decided from now on was asked for by this entry of the audit log; 0: by none.
     case commanded(UInt64)
     /// Everything that wants an operator's eye now. Every few seconds.
-    case findings([Finding])
+    case findings([ObservedFinding])
     /// What Alertmanager has sent.
     case alerts([Alert])
     /// Controllers and routers, and what their programs can do. Once a second.

@@ -1,1 +1,61 @@
-// What `kvctl doctor` reports.
+// One result of a health check.
+
+public struct Finding: Hashable, Sendable {
+    /// Stays the same for as long as a problem lasts, while its text and severity change.
+    public struct Identity: Hashable, Sendable {
+        public let code: FindingCode
+        public let subjects: [Subject]
+    }
+
+    /// Per kind of subject, so that many groups cannot displace the nodes.
+    public static let relatedMax = 32
+
+    public let identity: Identity
+    public let severity: FindingSeverity
+    /// Those of the identity, then the related ones.
+    public let subjects: [Subject]
+    public let text: String
+    /// What to do.
+    public let advice: String
+    /// Unix milliseconds. A check sets it if it knows when the problem began; in a report it is never nil.
+    public var since: UInt64?
+    /// Replaces `text` in the summary of a report, to cover all findings of this kind.
+    public var headline: String?
+    /// The text names its own causes, so no other finding is ranked ahead as its cause.
+    public var isRootCause = false
+    /// The code of the finding that most likely explains this one. Set in a report.
+    public internal(set) var causedBy: FindingCode?
+
+    /// `about` identifies the problem, and is empty for the whole cluster. `related` may change while it lasts.
+    public init(
+        _ code: FindingCode, _ severity: FindingSeverity, about: [Subject] = [],
+        related: [Subject] = [], text: String, advice: String, since: UInt64? = nil
+    ) {
+        identity = Identity(code: code, subjects: about)
+        self.severity = severity
+        self.text = text
+        self.advice = advice
+        self.since = since
+        var subjects = about
+        var counts: [Subject.Kind: Int] = [:]
+        for subject in related
+        where counts[subject.kind, default: 0] < Self.relatedMax && !subjects.contains(subject) {
+            counts[subject.kind, default: 0] += 1
+            subjects.append(subject)
+        }
+        self.subjects = subjects
+    }
+
+    public var code: FindingCode { identity.code }
+
+    /// The state of a cluster with only this finding.
+    public var state: HealthState {
+        if code.isMissingData { return .unknown }
+        return switch severity {
+        case .notice: .healthy
+        case .caution, .risk: .atRisk
+        case .impaired, .warning: .degraded
+        case .critical: code.isOutage ? .unavailable : .degraded
+        }
+    }
+}

@@ -3,6 +3,7 @@
 
 import ControllerCore
 import EventLoop
+import HealthCore
 import KVBase
 import RPC
 import ShardCore
@@ -74,22 +75,28 @@ extension ControllerServer {
     }
 
     /// Daemons whose wall clock is too far from this controller's.
-    func clockFindings() -> [FindingView] {
-        var offsets: [String: Int64] = [:]
+    func clockFindings() -> [Finding] {
+        var offsets: [Subject: Int64] = [:]
         for session in sessions.values {
             guard let peer = session.connection.peer,
                 let offset = session.connection.peerClockOffset
             else { continue }
-            offsets[peer.name] = offset
+            let kind: Subject.Kind =
+                switch peer.role {
+                case .node: .node
+                case .router: .router
+                case .controller: .controller
+                case .operatorTool, .joiner: .client
+                }
+            offsets[Subject(kind, peer.name)] = offset
         }
         let found = offsets.filter { $0.value.magnitude > ClockOffset.warningBound.count }
-        // Those of one machine have one clock.
-        let isOwnSuspect = found.count > 1 && 2 * found.count > offsets.count
-        return found.sorted { $0.key < $1.key }.map { name, offset in
+        let isOwnSuspect = HealthPolicy.isOwnClockSuspect(skewed: found.count, of: offsets.count)
+        return found.sorted { $0.key.name < $1.key.name }.map { daemon, offset in
             let millis = offset.magnitude / 1_000_000
-            return FindingView(
-                code: "RK023", severity: "warning",
-                text: "the clock of \(name) is "
+            return Finding(
+                .clockSkew, .warning, about: [daemon],
+                text: "the clock of \(daemon.name) is "
                     + (millis < 10_000 ? "\(millis) ms " : "\((millis + 500) / 1_000) s ")
                     + (offset > 0 ? "ahead of" : "behind")
                     + " that of the active controller, \(settings.core.name)",
@@ -98,48 +105,5 @@ extension ControllerServer {
                     : "correct the clock: check the time service on that machine (timedatectl, chronyc tracking)"
             )
         }
-    }
-
-    /// What wants an operator's eye and is not in the cluster's records.
-    func ownFindings() -> [FindingView] {
-        [
-            routerFinding(), backupFinding(), dataBackupFinding(), dataBackupGapFinding(),
-            stalenessFinding(), clusterBindingFinding(),
-        ].compactMap(\.self)
-            + (controller.map { views(of: $0).securityFindings(canSign: signer != nil) } ?? [])
-            + controllerFindings() + (quorum?.strayFindings(now: loop.now) ?? []) + clockFindings()
-            + (foundations?.findings ?? [])
-            + keyring.persistent.map { .refused($0.host, $0.reason) }
-    }
-
-    private func clusterBindingFinding() -> FindingView? {
-        guard keyring.credentials.settings.acceptsOtherClusters else { return nil }
-        return FindingView(
-            code: "RK075", severity: "notice",
-            text:
-                "certificates that your CA issued for other clusters are accepted here, also as admins",
-            advice:
-                "issue certificates with OU=NAME, then set security.cluster = NAME on every daemon")
-    }
-
-    private var foundations: DeploymentFindings? {
-        controller.map { controller in
-            DeploymentFindings(
-                machines: controller.machineCount, routers: routers.count,
-                zones: Set(controller.nodes.elements.map(\.record.zone)),
-                // Who runs etcd backs that up.
-                isBackedUp: backup != nil || quorum == nil,
-                // A backup that only some daemons have is reported as RK064 or RK065.
-                hasDataBackup: dataBackup != nil || controller.hasDataBackup)
-        }
-    }
-
-    private func routerFinding() -> FindingView? {
-        guard routers.isEmpty else { return nil }
-        return FindingView(
-            code: "RK003", severity: "critical",
-            text: "no router is connected: clients cannot reach the cluster",
-            advice: "start one: systemctl start kvrouter; if one runs, see whether its controllers "
-                + "setting names \(ownAddress)")
     }
 }

@@ -78,7 +78,7 @@ final class ControllerServer: LoopService {
     var levels = DaemonVersions()
     var look = ObservedSecurity()
     var quotaFeed = QuotaFeed()
-    var heirs = UnplaceableReplicaCount()
+    let health: HealthReporter
     var routerTargets = TargetMemory()
     var controllerTargets = TargetMemory()
     var ownSeal = RootSecretKeys()
@@ -125,6 +125,7 @@ final class ControllerServer: LoopService {
         warm = WarmShards(loop)
         passwords = PasswordQueue(loop)
         securityMetrics = SecurityMetrics(registry)
+        health = HealthReporter(registry)
         var hello: () -> Hello = {
             preconditionFailure(
                 "internal error: a connection was opened before the controller started")
@@ -189,6 +190,9 @@ final class ControllerServer: LoopService {
         }
         loop.schedule(after: Self.findingsInterval, repeating: Self.findingsInterval) {
             [unowned self] in noteFindings()
+        }
+        loop.schedule(after: HealthReporter.interval, repeating: HealthReporter.interval) {
+            [unowned self] in health.refresh(self)
         }
         housekeep()
     }
@@ -333,7 +337,7 @@ final class ControllerServer: LoopService {
         if !moves.isFrozen { stopBackup() }
         auditBook = AuditState()
         quotaFeed = QuotaFeed()
-        heirs = UnplaceableReplicaCount()
+        health.standDown()
         metrics.standDown()
         securityMetrics.standDown()
         log.notice(

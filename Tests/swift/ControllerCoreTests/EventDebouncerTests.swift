@@ -190,7 +190,10 @@ import Testing
             bench.step(
                 .findings(
                     silence.map {
-                        [Finding(code: "RK020", text: "x is down, no heartbeat for \($0) s")]
+                        [
+                            ObservedFinding(
+                                code: "RK020", text: "x is down, no heartbeat for \($0) s")
+                        ]
                     }
                         ?? []))
         }
@@ -224,7 +227,9 @@ import Testing
 
     @Test func thousandsOfFindingsAreNotToldOneByOne() {
         var changes = FindingChanges([])
-        let all = (0..<1_000).map { Finding(code: "RK011", text: "group \($0) lacks a replica") }
+        let all = (0..<1_000).map {
+            ObservedFinding(code: "RK011", text: "group \($0) lacks a replica")
+        }
         #expect(changes.news(of: all, next: 1, now: .origin) == [])
         #expect(changes.news(of: all, next: 1, now: .origin + .seconds(10)).count == 8)
     }
@@ -237,7 +242,7 @@ import Testing
         func find(_ text: String?, for seconds: UInt64) -> [FindingChanges.News] {
             (0..<seconds / 5).flatMap { _ in
                 now = now + .seconds(5)
-                let findings = text.map { [Finding(code: "RK020", text: $0)] } ?? []
+                let findings = text.map { [ObservedFinding(code: "RK020", text: $0)] } ?? []
                 return changes.news(of: findings, next: 1, now: now)
             }
         }

@@ -1,6 +1,7 @@
 // What operators read about overloads, checks and failure domains.
 
 import BalanceCore
+import HealthCore
 import KVBase
 import TestKit
 import Testing
@@ -37,20 +38,20 @@ import Testing
         let overload = Overload(
             node: NodeLoad(id: NodeID(1), cost: 1, imbalance: 3_600), utilization: 640,
             since: .origin, obstacle: obstacle)
-        let text = FindingView(overload, on: "node-1", now: .origin + .seconds(40)).text
+        let text = Finding(overload, on: "node-1", now: .origin + .seconds(40)).text
         #expect(Golden.mismatch(text, name) == nil)
     }
 
     @Test(arguments: [true, false])
     func onlyAnAvoidableRiskIsAWarning(isAvoidable: Bool) {
-        let finding = FindingView(
+        let finding = Finding(
             DomainRisk(
                 domain: FailureDomain(kind: .zone, name: "a"), isAvoidable: isAvoidable,
                 groups: [GroupID(1)]))
-        #expect(finding.isNotice != isAvoidable)
+        #expect(finding.severity.isNotice != isAvoidable)
         #expect(!finding.severity.affectsStatus)
         #expect(finding.severity.name == (isAvoidable ? "warning" : "notice"))
-        let verdict = FindingSeverity.verdict(of: [.notice, finding.severity])
+        let verdict = finding.severity.verdict
         #expect(verdict == (isAvoidable ? "degraded" : "healthy"))
     }
 }

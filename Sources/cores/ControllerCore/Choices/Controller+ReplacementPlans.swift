@@ -45,8 +45,10 @@ extension Controller {
     }
 
     /// The first node with a replica that no other one could take over now, and why; nil when each
-    /// replica has somewhere to go.
-    public func firstUnplaceableReplica(now: Instant) -> (node: NodeID, reason: String)? {
+    /// replica has somewhere to go. Checks the `count` groups after `last`.
+    public func firstUnplaceableReplica(
+        after last: GroupID = .none, count: Int = .max, now: Instant
+    ) -> (node: NodeID, reason: String)? {
         let bytes = bytesOfGroups()
         let places = places(now: now)
         func successor(of old: Placement, in id: GroupID) -> Result<Replacement, DatabaseError> {
@@ -60,7 +62,7 @@ extension Controller {
         {
             return nil
         }
-        for group in groups.elements {
+        for group in groups.elements.lazy.filter({ $0.record.id > last }).prefix(count) {
             for placement in group.record.placements {
                 if case .failure(let error) = successor(of: placement, in: group.record.id) {
                     return (placement.node, error.message)

@@ -100,7 +100,7 @@ extension Controller {
     // MARK: Findings
 
     mutating func observe(
-        _ findings: [Finding], now: Instant, into effects: inout ControllerEffects
+        _ findings: [ObservedFinding], now: Instant, into effects: inout ControllerEffects
     ) {
         guard isActing else { return }
         let news = chronicle.findings.news(of: findings, next: log.next, now: now)

@@ -3,7 +3,7 @@
 import KVBase
 
 /// As `kvctl doctor` shows it.
-public struct Finding: Hashable, Sendable {
+public struct ObservedFinding: Hashable, Sendable {
     /// `RK020`.
     public var code: String
     public var text: String
@@ -62,7 +62,7 @@ struct FindingChanges: Sendable {
 
     /// What there is to tell, given everything that is found now. `next`: the number of the decision that tells the
     /// first of them; the others follow.
-    mutating func news(of findings: [Finding], next: UInt64, now: Instant) -> [News] {
+    mutating func news(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News] {
         // For look-up only.
         var places: [String: Int] = [:]
         var counts: [String: (open: Int, all: Int)] = [:]

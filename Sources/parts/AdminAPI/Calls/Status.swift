@@ -53,6 +53,8 @@ public struct StatusView: Codable, Sendable {
     public var verdict: String
     /// As in `DoctorView`.
     public var isWhole: Bool?
+    public var health: String?
+    public var summary: String?
     public var findings: [String]
     /// Findings that leave the verdict as it is.
     public var notices: [String]
@@ -187,6 +189,17 @@ public struct ReplicaView: Codable, Sendable {
     }
 }
 
+public struct SubjectView: Codable, Sendable {
+    /// `node`, `router`, `controller`, `zone`, `host`, `group`, `table`, `shard`, `disk`, `operation` or `client`.
+    public var kind: String
+    public var name: String
+
+    public init(kind: String, name: String) {
+        self.kind = kind
+        self.name = name
+    }
+}
+
 public struct DoctorView: Codable, Sendable {
     public struct Finding: Codable, Sendable {
         /// Stable across releases, such as `RK010`.
@@ -197,13 +210,25 @@ public struct DoctorView: Codable, Sendable {
         public var advice: String
         /// The path of the runbook for this code.
         public var runbook: String
+        /// What it is about, most important first. Absent in 0.3.
+        public var subjects: [SubjectView]?
+        /// When it began, in Unix milliseconds. Absent in 0.3.
+        public var since: UInt64?
+        /// The code of the finding that most likely explains this one.
+        public var causedBy: String?
 
-        public init(code: String, severity: String, text: String, advice: String, runbook: String) {
+        public init(
+            code: String, severity: String, text: String, advice: String, runbook: String,
+            subjects: [SubjectView]? = nil, since: UInt64? = nil, causedBy: String? = nil
+        ) {
             self.code = code
             self.severity = severity
             self.text = text
             self.advice = advice
             self.runbook = runbook
+            self.subjects = subjects
+            self.since = since
+            self.causedBy = causedBy
         }
     }
 
@@ -214,6 +239,12 @@ public struct DoctorView: Codable, Sendable {
     public var findings: [Finding]
     /// Whether any node backs up records. Absent in 0.3.
     public var hasDataBackup: Bool?
+    /// `healthy`, `at_risk`, `degraded`, `unavailable` or `unknown`. Absent in 0.3, like the next two.
+    public var health: String?
+    /// When that state began, in Unix milliseconds.
+    public var since: UInt64?
+    /// The reason for it, in one line.
+    public var summary: String?
 
     public init(verdict: String, isWhole: Bool? = nil, findings: [Finding]) {
         self.verdict = verdict

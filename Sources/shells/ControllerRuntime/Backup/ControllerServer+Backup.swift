@@ -4,6 +4,7 @@ import AdminAPI
 import Configuration
 import ControllerCore
 import EventLoop
+import HealthCore
 import KVBase
 import MetadataBackup
 import MetadataCore
@@ -37,10 +38,6 @@ final class BackupManager {
 }
 
 extension ControllerServer {
-    /// A backup that is behind for longer is worth a finding.
-    static let backupLagMillis: UInt64 = 10_000
-    /// And for longer, or with no backup ever, a critical one.
-    static let backupLagCriticalMillis: UInt64 = 600_000
 
     // MARK: Reload
 
@@ -213,17 +210,19 @@ extension ControllerServer {
     }
 
     /// What is wrong with the backup.
-    func backupFinding() -> FindingView? {
+    func backupFinding() -> Finding? {
         guard let backup else { return nil }
         let status = backup.service.status
         let lag = status.lag(at: loop.now)
-        guard lag >= Self.backupLagMillis || status.problem != nil && lag > 1_000 else {
+        guard
+            let severity = HealthPolicy.metadataBackup(
+                lag: .milliseconds(lag), hasFailed: status.problem != nil)
+        else {
             return nil
         }
         let place = backup.service.destination.description
-        return FindingView(
-            code: "RK060",
-            severity: lag >= Self.backupLagCriticalMillis ? "critical" : "warning",
+        return Finding(
+            .metadataBackupLagging, severity,
             text: "the backup of the metadata in \(place) is \(lag / 1_000) s behind"
                 + (status.problem.map { ": \($0)" } ?? ""),
             advice: "kvctl backup status; the backup catches up once its destination works. If the "

@@ -6,6 +6,7 @@ import ControllerCore
 import DataBackup
 import EventLoop
 import Glibc
+import HealthCore
 import KVBase
 import MetadataBackup
 import ObjectStore
@@ -68,31 +69,29 @@ extension ControllerServer {
     }
 
     /// Of what the cluster's records do not tell.
-    func dataBackupFinding() -> FindingView? {
+    func dataBackupFinding() -> Finding? {
         guard let controller, controller.isActing else { return nil }
         guard let keeper = dataBackup else {
             guard controller.hasDataBackup else { return nil }
-            return FindingView(
-                code: "RK065", severity: "warning",
+            return Finding(
+                .dataBackupMaintenance, .warning,
                 text:
                     "nodes write a data backup, but the active controller \(settings.core.name) has none configured: old "
                     + "objects are not deleted, and names of new tables are not stored",
-                advice:
-                    "give every controller the backup settings of the nodes, and restart it"
-            )
+                advice: "give every controller the backup settings of the nodes, and restart it")
         }
         // A new cluster comes to its level by itself, and until then there is nothing to be done.
         if controller.level >= .fourth, let obstacle = controller.dataBackupObstacle,
             controller.nodes.elements.contains(where: \.isLive)
         {
-            return FindingView(
-                code: "RK064", severity: "warning",
+            return Finding(
+                .dataBackupNotConfigured, .warning,
                 text: "nothing is stored in the data backup: \(obstacle.message)",
                 advice: "give nodes the data-backup settings of the controllers, and restart them")
         }
         if let time = keeper.emptiedAfter {
-            return FindingView(
-                code: "RK065", severity: "warning",
+            return Finding(
+                .dataBackupMaintenance, .warning,
                 text:
                     "\(keeper.place.store.description) was emptied after \(Sequencer(endOf: time * 1_000_000).utc): no earlier point "
                     + "in time can be restored",
@@ -102,14 +101,14 @@ extension ControllerServer {
         }
         let failure = keeper.problem ?? keeper.summary?.placeProblem
         guard let problem = failure ?? keeper.summary?.retentionProblem else { return nil }
-        return FindingView(
-            code: "RK065", severity: failure == nil ? "notice" : "warning",
+        return Finding(
+            .dataBackupMaintenance, failure == nil ? .notice : .warning,
             text:
                 "cannot maintain the data backup in \(keeper.place.store.description): \(problem)",
             advice: "fix the cause; until then the backup keeps growing")
     }
 
-    func dataBackupGapFinding() -> FindingView? {
+    func dataBackupGapFinding() -> Finding? {
         guard let controller, controller.isActing, controller.hasDataBackup, let dataBackup else {
             return nil
         }

@@ -6,6 +6,7 @@ import Cryptography
 import EtcdMetadata
 import EventLoop
 import Glibc
+import HealthCore
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -86,10 +87,10 @@ extension ControllerServer {
             staleness: settings.staleness, marked: quorum?.marked)
     }
 
-    func stalenessFinding() -> FindingView? {
+    func stalenessFinding() -> Finding? {
         settings.staleness.map {
-            FindingView(
-                code: "RK061", severity: "notice",
+            Finding(
+                .staleBackendSettings, .notice, related: [.controller(settings.core.name)],
                 text: "settings of controller \(settings.core.name): \($0)",
                 advice:
                     "update the settings on every controller; kvctl metadata show lists the changes"

@@ -3,6 +3,7 @@
 import AdminAPI
 import ControllerCore
 import EventLoop
+import HealthCore
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -58,7 +59,7 @@ extension ControllerServer {
     private var actingTerm: UInt64? { isActing ? controller?.term.rawValue ?? 0 : nil }
 
     /// Controllers that are missing or not in order.
-    func controllerFindings() -> [FindingView] {
+    func controllerFindings() -> [Finding] {
         let views = controllerViews()
         // A controller alone needs no address, nor do those of a cluster on one machine.
         let needsHosts = views.count > 1 && ownHost != nil
@@ -98,7 +99,10 @@ extension ControllerServer {
                     "wait for it, or remove it: " + Shell.kvctl("controller remove", name)
                 )
             }
-            return FindingView(code: "RK002", severity: "warning", text: text, advice: advice)
+            return Finding(
+                .controllerMissing, .warning, about: [.controller(name)],
+                text: text,
+                advice: advice)
         }
     }
 

@@ -2,6 +2,7 @@
 
 import AdminAPI
 import EventLoop
+import HealthCore
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -91,12 +92,12 @@ extension MetadataRaftNode: MetadataBackend {
         return link.lastError?.message
     }
 
-    func strayFindings(now: Instant) -> [FindingView] { strays(now: now).map(finding) }
+    func strayFindings(now: Instant) -> [Finding] { strays(now: now).map(finding) }
 
-    private func finding(about stray: Stray) -> FindingView {
+    private func finding(about stray: Stray) -> Finding {
         let place = "controller \(stray.place.name) at \(stray.place.address)"
-        return FindingView(
-            code: "RK004", severity: "warning",
+        return Finding(
+            .strayController, .warning, about: [.controller(stray.place.name)],
             text: place
                 + (stray.isNewer
                     ? " belongs to a newer metadata group of this cluster"

@@ -1,6 +1,7 @@
 // The verbs that show what the cluster is made of, and those about tables.
 
 import ControllerCore
+import HealthCore
 import KVBase
 import QuorumCore
 import ShardCore
@@ -9,44 +10,44 @@ import WireProtocol
 extension ControllerServer {
     func showStatus(_ call: APICall<API.Status>) throws(DatabaseError) {
         let views = try views()
-        let (doctor, routers) = (examination(for: call.context, views), routers)
+        let (doctor, routers) = (health.report(self, views), routers)
         let findings = doctor.findings.filter(\.severity.affectsStatus)
-        call.succeed(
-            StatusView(
-                cluster: hex(views.controller.cluster),
-                controllers: controllerViews(), revision: views.controller.revision.rawValue,
-                mapRevision: views.controller.mapRevision.rawValue, nodes: views.nodes(),
-                groups: views.groups(),
-                tables: views.controller.tables.elements.count { $0.state == .active },
-                routers: routers.map { router in
-                    RouterView(
-                        name: router.name, resp: router.addresses.first ?? "",
-                        admin: router.addresses.count > 1 ? router.addresses[1] : "")
-                }.sorted { ($0.name, $0.resp) < ($1.name, $1.resp) },
-                verdict: FindingSeverity.verdict(of: findings.map(\.severity)),
-                isWhole: doctor.isWhole,
-                findings: findings.map(\.text),
-                notices: doctor.findings.filter { !$0.severity.affectsStatus }.map(\.text),
-                upgrade: Nullable(views.upgradeNews)))
-    }
-
-    func examine(_ call: APICall<API.Doctor>) throws(DatabaseError) {
-        let result = examination(for: call.context, try views())
-        let findings = result.findings.map {
-            DoctorView.Finding(
-                code: $0.code, severity: $0.severity.name, text: $0.text, advice: $0.advice,
-                runbook: $0.runbook)
-        }
-        var view = DoctorView(verdict: result.verdict, isWhole: result.isWhole, findings: findings)
-        view.hasDataBackup = controller?.hasDataBackup
+        var view = StatusView(
+            cluster: hex(views.controller.cluster),
+            controllers: controllerViews(), revision: views.controller.revision.rawValue,
+            mapRevision: views.controller.mapRevision.rawValue, nodes: views.nodes(),
+            groups: views.groups(),
+            tables: views.controller.tables.elements.count { $0.state == .active },
+            routers: routers.map { router in
+                RouterView(
+                    name: router.name, resp: router.addresses.first ?? "",
+                    admin: router.addresses.count > 1 ? router.addresses[1] : "")
+            }.sorted { ($0.name, $0.resp) < ($1.name, $1.resp) },
+            verdict: doctor.statusVerdict,
+            isWhole: views.isFullyReplicated,
+            findings: findings.map(\.text),
+            notices: doctor.findings.filter { !$0.severity.affectsStatus }.map(\.text),
+            upgrade: Nullable(views.upgradeNews))
+        (view.health, view.summary) = (doctor.state.name, doctor.summary)
         call.succeed(view)
     }
 
-    /// Open pages of the console ask every few seconds: what would be if nodes failed they have from a forecast, which is
-    /// made off the loop.
-    private func examination(for call: AdminCall, _ views: ClusterViews) -> Examination {
-        let isConsole = call.caller is HTTPCall && call.caller.name == "console"
-        return views.examine(with: ownFindings(), looksAhead: !isConsole)
+    func examine(_ call: APICall<API.Doctor>) throws(DatabaseError) {
+        let views = try views()
+        let report = health.report(self, views)
+        let findings = report.findings.map { finding in
+            DoctorView.Finding(
+                code: finding.code.rawValue, severity: finding.severity.name, text: finding.text,
+                advice: finding.advice, runbook: finding.code.runbook,
+                subjects: finding.subjects.map {
+                    SubjectView(kind: $0.kind.rawValue, name: $0.name)
+                }, since: finding.since, causedBy: finding.causedBy?.rawValue)
+        }
+        var view = DoctorView(
+            verdict: report.doctorVerdict, isWhole: views.isFullyReplicated, findings: findings)
+        (view.health, view.since, view.summary) = (report.state.name, report.since, report.summary)
+        view.hasDataBackup = controller?.hasDataBackup
+        call.succeed(view)
     }
 
     func listNodes(_ call: APICall<API.ListNodes>) throws(DatabaseError) {

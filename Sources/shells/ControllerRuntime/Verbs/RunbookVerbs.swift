@@ -2,6 +2,7 @@
 
 import AdminAPI
 import ControllerCore
+import HealthCore
 import KVBase
 
 extension ControllerServer {
@@ -22,8 +23,7 @@ extension ControllerServer {
         _ runbook: Runbook, about subject: EventSubject?, _ call: APICall<API.ShowRunbook>
     ) {
         ifKnown(subject, call.context) { [unowned self] views in
-            let found = views.examine(
-                with: ownFindings(), looksAhead: ["RK030", "RK053"].contains(runbook.code))
+            let found = health.report(self, views)
             let matter = views.matter(
                 of: runbook.code, about: subject, told: call.request.words ?? "",
                 findings: found.findings)

@@ -2,6 +2,7 @@
 
 import AdminAPI
 import ControllerCore
+import HealthCore
 import KVBase
 
 extension ControllerServer {
@@ -96,15 +97,17 @@ extension ControllerServer {
     /// The core tells of what lasts, and of alerts.
     func noteFindings() {
         guard isActing else { return }
-        countUnplaceableReplicas()
+        health.scanSpareCapacity(self)
         step(.findings(findings()))
         let alerts = pages.alerts.takeAll()
         if !alerts.isEmpty { step(.alerts(alerts)) }
     }
 
-    private func findings() -> [Finding] {
+    private func findings() -> [ObservedFinding] {
         guard let controller else { return [] }
-        return views(of: controller).examine(with: ownFindings(), looksAhead: false).findings
-            .filter { !$0.isNotice }.map { Finding(code: $0.code, text: $0.text) }
+        return health.report(self, views(of: controller)).findings
+            .filter { !$0.severity.isNotice }.map {
+                ObservedFinding(code: $0.code.rawValue, text: $0.text)
+            }
     }
 }

@@ -5,6 +5,7 @@ import BackupCore
 import ControllerCore
 import DataBackup
 import EventLoop
+import HealthCore
 import KVBase
 import ObjectStore
 import ShardCore
@@ -135,16 +136,16 @@ extension ClusterViews {
             until: (clock + end.count) / 1_000_000)
     }
 
-    func dataBackupGapFinding(_ holes: [BackupHole]) -> FindingView? {
+    func dataBackupGapFinding(_ holes: [BackupHole]) -> Finding? {
         guard let gap = dataBackupGap(holes) else { return nil }
         func time(_ milliseconds: UInt64) -> String {
             Sequencer(endOf: milliseconds * 1_000_000).utc
         }
         let names =
-            gap.tables.prefix(8).joined(separator: ", ")
-            + (gap.tables.count > 8 ? " and \(gap.tables.count - 8) more" : "")
-        return FindingView(
-            code: "RK063", severity: gap.since == 0 ? "notice" : "warning",
+            gap.tables.abbreviated()
+        return Finding(
+            .dataBackupGap, gap.since == 0 ? .notice : .warning,
+            related: gap.tables.map(Subject.table),
             text: gap.since == 0
                 ? "the data backup has no full copy yet of: \(names)"
                 : "no recovery point since \(time(gap.since)) for: \(names); changes did not reach the data backup",
@@ -163,26 +164,27 @@ extension ClusterViews {
 
     // MARK: Findings
 
-    /// For so long a lag may last before it is worth a word: an object store answers late now and then.
-    private static let latePatience = Nanoseconds.seconds(5)
-    private static let lateCritical = Nanoseconds.seconds(600)
-
-    func dataBackupFindings() -> [FindingView] {
+    func dataBackupFindings(tables: (GroupID) -> [Subject]) -> [Finding] {
         guard controller.hasDataBackup else { return [] }
-        var findings: [FindingView] = []
+        var findings: [Finding] = []
         let groups = controller.dataBackup.elements.map { ($0, $0.lag(now: now)) }
-        let late = groups.filter { $0.1 > controller.dataBackupLagMax + Self.latePatience }
-        if let worst = late.max(by: { $0.1 < $1.1 }) {
+        let target = controller.dataBackupLagMax
+        let late = groups.filter { HealthPolicy.dataBackup(lag: $0.1, target: target) != nil }
+        if let worst = late.max(by: { $0.1 < $1.1 }),
+            let severity = HealthPolicy.dataBackup(lag: worst.1, target: target)
+        {
             let problems = controller.nodes.elements.compactMap { node in
                 node.backup.flatMap {
                     $0.problem.isEmpty ? nil : "\(node.record.name): \($0.problem)"
                 }
             }
-            let count = Set(late.map(\.0.source)).count
+            let sources = Set(late.map(\.0.source)).sorted()
+            let senders = late.map(\.0.node).filter { $0 != .none }.map { subject($0) }
+            let count = sources.count
             findings.append(
-                FindingView(
-                    code: "RK062",
-                    severity: worst.1 >= Self.lateCritical ? "critical" : "warning",
+                Finding(
+                    .dataBackupLagging, severity,
+                    related: sources.map(Subject.group) + sources.flatMap(tables) + senders,
                     text: "the last \(worst.1.count / 1_000_000_000) s of writes to "
                         + (count == 1 ? "group \(worst.0.source)" : "\(count) groups")
                         + " are not in the data backup"
@@ -197,8 +199,9 @@ extension ClusterViews {
         let without = controller.nodes.elements.filter { $0.isLive && $0.backup == nil }
         if !without.isEmpty {
             findings.append(
-                FindingView(
-                    code: "RK064", severity: "warning",
+                Finding(
+                    .dataBackupNotConfigured, .warning,
+                    related: without.map { .node($0.record.name) },
                     text: without.prefix(8).map(\.record.name).joined(separator: ", ")
                         + (without.count > 8 ? " and more" : "")
                         + " cannot send to the data backup",
@@ -207,8 +210,9 @@ extension ClusterViews {
         for kind in [OperationRecord.Kind.verifyData, .drill] {
             guard let trial = lastTrial(kind), !trial.succeeded else { continue }
             findings.append(
-                FindingView(
-                    code: "RK066", severity: "warning",
+                Finding(
+                    .dataBackupCheckFailed, .warning,
+                    about: [.operation(OperationID(trial.operation))],
                     text:
                         "the last \(kind == .drill ? "drill" : "verification") of the data backup failed: \(trial.outcome)",
                     advice:

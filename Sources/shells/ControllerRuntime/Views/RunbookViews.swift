@@ -3,6 +3,7 @@
 
 import AdminAPI
 import ControllerCore
+import HealthCore
 import KVBase
 import ShardCore
 
@@ -131,7 +132,7 @@ extension ClusterViews {
     /// `told`: the text of the originating finding or alert. `findings`: all findings, most severe
     /// first.
     func matter(
-        of code: String, about subject: EventSubject?, told: String, findings: [FindingView]
+        of code: String, about subject: EventSubject?, told: String, findings: [Finding]
     ) -> AlertState {
         let decisions = controller.storedDecisions
         // A page stays with its node when the last step has forgotten it.
@@ -157,7 +158,8 @@ extension ClusterViews {
         }
         let all = findings.map {
             AlertState.Case(
-                code: $0.code, severity: $0.severity.name, text: $0.text, advice: $0.advice)
+                code: $0.code.rawValue, severity: $0.severity.name, text: $0.text, advice: $0.advice
+            )
         }
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         let alerts = decisions.filter {
@@ -189,7 +191,8 @@ extension ClusterViews {
         let isUnheard = isAlert && alerts.isEmpty
         return AlertState(
             names: names, cases: cases, present: isUnheard ? [names] : present,
-            isOver: cases.isEmpty && !alerts.isEmpty, worst: all.first)
+            isOver: cases.isEmpty && !alerts.isEmpty,
+            worst: all.first { $0.severity == FindingSeverity.critical.name })
     }
 }
 

@@ -3,6 +3,7 @@
 import AdminAPI
 import ControllerCore
 import Cryptography
+import HealthCore
 import KVBase
 import SecurityCore
 
@@ -21,6 +22,18 @@ extension ObstacleView {
         self.init(
             kind: obstacle.identity.kind.rawValue, name: obstacle.identity.name,
             reason: obstacle.reason)
+    }
+}
+
+extension Subject {
+    init(_ identity: Identity) {
+        self =
+            switch identity.kind {
+            case .node: .node(identity.name)
+            case .router: .router(identity.name)
+            case .controller: .controller(identity.name)
+            case .user: .client(identity.name)
+            }
     }
 }
 
@@ -113,55 +126,61 @@ extension ClusterViews {
 
     // MARK: Findings
 
-    /// A daemon renews its certificate after 10 to 15 of its 30 days.
-    private static let renewalPatience: UInt64 = 10 * 86_400_000
-
-    func securityFindings(canSign: Bool) -> [FindingView] {
+    func securityFindings(canSign: Bool) -> [Finding] {
         let security = controller.security
         let state = security.state
-        var findings: [FindingView] = []
-        func add(_ code: String, _ severity: String, _ text: String, _ advice: String) {
-            findings.append(
-                FindingView(code: code, severity: severity, text: text, advice: advice))
-        }
+        var findings: [Finding] = []
         if controller.securityInForce.mode == .open {
-            add(
-                "RK070", "notice",
-                "authentication is off: anyone who can reach a port of the cluster has full access",
-                "kvctl security accept")
+            findings.append(
+                Finding(
+                    .authenticationOff, .notice,
+                    text:
+                        "authentication is off: anyone who can reach a port of the cluster has full access",
+                    advice: "kvctl security accept"))
         }
         for (identity, address) in controller.rivals(now: now) {
-            add(
-                "RK071", "warning",
-                "\(address) requests a certificate for \(identity), which another machine already holds",
-                "if \(address) is the right one: kvctl join-token --role \(identity.kind.rawValue) --name "
-                    + "\(Shell.quote(identity.name)); else find out what runs there")
+            findings.append(
+                Finding(
+                    .certificateNameInUse, .warning, about: [Subject(identity)],
+                    text:
+                        "\(address) requests a certificate for \(identity), which another machine already holds",
+                    advice:
+                        "if \(address) is the right one: kvctl join-token --role \(identity.kind.rawValue) --name "
+                        + "\(Shell.quote(identity.name)); else find out what runs there"))
         }
         for holder in security.certificates(inUseBy: controller.securityMembers)
         where holder.identity.kind != .user && !holder.isRevoked
-            && holder.end < wallClock + Self.renewalPatience && isUp(holder.identity)
+            && HealthPolicy.isRenewalOverdue(expiresAt: holder.end, now: wallClock)
+            && isUp(holder.identity)
         {
             let hours = (holder.end - min(holder.end, wallClock)) / 3_600_000
-            add(
-                "RK072", "warning",
-                "\(holder.identity) has not renewed its certificate, which "
-                    + (hours == 0 ? "has expired" : "expires in \(hours / 24) d \(hours % 24) h"),
-                "see its log: journalctl -p warning")
+            findings.append(
+                Finding(
+                    .certificateNotRenewed, .warning, about: [Subject(holder.identity)],
+                    text: "\(holder.identity) has not renewed its certificate, which "
+                        + (hours == 0
+                            ? "has expired" : "expires in \(hours / 24) d \(hours % 24) h"),
+                    advice: "see its log: journalctl -p warning"))
         }
         if let signing = state.signing, signing.number > 0, !canSign {
-            add(
-                "RK073", "warning",
-                "the active controller lacks the CA root secret and cannot issue certificates",
-                "start a controller that has it; if it is lost: kvctl certs rotate --new-root-secret"
-            )
+            findings.append(
+                Finding(
+                    .cannotIssueCertificates, .warning,
+                    text:
+                        "the active controller lacks the CA root secret and cannot issue certificates",
+                    advice:
+                        "start a controller that has it; if it is lost: kvctl certs rotate --new-root-secret"
+                ))
         }
         let missing = security.missing(controller.securityMembers, at: wallClock)
         if !missing.isEmpty, controller.isExchangeLate(now: now) {
             let names = missing.prefix(8).map(\.identity.name).joined(separator: ", ")
-            add(
-                "RK074", "notice",
-                "the CA rotation is waiting for \(names)"
-                    + (missing.count > 8 ? " and \(missing.count - 8) more" : ""), "kvctl certs")
+            findings.append(
+                Finding(
+                    .rotationBlocked, .notice, related: missing.map { Subject($0.identity) },
+                    text: "the CA rotation is waiting for \(names)"
+                        + (missing.count > 8 ? " and \(missing.count - 8) more" : ""),
+                    advice: "kvctl certs"))
         }
         return findings
     }

@@ -1,17 +1,18 @@
 // Findings about `_keys`. Both are notices: either state may be what the operator wants.
 
 import ControllerCore
+import HealthCore
 import KVBase
 import ShardCore
 
-extension FindingView {
-    static func splitKeyspace(_ shards: [Shard]) -> FindingView? {
+extension Finding {
+    static func splitKeyspace(_ shards: [Shard]) -> Finding? {
         guard shards.count > 1, let first = shards.first(where: { $0.range.start.isEmpty }) else {
             return nil
         }
         let groups = Set(shards.map(\.group)).count
-        return FindingView(
-            code: "RK053", severity: "notice",
+        return Finding(
+            .keyspaceSplit, .notice, about: [.table(Table.ofNames)],
             text: "table \(Table.ofNames) is split into \(shards.count) shards"
                 + (groups > 1
                     ? " in \(groups) groups: transactions, RENAME and MSETNX fail across groups"
@@ -21,9 +22,9 @@ extension FindingView {
         )
     }
 
-    static func outgrownKeyspace(_ excess: String) -> FindingView {
-        FindingView(
-            code: "RK054", severity: "notice",
+    static func outgrownKeyspace(_ excess: String) -> Finding {
+        Finding(
+            .keyspaceOutgrown, .notice, about: [.table(Table.ofNames)],
             text: "table \(Table.ofNames) has \(excess), and is not split automatically",
             advice: "raise that limit if the nodes have capacity; to see what a split would break: "
                 + Shell.kvctl("split", Table.ofNames, flags: ["--dry-run"]))

@@ -1,8 +1,7 @@
 // What a new cluster is told that it lacks.
 
+import HealthCore
 import Testing
-
-@testable import ControllerRuntime
 
 @Suite struct DeploymentFindingsTests {
     private func codes(
@@ -13,7 +12,7 @@ import Testing
             machines: machines, routers: routers, zones: zones, isBackedUp: isBackedUp,
             hasDataBackup: hasDataBackup
         )
-        .findings.map(\.code)
+        .findings.map(\.code.rawValue)
     }
 
     @Test func whatIsMissingIsNamed() {

@@ -1,34 +1,30 @@
-// What wants an operator's eye of quorum tables.
+// Findings about quorum tables.
 
 import ControllerCore
+import HealthCore
 import KVBase
 import QuorumCore
 import ShardCore
 
 extension ClusterViews {
-    /// Deletes are let go within minutes while all owners answer.
-    private static let deletePatience: UInt64 = 3_600_000
-
-    func leaderlessFindings() -> [FindingView] {
+    func leaderlessFindings() -> [Finding] {
         let tables = controller.tables.elements.filter { $0.quorum != nil && $0.state == .active }
         guard !tables.isEmpty else { return [] }
-        var findings: [FindingView] = []
+        var findings: [Finding] = []
         let weak = tables.filter { $0.quorum?.isWeak == true }
         if !weak.isEmpty {
             findings.append(
-                FindingView(
-                    code: "RK080", severity: "notice",
+                Finding(
+                    .weakTable, .notice, related: weak.map { .table($0.name) },
                     text: "reads of \(listed(weak)) may miss acknowledged writes: "
                         + (weak.count == 1 ? "it was" : "they were") + " created with --weak",
-                    advice:
-                        "to avoid that, create a table without --weak and copy the records"
-                ))
+                    advice: "to avoid that, create a table without --weak and copy the records"))
         }
         // For look-up only.
         var late: [TableID: (since: UInt64, silent: Set<NodeID>)] = [:]
         for status in controller.owners.elements {
             guard let oldest = status.oldestDelete.map({ $0 / 1_000_000 }),
-                wallClock > oldest + Self.deletePatience,
+                HealthPolicy.isPurgeOverdue(deletedAt: oldest, now: wallClock),
                 let table = controller.shards[status.shard]?.table
             else { continue }
             let nodes = status.silent.compactMap { replica in
@@ -43,8 +39,9 @@ extension ClusterViews {
             guard let (since, silent) = late[table.id] else { continue }
             let names = silent.sorted().map(nodeName).joined(separator: ", ")
             findings.append(
-                FindingView(
-                    code: "RK081", severity: "warning",
+                Finding(
+                    .tombstonesKept, .warning, about: [.table(table.name)],
+                    related: silent.sorted().map { subject($0) },
                     text: "tombstones in table \(table.name) have not been purged for "
                         + "\((wallClock - since) / 3_600_000) h"
                         + (names.isEmpty ? "" : ": \(names) must acknowledge them first"),
@@ -57,8 +54,6 @@ extension ClusterViews {
 
     /// `table a`, `tables a, b and 3 more`.
     private func listed(_ tables: [Table]) -> String {
-        let names = tables.prefix(8).map(\.name).joined(separator: ", ")
-        return (tables.count == 1 ? "table " : "tables ") + names
-            + (tables.count > 8 ? " and \(tables.count - 8) more" : "")
+        (tables.count == 1 ? "table " : "tables ") + tables.map(\.name).abbreviated()
     }
 }

@@ -1,19 +1,20 @@
 // Findings about copies that do not fit on a disk, now or soon.
 
 import ControllerCore
+import HealthCore
 import KVBase
 import ShardCore
 
 extension ClusterViews {
-    func spaceFindings() -> [FindingView] {
-        var findings: [FindingView] = []
+    func spaceFindings() -> [Finding] {
+        var findings: [Finding] = []
         func check(_ report: ReplicaReport?, on node: NodeID, or remedy: @autoclosure () -> String)
         {
             guard let report, let shortage = report.shortage, controller.nodes[node]?.isLive == true
             else { return }
             findings.append(
-                FindingView(
-                    code: "RK015", severity: "warning",
+                Finding(
+                    .noSpaceForSnapshot, .warning, about: [.group(report.group), subject(node)],
                     text: shortage.description(of: report.group, on: nodeName(node)),
                     advice: "free space there, or: " + remedy()))
         }
@@ -32,8 +33,8 @@ extension ClusterViews {
         }
         return findings
             + controller.largeGroups.map { large in
-                FindingView(
-                    code: "RK034", severity: "notice",
+                Finding(
+                    .groupTooLarge, .notice, about: [.group(large.group)],
                     text: "group \(large.group) \(large.predicate)",
                     advice: controller.groups[large.group]?.record.isLed == false
                         ? "shards of quorum tables do not move: add a spare with a larger disk"

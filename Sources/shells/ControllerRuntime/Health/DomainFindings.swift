@@ -1,12 +1,16 @@
 // The finding about groups that depend on a single zone or host.
 
 import ControllerCore
+import HealthCore
+import KVBase
 
-extension FindingView {
+extension Finding {
     init(_ risk: DomainRisk) {
         let kind = risk.domain.kind.rawValue
         self.init(
-            code: "RK036", severity: FindingSeverity(risk),
+            .domainMajority, HealthPolicy.domainMajority(isAvoidable: risk.isAvoidable),
+            about: [Subject(risk.domain.kind == .zone ? .zone : .host, risk.domain.name)],
+            related: risk.groups.map(Subject.group),
             text: "\(risk.domain.description) holds a majority of the replicas of "
                 + "\(risk.groupList): there is no quorum without it",
             advice: risk.isAvoidable
@@ -21,7 +25,7 @@ extension FindingView {
 extension ClusterViews {
     var domains: FailureDomains { FailureDomains(controller.nodes) }
 
-    func domainFindings() -> [FindingView] {
-        domains.risks(in: controller.groups).map(FindingView.init)
+    func domainFindings() -> [Finding] {
+        domains.risks(in: controller.groups).map { Finding($0) }
     }
 }

@@ -2,14 +2,15 @@
 
 import BalanceCore
 import ControllerCore
+import HealthCore
 import KVBase
 
-extension FindingView {
+extension Finding {
     /// A notice: requests are served, and a benchmark or an import must not make a cluster unhealthy.
     init(_ overload: Overload, on node: String, now: Instant) {
         let (cause, advice) = overload.obstacle.explanation(on: node, now: now)
         self.init(
-            code: "RK055", severity: "notice",
+            .nodeOverloaded, .notice, about: [.node(node)],
             text:
                 "\(node) has been overloaded for \((now - overload.since).count / 1_000_000_000) s, at "
                 + "\(DecisionCheck.ratio(overload.node.imbalance)) times its share of the load and "
@@ -19,7 +20,7 @@ extension FindingView {
 
     init(_ hot: HotGroup) {
         self.init(
-            code: "RK056", severity: "notice",
+            .groupHot, .notice, about: [.group(hot.group)],
             text:
                 "group \(hot.group) stays above split.rate (\(hot.limit)) with \(hot.rate) requests/s"
                 + (hot.obstacle.map { ": \($0)" } ?? ""),
@@ -29,9 +30,9 @@ extension FindingView {
 }
 
 extension ClusterViews {
-    func overloadFindings() -> [FindingView] {
-        controller.overloads.map { FindingView($0, on: nodeName($0.node.id), now: now) }
-            + controller.hotGroups.map(FindingView.init)
+    func overloadFindings() -> [Finding] {
+        controller.overloads.map { Finding($0, on: nodeName($0.node.id), now: now) }
+            + controller.hotGroups.map { Finding($0) }
     }
 }
 

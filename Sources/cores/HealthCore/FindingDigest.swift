@@ -1,0 +1,42 @@
+// The findings of a report by code, in a size that does not grow with the cluster.
+
+public struct FindingDigest: Hashable, Sendable {
+    public let code: FindingCode
+    /// The highest.
+    public let severity: FindingSeverity
+    /// Findings by the name of their severity. For look-up only.
+    public let counts: [String: Int]
+    /// Abbreviated lists, sorted so that a change of ranking does not start a new time series.
+    public let daemons: String
+    public let tables: String
+    /// Everything else, with its kind: `zone a, group 3`.
+    public let others: String
+
+    fileprivate init(_ code: FindingCode, _ findings: [Finding]) {
+        let worst = findings.lazy.map(\.severity).max() ?? .notice
+        self.code = code
+        severity = worst
+        counts = findings.reduce(into: [:]) { $0[$1.severity.name, default: 0] += 1 }
+        // An alert about a full disk must not name the nodes whose disks are only filling.
+        let subjects = Set(findings.filter { $0.severity.name == worst.name }.flatMap(\.subjects))
+        let byKind = Dictionary(grouping: subjects, by: \.kind)
+        func names(_ kind: Subject.Kind) -> [String] {
+            // Shorter names first, which puts 2 before 10.
+            (byKind[kind] ?? []).map(\.name).sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
+        }
+        let kinds = Subject.Kind.allCases
+        daemons = kinds.filter(\.isDaemon).flatMap(names).abbreviated()
+        tables = names(.table).abbreviated()
+        others = kinds.filter { !$0.isDaemon && $0 != .table }
+            .flatMap { kind in names(kind).map { "\(kind.rawValue) \($0)" } }.abbreviated()
+    }
+}
+
+extension HealthReport {
+    public var digests: [FindingDigest] {
+        let byCode = Dictionary(grouping: findings, by: \.code)
+        return FindingCode.allCases.compactMap { code in
+            byCode[code].map { FindingDigest(code, $0) }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+// Thresholds and severities of the checks that read the controller's state.
+
+import KVBase
+
+/// Each function returns nil where there is nothing to report. Times without a type are Unix milliseconds.
+public enum HealthPolicy {
+    private static let backupLagCritical = Nanoseconds.seconds(600)
+
+    public static func disk(freeBytes: UInt64, totalBytes: UInt64, isFull: Bool) -> FindingSeverity?
+    {
+        isFull || freeBytes < totalBytes / 20 ? .warning : nil
+    }
+
+    public static func probation(isRepeated: Bool) -> FindingSeverity {
+        isRepeated ? .warning : .notice
+    }
+
+    public static func maintenance(inactiveReplicas: Int) -> FindingSeverity {
+        inactiveReplicas > 0 ? .caution : .notice
+    }
+
+    public static func domainMajority(isAvoidable: Bool) -> FindingSeverity {
+        isAvoidable ? .risk : .caution
+    }
+
+    /// How many replicas a group can lose and keep its majority.
+    public static func toleratedFailures(replicas: Int) -> Int { (replicas - 1) / 2 }
+
+    /// How long a group has had no quorum, given the silence of each replica that is down.
+    public static func quorumLoss(replicas: Int, silences: [Nanoseconds]) -> Nanoseconds? {
+        silences.sorted(by: >).dropFirst(toleratedFailures(replicas: replicas)).first
+    }
+
+    public static func metadataBackup(lag: Nanoseconds, hasFailed: Bool) -> FindingSeverity? {
+        guard lag >= .seconds(10) || hasFailed && lag > .seconds(1) else { return nil }
+        return lag >= backupLagCritical ? .critical : .warning
+    }
+
+    /// The margin is for an object store that answers late now and then.
+    public static func dataBackup(lag: Nanoseconds, target: Nanoseconds) -> FindingSeverity? {
+        guard lag > target + .seconds(5) else { return nil }
+        return lag >= backupLagCritical ? .critical : .warning
+    }
+
+    /// For the copy that a moved shard leaves behind.
+    public static func sourceCopy(dueAt: UInt64, isDisputed: Bool, now: UInt64) -> FindingSeverity?
+    {
+        isDisputed ? .critical : now > dueAt + 300_000 ? .warning : nil
+    }
+
+    /// Steps of operations on shards routinely wait for a moment.
+    public static func isStepBlocked(since: UInt64, now: UInt64) -> Bool { now > since + 5_000 }
+
+    /// Tombstones are purged within minutes while all replicas respond.
+    public static func isPurgeOverdue(deletedAt: UInt64, now: UInt64) -> Bool {
+        now > deletedAt + 3_600_000
+    }
+
+    /// A daemon renews its certificate after 10 to 15 of its 30 days.
+    public static func isRenewalOverdue(expiresAt: UInt64, now: UInt64) -> Bool {
+        expiresAt < now + 10 * 86_400_000
+    }
+
+    /// If most daemons disagree with the active controller, its own clock is the likely cause.
+    public static func isOwnClockSuspect(skewed: Int, of daemons: Int) -> Bool {
+        skewed > 1 && 2 * skewed > daemons
+    }
+}

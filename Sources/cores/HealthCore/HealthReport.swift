@@ -1,0 +1,35 @@
+// The health of a cluster, as commands, the console and metrics all show it.
+
+/// In ascending order. Unknown is worse than at risk, which asserts that clients are served.
+public enum HealthState: Comparable, CaseIterable, Sendable {
+    case healthy, atRisk, unknown, degraded, unavailable
+
+    /// In JSON and metrics.
+    public var name: String {
+        switch self {
+        case .healthy: "healthy"
+        case .atRisk: "at_risk"
+        case .unknown: "unknown"
+        case .degraded: "degraded"
+        case .unavailable: "unavailable"
+        }
+    }
+}
+
+public struct HealthReport: Sendable {
+    public let state: HealthState
+    /// When the state began, in Unix milliseconds.
+    public let since: UInt64
+    /// The reason for the state, in one line.
+    public let summary: String
+    /// The cause of the worst problem first.
+    public let findings: [Finding]
+
+    private var severity: FindingSeverity { findings.lazy.map(\.severity).max() ?? .notice }
+
+    /// Decides the exit code of `kvctl doctor`.
+    public var doctorVerdict: String { severity.verdict }
+
+    /// Decides the exit codes of `kvctl status`, `health` and `wait`.
+    public var statusVerdict: String { (severity.affectsStatus ? severity : .notice).verdict }
+}

@@ -1,0 +1,230 @@
+// Findings about nodes.
+
+import ControllerCore
+import HealthCore
+import KVBase
+import SecurityCore
+import ShardCore
+
+extension ClusterViews {
+    func nodeFindings() -> [Finding] {
+        silenceFindings() + degradationFindings() + reachabilityFindings() + timestampFindings()
+            + maintenanceFindings()
+    }
+
+    /// Without empty nodes whose name a wiped node has taken over.
+    var currentNodes: [NodeStatus] {
+        controller.nodes.elements.filter { $0.replicas > 0 || !$0.record.name.contains("~") }
+    }
+
+    func subject(_ node: NodeID) -> Subject { .node(nodeName(node)) }
+
+    private func silenceFindings() -> [Finding] {
+        var findings: [Finding] = []
+        for (zone, names) in silentZones {
+            findings.append(
+                Finding(
+                    .nodeDown, .warning, about: [.zone(zone)], related: names.map(Subject.node),
+                    text: "no node of zone \(zone) sends heartbeats: \(names.abbreviated(to: 5))",
+                    advice:
+                        "check for a shared cause (power, switch, firewall) before you replace any of them"
+                ))
+        }
+        for node in currentNodes where node.health != .up && !node.isInMaintenance {
+            let silence = (now - node.lastHeard).count / 1_000_000_000
+            let isShutOut = controller.security.isShutOut(Identity(.node, node.configuredName))
+            findings.append(
+                Finding(
+                    .nodeDown, .warning, about: [.node(node.record.name)],
+                    text:
+                        "\(node.record.name) is \(node.stateName), no heartbeat for \(silence) s, and holds "
+                        + (node.replicas == 0
+                            ? "no replicas"
+                            : node.replicas == 1 ? "1 replica" : "\(node.replicas) replicas")
+                        + (isShutOut ? ": its certificates were revoked" : ""),
+                    advice: isShutOut ? readmission(of: node) : remedy(for: node),
+                    since: wallClock - (now - node.lastHeard).count / 1_000_000))
+        }
+        return findings
+    }
+
+    private func degradationFindings() -> [Finding] {
+        var findings: [Finding] = []
+        for node in controller.nodes.elements where node.health == .up {
+            // A faulty disk has its own finding.
+            guard let illness = node.illness,
+                !node.disks.contains(where: { $0.state == .full || $0.state == .failed }),
+                node.slowDisks(patience: controller.settings.illAfter).isEmpty
+            else { continue }
+            findings.append(
+                Finding(
+                    .nodeDegraded, .warning, about: [.node(node.record.name)],
+                    text: "\(node.record.name) is degraded: \(illness.reason)",
+                    advice:
+                        "check its CPU, memory and disk load; it leads only if healthy replicas cannot take over, and is replaced if it stays degraded"
+                ))
+        }
+        findings += currentNodes.compactMap(Finding.probation)
+        return findings
+    }
+
+    private func reachabilityFindings() -> [Finding] {
+        var findings: [Finding] = []
+        findings += controller.nodes.refused(now: now).map {
+            .refused(.node(shortened($0.name)), $0.reason)
+        }
+        for (node, other) in controller.unreachedNodes(now: now) {
+            let address = try? SocketAddress.parse(node.rpcAddress)
+            findings.append(
+                Finding(
+                    .nodeUnreachable, .warning, about: [.node(node.name)],
+                    related: other.map { [.node($0)] } ?? [],
+                    text: "\(other ?? "a router") cannot reach \(node.name) at \(node.rpcAddress)",
+                    advice: address?.isLoopback == true
+                        ? "that is a loopback address: set listen.rpc = :\(address?.port ?? 0) in the "
+                            + "settings of \(node.name)"
+                        : "check firewalls; if \(node.name) is behind NAT or in a container: set "
+                            + "announce.rpc in its settings"))
+        }
+        return findings
+    }
+
+    private func timestampFindings() -> [Finding] {
+        var findings: [Finding] = []
+        let datedAhead = controller.nodes.elements.filter(\.isLive).flatMap(\.datedAhead)
+        if let most = datedAhead.map(\.time).max() {
+            // Each owner of a quorum table tells of its group.
+            let numbers = Set(datedAhead.map(\.group)).sorted()
+            let groups = numbers.prefix(8).map { "\($0)" }.joined(separator: ", ")
+            findings.append(
+                Finding(
+                    .timestampsAhead, .notice, related: numbers.map(Subject.group),
+                    text:
+                        "record timestamps are up to \(most.count / 1_000_000_000) s ahead of the clocks, in "
+                        + "groups \(groups)" + (numbers.count > 8 ? " and more" : ""),
+                    advice: "until the clocks catch up, do not rely on record timestamps "
+                        + "or TTLs in these groups"))
+        }
+        return findings
+    }
+
+    private func maintenanceFindings() -> [Finding] {
+        var findings: [Finding] = []
+        for node in controller.nodes.elements where node.isInMaintenance {
+            let missed = node.groups.count(where: { misses(node, in: $0) })
+            findings.append(
+                Finding(
+                    .nodeInMaintenance, HealthPolicy.maintenance(inactiveReplicas: missed),
+                    about: [.node(node.record.name)],
+                    text:
+                        "\(node.record.name) is in maintenance, \(timeLeft(node)): it leads no groups and is not replaced"
+                        + (missed == 0
+                            ? ""
+                            : "; \(count(missed, "group")) can tolerate one failure fewer meanwhile"),
+                    advice: "when it is done: "
+                        + Shell.kvctl("node maintenance", node.record.name, flags: ["--end"])))
+        }
+        return findings
+    }
+
+    /// How long its maintenance still lasts at most.
+    private func timeLeft(_ node: NodeStatus) -> String {
+        guard let end = node.maintenanceEnd, end != .distantFuture else {
+            return "end time unknown"
+        }
+        let minutes = ((end - now).count / 1_000_000_000 + 59) / 60
+        return minutes < 120 ? "\(minutes) min left" : "\(minutes / 60) h left"
+    }
+
+    /// Whether the group has to do without its replica there.
+    private func misses(_ node: NodeStatus, in id: GroupID) -> Bool {
+        guard let group = controller.groups[id],
+            let index = group.record.placements.firstIndex(where: { $0.node == node.record.id })
+        else { return false }
+        return state(group.reports[index], group.record.placements[index]) != "active"
+    }
+
+    /// Zones of several nodes that are lost as a whole, with the names of these.
+    var silentZones: [(zone: String, names: [String])] {
+        let nodes = controller.nodes.elements.filter { !$0.record.name.contains("~") }
+        let zones = Dictionary(grouping: nodes, by: \.record.zone)
+        guard zones.count > 1 else { return [] }
+        return zones.filter { zone, nodes in
+            !zone.isEmpty && nodes.count > 1
+                && nodes.allSatisfy { $0.health != .up && !$0.isInMaintenance }
+        }.sorted { $0.key < $1.key }.map { zone, nodes in
+            (zone, nodes.map(\.record.name))
+        }
+    }
+
+    /// What to do about a node that sends no heartbeats.
+    private func remedy(for node: NodeStatus) -> String {
+        let name = node.record.name
+        // A process that exits closes its connection.
+        let start =
+            node.wasWiped
+            ? "it came back empty, as a new node: after a wrong path or a missing mount, start \(node.startTarget)"
+            : node.connection == nil
+                ? "start it again"
+                : "its connection is still open, so the process or its machine hangs: kill and restart it"
+        if node.replicas == 0 {
+            return "\(start); if it is gone for good: \(removal(of: node))"
+        }
+        if controller.isHeardByLeaders(node.record.id) {
+            return
+                "it is running and responds to the leaders of its groups: check the network between it "
+                + "and the controllers"
+        }
+        return node.groups.contains(where: controller.canReplace)
+            ? "\(start), or: " + Shell.kvctl("replace", name)
+            : "\(start): no other node can take its replicas, see: "
+                + Shell.kvctl("why node", name)
+    }
+
+    /// Of a node that holds no replica.
+    private func removal(of node: NodeStatus) -> String {
+        let name = node.record.name
+        let drain =
+            controller.hasSubstitute(node.record.id) ? "\(Shell.kvctl("drain", name)), then " : ""
+        return drain + Shell.kvctl("node remove", name)
+    }
+
+    /// As `remedy`, for a node whose certificates were revoked: a restart alone changes nothing.
+    private func readmission(of node: NodeStatus) -> String {
+        let name = node.record.name
+        let other =
+            node.replicas == 0
+            ? removal(of: node)
+            : node.groups.contains(where: controller.canReplace)
+                ? Shell.kvctl("replace", name)
+                : "add a node, no other node can take its replicas"
+        return
+            "if it should rejoin: kvctl join-token --role node --name \(Shell.quote(node.configuredName)); if not: "
+            + other
+    }
+}
+
+extension Finding {
+    static func probation(of node: NodeStatus) -> Finding? {
+        guard node.probation.isActive else { return nil }
+        let name = node.record.name
+        let isToBeReplaced = node.probation.isReplacementDue && node.replicas > 0
+        return Finding(
+            .nodeOnProbation, HealthPolicy.probation(isRepeated: node.probation.isRepeated),
+            about: [.node(node.record.name)],
+            text: "\(name) is on probation after \(node.probation.summary): it gets no leaders"
+                + (isToBeReplaced ? ", and its replicas are due for replacement" : ""),
+            advice: "look for the cause in its log; once that is fixed: "
+                + Shell.kvctl("node probation", name, flags: ["--end"]))
+    }
+
+    /// `reason` is the error that the daemon gets, which includes the remedy if there is one.
+    static func refused(_ daemon: Subject, _ reason: String) -> Finding {
+        Finding(
+            .daemonRefused, .notice, about: [daemon],
+            text: "\(daemon.name) is repeatedly refused: \(reason)",
+            advice:
+                "check its log, and the clocks if its certificate is rejected; stop it if it does not belong to this cluster"
+        )
+    }
+}

@@ -1,0 +1,103 @@
+// Findings about operations.
+
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+extension ClusterViews {
+    func operationFindings() -> [Finding] {
+        var findings: [Finding] = []
+        var proposals: [OperationID] = []
+        for operation in openOperations {
+            let record = operation.record
+            let show = "kvctl ops show \(record.id)"
+            if record.step == .proposed {
+                proposals.append(record.id)
+            } else if record.isPaused, record.step == .verifying, let shard = record.work?.moving,
+                differs(shard)
+            {
+                findings.append(
+                    Finding(
+                        .replicasDiverged, .critical, about: [.operation(record.id)],
+                        related: subjects(of: record),
+                        text: "operation \(record.id) is stopped: \(record.outcome)",
+                        advice:
+                            "keep both groups as they are and find the replica that is wrong; roll back with: kvctl ops cancel \(record.id)"
+                    ))
+            } else if record.isPaused {
+                findings.append(
+                    Finding(
+                        .operationPaused, .notice, about: [.operation(record.id)],
+                        related: subjects(of: record),
+                        text: "operation \(record.id) (\(record.kind.words)) is paused in the step "
+                            + "\(record.step.words)",
+                        advice: "kvctl ops resume \(record.id), or: kvctl ops cancel \(record.id)"))
+            } else if !operation.note.isEmpty,
+                record.work == nil
+                    || HealthPolicy.isStepBlocked(since: record.changedAt, now: wallClock)
+            {
+                findings.append(
+                    Finding(
+                        .operationBlocked, .notice, about: [.operation(record.id)],
+                        related: subjects(of: record),
+                        text: "operation \(record.id) waits: \(operation.note)",
+                        advice: show))
+            }
+        }
+        for former in controller.leftovers.former.elements where !former.note.isEmpty {
+            let record = former.record
+            guard
+                let severity = HealthPolicy.sourceCopy(
+                    dueAt: controller.releaseTime(of: record), isDisputed: former.isDisputed,
+                    now: wallClock)
+            else { continue }
+            findings.append(
+                Finding(
+                    .sourceCopyRetained, severity,
+                    about: [.group(record.group), .shard(record.shard)],
+                    related: [.operation(record.operation)],
+                    text: "group \(record.group) still has the copy of shard \(record.shard) that "
+                        + "operation \(record.operation) left there: \(former.note)",
+                    advice: former.isDisputed
+                        ? "if the replica that differs leads, first: kvctl transfer GROUP OTHER; then replace it: "
+                            + "kvctl replace --group GROUP --replica NODE; the copy is deleted once the others agree"
+                        : "kvctl ops show \(record.operation)"))
+        }
+        if let first = proposals.first {
+            let list = proposals.map { "\($0)" }.abbreviated(to: 10)
+            findings.append(
+                Finding(
+                    .proposalsPending, .notice, related: proposals.map { .operation($0) },
+                    text:
+                        "proposals wait for an operator: operation\(proposals.count == 1 ? "" : "s") "
+                        + list,
+                    advice:
+                        "kvctl ops show \(first), then kvctl apply \(first) or kvctl ops cancel "
+                        + "\(first)"))
+        }
+        return findings
+    }
+
+    /// What an operation works on.
+    func subjects(of record: OperationRecord) -> [Subject] {
+        var subjects = [record.old.node, record.new.node].filter { $0 != .none }.map { subject($0) }
+        if record.group != .none { subjects.append(.group(record.group)) }
+        if let work = record.work {
+            subjects.append(.shard(work.shard))
+            if let table = controller.tables[work.table] { subjects.append(.table(table.name)) }
+        }
+        return subjects
+    }
+
+    /// Whether replicas reported different digests of the shard at one place of one log.
+    private func differs(_ shard: ShardID) -> Bool {
+        let digests = controller.shards.digests[shard] ?? []
+        return digests.contains { one in
+            digests.contains { other in
+                (one.group, one.epoch, one.index) == (other.group, other.epoch, other.index)
+                    && (one.digest, one.records) != (other.digest, other.records)
+            }
+        }
+    }
+}

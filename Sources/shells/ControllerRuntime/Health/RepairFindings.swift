@@ -1,0 +1,45 @@
+// Findings about automatic repair.
+
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+extension ClusterViews {
+    /// `unplaceable`: a node with a replica that no other node could take over.
+    func repairFindings(unplaceable: (node: NodeID, reason: String)?) -> [Finding] {
+        var findings: [Finding] = []
+        if let (node, reason) = unplaceable {
+            let excluded = controller.nodes.elements.first {
+                $0.isLive && $0.weight == 0 && $0.replicas == 0
+            }
+            let caveat =
+                excluded.map {
+                    "; \($0.record.name) also needs a weight above 0: "
+                        + Shell.kvctl("node weight", $0.record.name, "10")
+                } ?? ""
+            findings.append(
+                Finding(
+                    .noSpareCapacity, .notice, related: [subject(node)],
+                    text: "if \(nodeName(node)) failed, \(reason)",
+                    advice:
+                        "start a node with spare = true, or make an empty node a spare: kvctl node spare NODE"
+                        + caveat))
+        }
+        if let (reason, advice) = controller.repairWait {
+            findings.append(
+                Finding(
+                    .repairSuspended, .warning,
+                    text: "repair waits: \(reason)",
+                    advice: advice))
+        }
+        if controller.mode(of: .repair) == .off {
+            findings.append(
+                Finding(
+                    .repairOff, .notice,
+                    text: "automatic repair is off",
+                    advice: "kvctl config set repair auto"))
+        }
+        return findings
+    }
+}

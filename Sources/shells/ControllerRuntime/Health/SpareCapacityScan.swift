@@ -1,0 +1,36 @@
+// Finds replicas that no other node could take over.
+
+import ControllerCore
+import HealthCore
+import KVBase
+
+/// Each group costs a visit to every node, so groups are scanned in batches.
+struct SpareCapacityScan {
+    private static let batchSize = 64
+
+    /// A batch is identified by the group before it.
+    private var nextBatch = GroupID.none
+    private var affectedBatch = GroupID.none
+    private var replicasSoFar = 0
+    private var cache = CachedCheck<(node: NodeID, reason: String)?>()
+
+    /// Scans one batch. Returns the number of such replicas when a pass is complete.
+    mutating func advance(_ controller: Controller, now: Instant) -> Int? {
+        let found = controller.unplaceableReplicas(
+            after: nextBatch, count: Self.batchSize, now: now)
+        if replicasSoFar == 0, found.replicas > 0 { affectedBatch = nextBatch }
+        replicasSoFar += found.replicas
+        nextBatch = found.last
+        return nextBatch == .none ? exchange(&replicasSoFar, with: 0) : nil
+    }
+
+    /// Checks the affected batch again, so that a new spare ends the finding before the next pass.
+    mutating func example(_ controller: Controller, now: Instant) -> (node: NodeID, reason: String)?
+    {
+        let batch = affectedBatch
+        let groups = min(controller.groups.elements.count, Self.batchSize)
+        return cache.value(items: groups * controller.nodes.elements.count, now: now) {
+            controller.firstUnplaceableReplica(after: batch, count: Self.batchSize, now: now)
+        }
+    }
+}
