@@ -1,1 +1,79 @@
 // What a daemon reports about its load and resources.
+
+import KVBase
+
+/// One interval in the life of a node or router. Counts cover the interval; the rest is as of its end.
+public struct TelemetryReport: Hashable, Sendable {
+    public static let interval = Nanoseconds.seconds(2)
+    /// A read or write that has been in flight for longer is overdue.
+    public static let overdueAfter = Nanoseconds.seconds(1)
+    /// A longer list is truncated on the wire.
+    public static let followersMax = 32
+
+    /// The end of the interval, on the daemon's monotonic clock.
+    public var uptime: Nanoseconds
+    public var duration: Nanoseconds
+    public var traffic = Traffic()
+    /// Of all threads.
+    public var cpuTime = Nanoseconds.zero
+    public var residentBytes: UInt64?
+    public var descriptors: ResourceUsage?
+    public var certificate: CertificateValidity?
+    /// Set in the last report before a clean shutdown.
+    public var isStopping = false
+
+    // MARK: Routers
+
+    public var overdueRequests: UInt64 = 0
+    public var connections: ResourceUsage?
+
+    // MARK: Nodes
+
+    /// Bytes of the file systems that hold data directories.
+    public var disk: ResourceUsage?
+    /// Copied for repairs and shard moves.
+    public var copiedBytes: UInt64 = 0
+    /// Nodes that are behind in groups that this node leads, worst first.
+    public var followers: [FollowerLag] = []
+
+    public init(uptime: Nanoseconds = .zero, duration: Nanoseconds = interval) {
+        self.uptime = uptime
+        self.duration = duration
+    }
+}
+
+public struct ResourceUsage: Hashable, Sendable {
+    public var used: UInt64
+    public var limit: UInt64
+
+    public init(used: UInt64, limit: UInt64) {
+        self.used = used
+        self.limit = limit
+    }
+}
+
+/// The certificate of a daemon that expires first.
+public struct CertificateValidity: Hashable, Sendable {
+    /// "daemon" for its own, or "ca" for an issuer of that.
+    public var use: String
+    public var expires: Timestamp
+    /// Whether the cluster issues and renews it, as opposed to the operator's own CA.
+    public var isManaged: Bool
+
+    public init(use: String, expires: Timestamp, isManaged: Bool) {
+        self.use = use
+        self.expires = expires
+        self.isManaged = isManaged
+    }
+}
+
+public struct FollowerLag: Hashable, Sendable {
+    public var node: String
+    /// Committed log entries that the node's slowest replica lacks.
+    public var entries: UInt64
+
+    public init(node: String, entries: UInt64) {
+        self.node = node
+        self.entries = entries
+    }
+}

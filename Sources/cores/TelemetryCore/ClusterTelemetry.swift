@@ -1,0 +1,181 @@
+// A controller's record of the telemetry of all nodes and routers: latest values, recent windows and history.
+
+import KVBase
+
+/// Times are kept on a timeline of milliseconds that starts at the wall clock and then follows the monotonic clock.
+/// Controllers thus agree on the steps, and a change of any wall clock affects no rate.
+public struct ClusterTelemetry: Sendable {
+    /// Further daemons are ignored until others expire.
+    public static let daemonsMax = 4_096
+    private static let step = TelemetrySeries.stepMillis
+    /// Older parts of a report do not enter the history.
+    private static let latenessMax = 60_000
+    /// A step is shown once every daemon has had time to report its end.
+    private static let settleMillis = TelemetryReport.interval.millis + 500
+    private static let forecastDaysMax: UInt64 = 3_650
+
+    private let started: Instant
+    private let startTime: Int
+    private var daemons: [DaemonName: DaemonTelemetry] = [:]
+    private var cluster = SeriesHistory()
+    private var growth = DiskGrowth()
+    private var firstOpenStep = 0
+
+    public init(now: Instant, wallClock: Timestamp) {
+        started = now
+        startTime = Self.millis(wallClock)
+    }
+
+    private func time(_ now: Instant) -> Int { startTime + (now - started).millis }
+
+    private static func millis(_ time: Timestamp) -> Int { Int(min(time.milliseconds, 1 << 60)) }
+
+    // MARK: Recording
+
+    /// Returns the reports that are new, oldest first. Those from a backlog may already be stale.
+    @discardableResult
+    public mutating func receive(_ message: TelemetryMessage, from name: DaemonName, now: Instant)
+        -> [DaemonSample]
+    {
+        let time = time(now)
+        expire(at: time)
+        guard name.name.utf8.count <= DaemonName.bytesMax,
+            daemons.count < Self.daemonsMax || daemons[name] != nil
+        else { return [] }
+        // Taken out of the dictionary so that its history is not copied.
+        var daemon = daemons.removeValue(forKey: name) ?? DaemonTelemetry()
+        let diskBefore = daemon.newest?.latest.disk
+        var stream = daemon.stream(message.incarnation) ?? ReportStream(message, arrival: time)
+        stream.synchronize(sentAt: message.sentAt, arrival: time)
+        var accepted: [DaemonSample] = []
+        for report in message.reports where report.uptime <= message.sentAt {
+            guard let (interval, start) = stream.append(report) else { continue }
+            accepted.append(stream.sample(of: name, at: time))
+            let first = max(start / Self.step, firstOpenStep)
+            for step in stride(from: first, through: interval.upperBound / Self.step, by: 1) {
+                let limits = max(start, step * Self.step)..<(step + 1) * Self.step
+                guard let portion = Portion(of: interval, in: limits) else { continue }
+                record(report, portion, by: name.kind, at: step, in: &daemon.history[open: step])
+            }
+        }
+        if !stream.isEmpty { daemon.store(stream, at: time) }
+        guard let latest = daemon.newest?.latest else { return [] }
+        daemons[name] = daemon
+        if name.kind == .node, let diskBefore, let disk = latest.disk {
+            growth.record(from: diskBefore, to: disk, at: time)
+        }
+        return accepted
+    }
+
+    private mutating func record(
+        _ report: TelemetryReport, _ portion: Portion, by kind: DaemonName.Kind, at step: Int,
+        in own: inout OpenStep
+    ) {
+        var total = cluster[open: step]
+        func set(_ gauge: SeriesKind, _ value: UInt64?) {
+            guard let value else { return }
+            total.replace(own.gauges[gauge], with: value, in: gauge)
+            own.gauges[gauge] = value
+        }
+        own.addTraffic(of: report, portion)
+        own.addWork(of: report, portion, by: kind)
+        total.addWork(of: report, portion, by: kind)
+        set(.memory, report.residentBytes)
+        switch kind {
+        case .router: total.addTraffic(of: report, portion)
+        case .node:
+            set(.diskUsed, report.disk?.used)
+            set(.diskTotal, report.disk?.limit)
+            for follower in report.followers {
+                total.raiseLag(to: follower.entries)
+                daemons[.node(follower.node)]?.history[open: step].raiseLag(to: follower.entries)
+            }
+        }
+        cluster[open: step] = total
+    }
+
+    /// Once per step, closes old steps and drops the daemons that have been silent for the whole history.
+    private mutating func expire(at time: Int) {
+        let first = (time - Self.latenessMax) / Self.step
+        guard first > firstOpenStep else { return }
+        firstOpenStep = first
+        cluster.close(before: first)
+        let horizon = time - SeriesHistory.stepsMax * Self.step
+        daemons = daemons.filter { $0.value.newest?.end ?? horizon > horizon }
+        for name in Array(daemons.keys) { daemons[name]?.history.close(before: first) }
+    }
+
+    // MARK: Latest values
+
+    /// Nil if the daemon has not reported for an hour.
+    public func latest(of name: DaemonName, now: Instant) -> DaemonSample? {
+        daemons[name]?.newest?.sample(of: name, at: time(now))
+    }
+
+    /// Sorted by kind and name. Includes stale samples, also of daemons that have left the cluster.
+    public func latest(now: Instant) -> [DaemonSample] {
+        daemons.keys.sorted().compactMap { latest(of: $0, now: now) }
+    }
+
+    // MARK: Recent windows
+
+    /// What clients saw at all routers. Nil unless a router is reporting.
+    public func clientWindow(_ span: Nanoseconds = .seconds(10), now: Instant) -> TelemetryWindow? {
+        window(over: daemons.keys.filter { $0.kind == .router }, span, now)
+    }
+
+    /// Nil unless the daemon is reporting.
+    public func window(
+        of name: DaemonName, _ span: Nanoseconds = .seconds(10), now: Instant
+    ) -> TelemetryWindow? {
+        window(over: [name], span, now)
+    }
+
+    private func window(
+        over names: [DaemonName], _ span: Nanoseconds, _ now: Instant
+    ) -> TelemetryWindow? {
+        let span = min(span, TelemetryWindow.spanMax).millis
+        var window = TelemetryWindow()
+        var hasLive = false
+        for name in names {
+            if daemons[name]?.addRecent(span, at: time(now), to: &window) == true { hasLive = true }
+        }
+        return hasLive ? window : nil
+    }
+
+    // MARK: History
+
+    /// How long `freeBytes` last at the recent growth of all disks. Nil in the first half hour, and if it is more
+    /// than ten years.
+    public func daysUntilFull(freeBytes: UInt64) -> UInt64? {
+        guard let rate = growth.bytesPerDay, freeBytes / rate <= Self.forecastDaysMax else {
+            return nil
+        }
+        return freeBytes / rate
+    }
+
+    /// The steps that overlap `since..<until`, of one daemon or (nil) the cluster, dated by the current wall clock.
+    public func series(
+        of name: DaemonName?, since: Timestamp? = nil, until: Timestamp? = nil, now: Instant,
+        wallClock: Timestamp
+    ) -> TelemetrySeries {
+        var series = TelemetrySeries(start: wallClock, points: [])
+        guard let history = name.map({ daemons[$0]?.history }) ?? cluster else { return series }
+        // In whole seconds, so that points keep their times from one call to the next.
+        let shift = (Self.millis(wallClock) - time(now)) / 1_000 * 1_000
+        let end = (time(now) - Self.settleMillis) / Self.step
+        let (since, until) = (since.map(Self.millis) ?? 0, Self.millis(until ?? .never))
+        for step in max(0, end - SeriesHistory.stepsMax)..<end {
+            let start = step * Self.step + shift
+            guard start >= 0, start + Self.step > since, start < until else { continue }
+            let point = history.point(at: step)
+            if series.points.isEmpty {
+                if point.isEmpty { continue }
+                series.start = Timestamp(milliseconds: UInt64(start))
+            }
+            series.points.append(point)
+        }
+        while series.points.last?.isEmpty == true { series.points.removeLast() }
+        return series
+    }
+}

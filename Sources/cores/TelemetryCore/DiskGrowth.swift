@@ -1,0 +1,37 @@
+// How fast the cluster's disks have been filling over the last day.
+
+import KVBase
+
+/// Sums the changes that each node reports, so that a node that joins or goes silent does not look like growth.
+struct DiskGrowth: Sendable {
+    private static let sampleMillis = 300_000
+    private static let dayMillis = 86_400_000
+    /// Half an hour.
+    private static let samplesMin = 7
+
+    /// Wraps around; only differences are used.
+    private var total: UInt64 = 0
+    private var samples: [(time: Int, total: UInt64)] = []
+
+    mutating func record(from old: ResourceUsage, to new: ResourceUsage, at time: Int) {
+        // Otherwise a disk was added or lost. The size of some file systems varies slightly.
+        if max(old.limit, new.limit) - min(old.limit, new.limit) <= old.limit / 100 {
+            total &+= new.used &- old.used
+        }
+        if let last = samples.last, time - last.time < Self.sampleMillis { return }
+        samples.removeAll { time - $0.time > Self.dayMillis }
+        samples.append((time, total))
+    }
+
+    /// The median over all spans of a quarter of the history. One jump, as from an import or a repair, lies in too
+    /// few of them to count. Nil without enough history or without growth.
+    var bytesPerDay: UInt64? {
+        guard samples.count >= Self.samplesMin else { return nil }
+        let rates = zip(samples, samples.dropFirst(samples.count / 4)).map { early, late in
+            UInt64(clamping: Int64(bitPattern: late.total &- early.total))
+                .scaled(by: UInt64(Self.dayMillis), over: UInt64(late.time - early.time))
+        }
+        let median = rates.sorted()[(rates.count - 1) / 2]
+        return median > 0 ? median : nil
+    }
+}

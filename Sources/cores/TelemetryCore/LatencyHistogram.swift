@@ -1,0 +1,51 @@
+// Request latencies that can be merged across daemons and intervals.
+
+import KVBase
+
+/// Has the buckets of the daemons' request duration metrics: bounds double from 100 µs to 6.5536 s, and the last
+/// bucket is unbounded. All values are microseconds.
+public struct LatencyHistogram: Hashable, Sendable {
+    public static let bucketCount = 18
+    private static let firstBound: UInt64 = 100
+
+    /// Not cumulative, and without trailing zeros.
+    public private(set) var counts: [UInt64]
+    public private(set) var maximum: UInt64
+
+    /// A maximum outside the highest occupied bucket is moved to that bucket's nearest bound.
+    public init(counts: [UInt64] = [], maximum: UInt64 = 0) {
+        var counts = Array(counts.prefix(Self.bucketCount))
+        while counts.last == 0 { counts.removeLast() }
+        let bounds = counts.isEmpty ? 0...0 : Self.bounds(of: counts.count - 1)
+        self.counts = counts
+        self.maximum = min(max(maximum, bounds.lowerBound), bounds.upperBound)
+    }
+
+    public var count: UInt64 { counts.reduce(into: 0) { $0.addClamping($1) } }
+
+    /// Interpolates within a bucket, and never exceeds the maximum. 990 is p99. Nil without samples.
+    public func percentile(perMille: UInt64) -> UInt64? {
+        let total = count
+        var rank = max(1, total - total.scaled(by: 1_000 - min(perMille, 1_000), over: 1_000))
+        for (bucket, count) in counts.enumerated() {
+            if rank <= count {
+                let bounds = Self.bounds(of: bucket)
+                let width = min(bounds.upperBound, maximum) - bounds.lowerBound
+                return bounds.lowerBound + width.scaled(by: rank, over: count)
+            }
+            rank -= count
+        }
+        return nil
+    }
+
+    public mutating func merge(_ other: LatencyHistogram) {
+        while counts.count < other.counts.count { counts.append(0) }
+        for (bucket, count) in other.counts.enumerated() { counts[bucket].addClamping(count) }
+        maximum = max(maximum, other.maximum)
+    }
+
+    private static func bounds(of bucket: Int) -> ClosedRange<UInt64> {
+        let upper = firstBound << UInt64(bucket)
+        return (bucket == 0 ? 0 : upper / 2)...(bucket == bucketCount - 1 ? .max : upper)
+    }
+}

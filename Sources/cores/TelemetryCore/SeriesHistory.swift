@@ -1,0 +1,135 @@
+// One hour of graph points, for a daemon or the cluster.
+
+import KVBase
+
+public enum SeriesKind: Int, CaseIterable, Sendable {
+    /// Thousandths of a request per second.
+    case requests, errors
+    /// Microseconds.
+    case p50, p99, p999
+    /// Thousandths of a core.
+    case cpu
+    /// Bytes.
+    case memory, diskUsed, diskTotal
+    /// Log entries.
+    case lag
+    /// Bytes per second.
+    case copy
+}
+
+/// The values of one step. Nil means unknown.
+public struct SeriesPoint: Sendable {
+    /// Each value plus one, or 0 for nil: optionals would double the memory of the history.
+    private var stored = InlineArray<11, UInt64>(repeating: 0)
+
+    public internal(set) subscript(kind: SeriesKind) -> UInt64? {
+        get { stored[kind.rawValue] == 0 ? nil : stored[kind.rawValue] - 1 }
+        set { stored[kind.rawValue] = newValue.map { min($0, .max - 1) + 1 } ?? 0 }
+    }
+
+    var isEmpty: Bool { SeriesKind.allCases.allSatisfy { self[$0] == nil } }
+}
+
+public struct TelemetrySeries: Sendable {
+    public static let stepMillis = 10_000
+
+    /// The beginning of the first point's step.
+    public var start: Timestamp
+    /// Consecutive steps. Neither the first nor the last is empty.
+    public var points: [SeriesPoint]
+}
+
+/// A step that can still receive reports.
+struct OpenStep: Sendable {
+    /// From the first to the last moment that any report covers. Rates refer to it.
+    private struct Coverage {
+        private var (start, end) = (Int.max, Int.min)
+
+        var duration: Nanoseconds? { start < end ? .milliseconds(UInt64(end - start)) : nil }
+
+        mutating func extend(_ range: Range<Int>) {
+            (start, end) = (min(start, range.lowerBound), max(end, range.upperBound))
+        }
+    }
+
+    /// Memory, disk and lag.
+    var gauges = SeriesPoint()
+    private var traffic = Traffic()
+    private var trafficCoverage = Coverage()
+    private var cpuTime: UInt64 = 0
+    private var cpuCoverage = Coverage()
+    private var copiedBytes: UInt64 = 0
+    private var copyCoverage = Coverage()
+
+    mutating func addTraffic(of report: TelemetryReport, _ portion: Portion) {
+        traffic.merge(report.traffic.share(portion))
+        trafficCoverage.extend(portion.range)
+    }
+
+    mutating func addWork(of report: TelemetryReport, _ portion: Portion, by kind: DaemonName.Kind)
+    {
+        cpuTime.addClamping(portion.share(of: report.cpuTime.count))
+        cpuCoverage.extend(portion.range)
+        guard kind == .node else { return }
+        copiedBytes.addClamping(portion.share(of: report.copiedBytes))
+        copyCoverage.extend(portion.range)
+        raiseLag(to: 0)
+    }
+
+    mutating func raiseLag(to entries: UInt64) { gauges[.lag] = max(gauges[.lag] ?? 0, entries) }
+
+    /// Replaces one daemon's contribution to a gauge that is a sum.
+    mutating func replace(_ old: UInt64?, with new: UInt64, in kind: SeriesKind) {
+        var sum = gauges[kind] ?? 0
+        sum -= min(sum, old ?? 0)
+        sum.addClamping(new)
+        gauges[kind] = sum
+    }
+
+    var point: SeriesPoint {
+        var point = gauges
+        if let duration = trafficCoverage.duration {
+            let window = TelemetryWindow(duration: duration, traffic: traffic)
+            point[.requests] = window.requestMilliRate
+            point[.errors] = window.errorMilliRate
+            point[.p50] = traffic.latency.percentile(perMille: 500)
+            point[.p99] = traffic.latency.percentile(perMille: 990)
+            point[.p999] = traffic.latency.percentile(perMille: 999)
+        }
+        point[.cpu] = cpuCoverage.duration.map { cpuTime.scaled(by: 1_000, over: $0.count) }
+        point[.copy] = copyCoverage.duration.map {
+            copiedBytes.scaled(by: Nanoseconds.seconds(1).count, over: $0.count)
+        }
+        return point
+    }
+}
+
+/// Steps are numbered by their time on the timeline. Recent ones keep their histograms; older ones only a point.
+struct SeriesHistory: Sendable {
+    static let stepsMax = 360
+
+    private var open: [Int: OpenStep] = [:]
+    /// A ring of the steps before `closedEnd`.
+    private var closed = [SeriesPoint](repeating: SeriesPoint(), count: stepsMax)
+    private var closedEnd = 0
+
+    /// Precondition: the step has not been closed.
+    subscript(open step: Int) -> OpenStep {
+        get { open[step] ?? OpenStep() }
+        set { open[step] = newValue }
+    }
+
+    mutating func close(before end: Int) {
+        guard end > closedEnd else { return }
+        for step in max(closedEnd, end - Self.stepsMax)..<end {
+            closed[step % Self.stepsMax] = open[step]?.point ?? SeriesPoint()
+        }
+        open = open.filter { $0.key >= end }
+        closedEnd = end
+    }
+
+    func point(at step: Int) -> SeriesPoint {
+        if step >= closedEnd { return open[step]?.point ?? SeriesPoint() }
+        return step >= closedEnd - Self.stepsMax ? closed[step % Self.stepsMax] : SeriesPoint()
+    }
+}

@@ -1,0 +1,65 @@
+// The sender's side: turns a daemon's running totals into reports, and keeps the last few.
+
+import KVBase
+
+/// A daemon's counters since its start.
+public struct TelemetryTotals: Sendable {
+    public var requests: UInt64 = 0
+    public var errors: UInt64 = 0
+    /// By the buckets of `LatencyHistogram`.
+    public var latencies = [UInt64](repeating: 0, count: LatencyHistogram.bucketCount)
+    public var cpuTime = Nanoseconds.zero
+    public var copiedBytes: UInt64 = 0
+
+    public init() {}
+}
+
+public struct TelemetryOutbox: Sendable {
+    /// How far one connection has been served. A new connection starts with all reports that are kept.
+    public struct Cursor: Sendable {
+        fileprivate var sentThrough = Nanoseconds.zero
+        public init() {}
+    }
+
+    private let incarnation: UInt64
+    private let started: Instant
+    private var totals = TelemetryTotals()
+    private var reports: [TelemetryReport] = []
+
+    public init(incarnation: UInt64, now: Instant) {
+        self.incarnation = incarnation
+        started = now
+    }
+
+    /// Ends the interval: completes `report` with the increase of the totals. `slowest` is the interval's longest
+    /// request.
+    public mutating func add(
+        _ report: TelemetryReport, totals new: TelemetryTotals, slowest: Nanoseconds, now: Instant
+    ) {
+        func increase(_ new: UInt64, _ old: UInt64) -> UInt64 { new - min(new, old) }
+        var report = report
+        let previous = reports.last?.uptime ?? .zero
+        // Receivers count in milliseconds, and would drop a shorter last report.
+        report.uptime = max(now - started, previous + .milliseconds(1))
+        report.duration = report.uptime - previous
+        report.traffic = Traffic(
+            requests: increase(new.requests, totals.requests),
+            errors: increase(new.errors, totals.errors),
+            latency: LatencyHistogram(
+                counts: zip(new.latencies, totals.latencies).map(increase),
+                maximum: slowest.count / 1_000))
+        report.cpuTime = new.cpuTime - totals.cpuTime
+        report.copiedBytes = increase(new.copiedBytes, totals.copiedBytes)
+        totals = new
+        reports = reports.suffix(TelemetryMessage.reportsMax - 1) + [report]
+    }
+
+    /// The reports after `cursor`, which is advanced. Nil if there are none.
+    public func message(after cursor: inout Cursor, now: Instant) -> TelemetryMessage? {
+        let unsent = reports.filter { $0.uptime > cursor.sentThrough }
+        guard let last = unsent.last else { return nil }
+        cursor.sentThrough = last.uptime
+        return TelemetryMessage(
+            incarnation: incarnation, sentAt: max(now - started, last.uptime), reports: unsent)
+    }
+}
