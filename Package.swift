@@ -195,7 +195,7 @@ package.targets += libraries(
         "Configuration": ["KVBase"],
         "Daemon": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
-            "Trust", "Deflate",
+            "Trust", "Deflate", "TelemetryCore", "RPC", "WireProtocol",
             "EventLoop", "Metrics", "AdminHTTP", "SystemdSupport", "Configuration",
         ],
         "RPC": ["KVBase", "SecurityCore", "Cryptography", "EventLoop", "WireProtocol"],
@@ -209,13 +209,13 @@ package.targets += libraries(
             "ValueCore",
             "NodeCore", "StorageAPI", "ReplicatedLog", "LSMEngine", "BTreeEngine", "WireProtocol",
             "EventLoop", "RPC", "Metrics", "Daemon", "AdminHTTP", "Configuration", "SystemdSupport",
-            "SecurityCore", "Trust", "BackupCore", "ObjectStore", "DataBackup",
+            "SecurityCore", "Trust", "BackupCore", "ObjectStore", "DataBackup", "TelemetryCore",
         ],
         "RouterRuntime": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "Trust", "QuorumCore",
             "ShardCore", "ValueCore", "RouterCore", "WireProtocol", "RESP", "EventLoop", "RPC",
             "Metrics",
-            "Daemon",
+            "Daemon", "TelemetryCore",
             "AdminHTTP", "Configuration", "SystemdSupport",
         ],
         "ControllerRuntime": [

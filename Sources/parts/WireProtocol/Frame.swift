@@ -100,6 +100,8 @@ public enum FrameKind: UInt8, Sendable {
     case quotaShares = 62
     /// Router to controller, while it has quotas: a sequence of `QuotaUsage`, without the idle ones.
     case quotaUsage = 63
+    /// Node or router to each controller whose hello supports it: a `TelemetryMessage`.
+    case telemetry = 64
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,
@@ -217,12 +219,17 @@ public struct Hello: Hashable, Sendable {
     public var version: String
     /// What the speaker can do, and from where on: the finalized format version in its cluster.
     public var levels: FormatVersionRange
+    /// A node or router sends `telemetry` frames; a controller accepts them.
+    public var supportsTelemetry: Bool
 
     private static let addressesMax = 2
+    /// Names of optional features follow the version in the list of strings. Unknown ones are ignored.
+    private static let telemetryFeature = "telemetry"
 
     public init(
         role: Role, cluster: UInt64, node: NodeID = .none, expects: NodeID = .none, name: String,
-        addresses: [String] = [], version: String = "", levels: FormatVersionRange = .own()
+        addresses: [String] = [], version: String = "", levels: FormatVersionRange = .own(),
+        supportsTelemetry: Bool = false
     ) {
         precondition(addresses.count <= Self.addressesMax)
         self.role = role
@@ -233,6 +240,7 @@ public struct Hello: Hashable, Sendable {
         self.addresses = addresses
         self.version = version
         self.levels = levels
+        self.supportsTelemetry = supportsTelemetry
     }
 
     /// Appends the whole frame.
@@ -245,7 +253,9 @@ public struct Hello: Hashable, Sendable {
         writer.write(name)
         // The first release refuses bytes behind the list, but takes a longer list.
         let padding = Array(repeating: "", count: Self.addressesMax - addresses.count)
-        writer.write(list: addresses + padding + [version]) { writer, text in writer.write(text) }
+        let features: [String] = supportsTelemetry ? [Self.telemetryFeature] : []
+        let texts: [String] = addresses + padding + [version] + features
+        writer.write(list: texts) { writer, text in writer.write(text) }
         Frame.end(start, in: &writer)
     }
 
@@ -261,6 +271,7 @@ public struct Hello: Hashable, Sendable {
             try reader.readString()
         }
         version = texts.count > Self.addressesMax ? texts[Self.addressesMax] : ""
+        supportsTelemetry = texts.dropFirst(Self.addressesMax + 1).contains(Self.telemetryFeature)
         texts.removeLast(max(0, texts.count - Self.addressesMax))
         while texts.last?.isEmpty == true { texts.removeLast() }
         addresses = texts

@@ -25,7 +25,7 @@ public enum FramePermissions {
         case .quorumAnswers: sender == .node && (receiver == .router || receiver == .node)
         case .register, .nodeHeartbeat, .commandOutcomes: way == (.node, .controller)
         case .registered, .nodeCommands: way == (.controller, .node)
-        case .watchMap, .unreachable:
+        case .watchMap, .unreachable, .telemetry:
             receiver == .controller && (sender == .node || sender == .router)
         case .mapUpdate: sender == .controller && (receiver == .node || receiver == .router)
         case .tableRequest, .clientHeat, .quotaUsage: way == (.router, .controller)

@@ -5,6 +5,7 @@ import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
+import TelemetryCore
 
 /// Requests per frame, operations per entry and entries per engine batch are the quotients of
 /// neighbouring counters. Every instrument is safe on every thread and takes no lock.
@@ -222,6 +223,21 @@ struct NodeMetrics: Sendable {
         durations[Int(kind.rawValue)].observe(took, count: UInt64(count))
     }
 
+    /// Requests to replicas of quorum tables are counted, but have no result or duration.
+    var requestTotals: TelemetryTotals {
+        var totals = TelemetryTotals()
+        totals.requests = rangeReads.value &+ rangeWrites.value
+        let results = RequestResult.allCases
+        for (index, counter) in requests.enumerated() {
+            totals.requests &+= counter.value
+            if results[index % results.count].isServerError { totals.errors &+= counter.value }
+        }
+        for histogram in durations {
+            totals.latencies = zip(totals.latencies, histogram.snapshot().buckets).map { $0 &+ $1 }
+        }
+        return totals
+    }
+
     func countLeaderChange(_ reason: LeadershipReason) {
         leaderChanges[Int(reason.rawValue)].increment()
     }
@@ -234,6 +250,14 @@ enum RequestResult: UInt8, CaseIterable {
     case ok, condition, invalid, notLeader, stale, unavailable, overloaded, unknown, failed
 
     var name: String { self == .notLeader ? "not_leader" : "\(self)" }
+
+    /// Neither a client's mistake nor a redirection.
+    var isServerError: Bool {
+        switch self {
+        case .ok, .condition, .invalid, .notLeader, .stale: false
+        case .unavailable, .overloaded, .unknown, .failed: true
+        }
+    }
 
     init(_ code: ErrorCode) {
         switch code {

@@ -1,5 +1,6 @@
 // The router's connections to the controllers: the map comes from them, tables are made by them.
 
+import Daemon
 import EventLoop
 import KVBase
 import RPC
@@ -7,6 +8,7 @@ import RouterCore
 import SecurityCore
 import ShardCore
 import SystemdSupport
+import TelemetryCore
 import Trust
 import WireProtocol
 
@@ -98,6 +100,9 @@ final class ControllerLink {
             for quota in usage { quota.encode(into: &writer) }
         }
     }
+
+    /// Also to standbys, so that the history survives a failover.
+    func sendTelemetry() { for end in ends { end.sendTelemetry() } }
 
     /// Compares clocks with the active controller.
     func ping() {
@@ -339,6 +344,7 @@ private final class ControllerEnd: RPCConnectionDelegate {
     var term = Term.none
     private(set) var lastError: DatabaseError?
     private var isClosed = false
+    private var telemetryCursor = TelemetryOutbox.Cursor()
 
     init(place: Int, address: SocketAddress, link: ControllerLink) {
         self.place = place
@@ -361,6 +367,8 @@ private final class ControllerEnd: RPCConnectionDelegate {
         connection.send(.watchMap) { $0.write(revision) }
     }
 
+    func sendTelemetry() { link.router.telemetry.send(on: connection, after: &telemetryCursor) }
+
     func close() {
         isClosed = true
         client?.close()
@@ -371,6 +379,8 @@ private final class ControllerEnd: RPCConnectionDelegate {
         connection.didMeasure = { [unowned self] in link.didMeasure($0, from: place, name) }
         lastError = nil
         link.endDidOpen(place, cluster: connection.peer?.cluster ?? 0)
+        telemetryCursor = TelemetryOutbox.Cursor()
+        sendTelemetry()
     }
 
     func connection(

@@ -15,6 +15,7 @@ import SecurityCore
 import ShardCore
 import Synchronization
 import SystemdSupport
+import TelemetryCore
 import Trust
 import ValueCore
 import WireProtocol
@@ -36,6 +37,8 @@ final class RouterLoop: LoopService {
     /// Nodes are pinged so often, and count as unreachable when they are silent for so long.
     private static let pingInterval = Nanoseconds.milliseconds(250)
     static let silenceMax = Nanoseconds.seconds(1)
+    /// A client that disconnects after waiting this long for a response is taken to have timed out.
+    private static let clientTimeoutMin = Nanoseconds.milliseconds(100)
     private static let quotaInterval = Nanoseconds.milliseconds(500)
     /// As `kvrouter.socket` has it: those who come while the router restarts wait in this queue.
     private static let backlog = 4_096
@@ -46,6 +49,7 @@ final class RouterLoop: LoopService {
     let status: RouterStatus
     private(set) var transport: RPCTransport!
     let keyring: Keyring
+    let telemetry: TelemetryReporter
     private(set) var controllers: ControllerLink!
     var core: RequestRouter
     /// Operations on quorum tables, and what they want done.
@@ -59,6 +63,8 @@ final class RouterLoop: LoopService {
     /// What is sent of an update, while it is handed to the core.
     var updates = ByteWriter()
     @exclusivity(unchecked) var statistics = RouterStatistics()
+    /// Since the last telemetry report.
+    @exclusivity(unchecked) var slowestRequest = Nanoseconds.zero
     var slowLog = SlowLog()
     var usage: UsageTracker
     @exclusivity(unchecked) var meter = ClientMeter()
@@ -142,6 +148,7 @@ final class RouterLoop: LoopService {
         startTime = now
         usage = UsageTracker(now: now)
         keyring = Keyring(credentials, loop: loop, log: log)
+        telemetry = TelemetryReporter(loop: loop, keyring: keyring)
         descriptorsMax = Int(ProcessMetrics.maxFileDescriptors() ?? 1_024)
         // Before the transport's own hook: what this sends leaves in the same turn.
         loop.onTurnEnd { [unowned self] in endTurn() }
@@ -161,6 +168,11 @@ final class RouterLoop: LoopService {
         controllers = ControllerLink(router: self, addresses: options.controllers)
         keyring.onChange { [unowned self] in followKeyring() }
         keyring.start { options.controllers }
+        loop.schedule(
+            after: TelemetryReporter.firstReportDelay, repeating: TelemetryReport.interval
+        ) {
+            [unowned self] in reportTelemetry()
+        }
         loop.schedule(after: .seconds(1), repeating: .seconds(1)) { [unowned self] in
             controllers.ping()
         }
@@ -196,7 +208,8 @@ final class RouterLoop: LoopService {
             role: .router, cluster: cluster, expects: node, name: options.name,
             addresses: [
                 (options.announced ?? localAddress).description, options.advertisedAdmin,
-            ], version: BuildInfo.version, levels: .own(from: level))
+            ], version: BuildInfo.version, levels: .own(from: level),
+            supportsTelemetry: true)
     }
 
     /// Takes over the cluster's number from the first controller that tells it.
@@ -228,12 +241,13 @@ final class RouterLoop: LoopService {
 
     // MARK: Clients
 
+    /// `clients.max`, or fewer if descriptors run out first.
+    var sessionsMax: Int {
+        min(options.clientsMax, max(1, descriptorsMax - Self.descriptorsKept - 2 * nodes.count))
+    }
+
     private func accept(_ connection: TCPConnection) {
-        let descriptors = descriptorsMax - Self.descriptorsKept - 2 * nodes.count
-        guard
-            sessionCount < min(options.clientsMax, max(1, descriptors))
-                || evictPendingLogin(for: connection)
-        else {
+        guard sessionCount < sessionsMax || evictPendingLogin(for: connection) else {
             refuse(connection)
             return
         }
@@ -263,6 +277,10 @@ final class RouterLoop: LoopService {
     }
 
     func sessionDidClose(_ session: ClientSession) {
+        if !session.ring.isEmpty {
+            tick()
+            statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
+        }
         core.closeClient(session.client)
         if quorum.pendingOperations > 0 { quorum.closeClient(session.client) }
         sessions[Int(session.client)] = nil
@@ -575,6 +593,7 @@ final class RouterLoop: LoopService {
     private func finishStop() {
         guard phase != .ended else { return }
         phase = .ended
+        reportTelemetry(isLast: true)
         controllers.close()
         for client in nodes.values { client.close() }
         loop.stop()
@@ -583,6 +602,7 @@ final class RouterLoop: LoopService {
     /// Lets go of everything, after the loop has ended.
     func close() {
         passwords.close()
+        telemetry.close()
         keyring.close()
         (sessions, dirty, resumable) = ([], [], [])
         pendingLogins = PendingLogins()

@@ -178,6 +178,8 @@ public final class Keyring {
     public var identity: Identity { credentials.identity }
     public var state: SecurityState { credentials.state }
     public var certificate: Certificate? { credentials.certificate }
+    /// When `certificate` or a CA in its chain expires, in seconds since 1970.
+    public var chainExpiry: Int64 { figures.end.load(ordering: .relaxed) }
     public var seal: Bytes? { credentials.content.seal }
 
     /// Of routers: what clients of the Redis protocol are shown. It asks for their certificate, and does without. Nil

@@ -106,11 +106,17 @@ private final class Talker: RPCConnectionDelegate {
         ),
         (
             .node, .controller,
-            [.register, .nodeHeartbeat, .commandOutcomes, .unreachable, .watchMap, .admission]
+            [
+                .register, .nodeHeartbeat, .commandOutcomes, .unreachable, .watchMap, .admission,
+                .telemetry,
+            ]
         ),
         (
             .router, .controller,
-            [.watchMap, .unreachable, .tableRequest, .clientHeat, .quotaUsage, .admission]
+            [
+                .watchMap, .unreachable, .tableRequest, .clientHeat, .quotaUsage, .admission,
+                .telemetry,
+            ]
         ),
         (
             .controller, .node,

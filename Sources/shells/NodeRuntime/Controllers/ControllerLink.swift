@@ -1,5 +1,6 @@
 // The node's side of its controllers: registration, heartbeats, commands, and the cluster map.
 
+import Daemon
 import EventLoop
 import KVBase
 import NodeCore
@@ -7,6 +8,7 @@ import RPC
 import SecurityCore
 import ShardCore
 import SystemdSupport
+import TelemetryCore
 import Trust
 import WireProtocol
 
@@ -23,6 +25,7 @@ final class ControllerLink {
     private var toldThrough: ShardID? = ShardID.none
     /// The newest report of the load that was sent here.
     private var loadNumber: UInt64 = 0
+    private var telemetryCursor = TelemetryOutbox.Cursor()
     private var lastError: DatabaseError?
     private let address: SocketAddress
     /// When it answered last as the one that acts. One that is frozen keeps its connection.
@@ -99,6 +102,8 @@ final class ControllerLink {
         return reports
     }
 
+    func sendTelemetry() { node.telemetry.send(on: client?.connection, after: &telemetryCursor) }
+
     /// Compares clocks with the controller, when it acts.
     func ping(clockOffset: Int64?) {
         guard isRegistered else { return }
@@ -136,6 +141,7 @@ extension ControllerLink: RPCConnectionDelegate {
             heardAt = node.now
             node.compareClock($0, with: name)
         }
+        telemetryCursor = TelemetryOutbox.Cursor()
         register(connection)
     }
 
@@ -165,6 +171,7 @@ extension ControllerLink: RPCConnectionDelegate {
             node.controllers.didAnswer(refusal: nil)
             watch()
             sendHeartbeat()
+            sendTelemetry()
             ping(clockOffset: nil)
             // A controller that begins waits for every node, unless it is told that one is gone.
             for peer in node.peers.lost { reportUnreachable(peer) }

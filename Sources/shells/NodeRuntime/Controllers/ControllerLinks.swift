@@ -58,6 +58,9 @@ final class ControllerLinks {
         return true
     }
 
+    /// Also to standbys, so that the history survives a failover.
+    func sendTelemetry() { for link in links { link.sendTelemetry() } }
+
     func ping(clockOffset: Int64?) { for link in links { link.ping(clockOffset: clockOffset) } }
 
     func reportUnreachable(_ peer: NodeID) { for link in links { link.reportUnreachable(peer) } }

@@ -74,6 +74,11 @@ final class DiskScheduler {
         scheduleDispatch()
     }
 
+    /// For repairs and shard moves, since the start.
+    var copiedBytes: UInt64 {
+        metrics.bytes[IOClass.repair.rawValue].value &+ metrics.bytes[IOClass.move.rawValue].value
+    }
+
     /// For protocols in which the peer's strain arrives apart from the bytes.
     func observe(peerStrain: UInt32) {
         budget.observe(peerStrain: peerStrain, now: EventLoop.monotonicNow())

@@ -56,6 +56,7 @@ struct RequestTimes {
     private var busyBefore: UInt64 = 0
     /// Requests may be slower than they are without copies of shards until then.
     private var disturbedUntil = Instant.origin
+    private var slowestMicroseconds: UInt32 = 0
 
     init(slowAfter: Nanoseconds) { slowBound = SlowBound(duration: slowAfter) }
 
@@ -93,8 +94,9 @@ struct RequestTimes {
         turnEnd = now
         busyBefore = busyNanoseconds
         for run in runs {
-            let received = answered[run.lowerBound].waiter.received
-            latency.add(microseconds: now.microseconds &- received, count: run.count)
+            let took = now.microseconds &- answered[run.lowerBound].waiter.received
+            latency.add(microseconds: took, count: run.count)
+            slowestMicroseconds = max(slowestMicroseconds, took)
         }
         for received in rangesAnswered { latency.add(microseconds: now.microseconds &- received) }
     }
@@ -107,6 +109,12 @@ struct RequestTimes {
     }
 
     // MARK: Slow requests
+
+    /// The longest request since the previous call.
+    mutating func takeSlowest() -> Nanoseconds {
+        defer { slowestMicroseconds = 0 }
+        return .microseconds(UInt64(slowestMicroseconds))
+    }
 
     mutating func keep(_ stages: WriteStages, of waiter: Waiter) {
         if self.stages.count < Self.stagesMax { self.stages.append((waiter, stages)) }

@@ -1,6 +1,7 @@
 // How a node ends: its leaderships go to others first, and all that it logged is answered, so that a
 // planned restart costs clients no more than a moment.
 
+import Daemon
 import EventLoop
 import KVBase
 import RPC
@@ -52,6 +53,7 @@ extension NodeServer {
 
     /// Answers whoever still waits, tells routers that nothing more happens here, and ends the loop.
     private func sayGoodbye() {
+        reportTelemetry(isLast: true)
         // First: they need not hear of replicas that end.
         controllers.close()
         let reason = DatabaseError.nodeStops
@@ -82,6 +84,7 @@ extension NodeServer {
         digests = ShardDigests()
         surveys.close()
         vitals.close()
+        telemetry.close()
         keyring.close()
         for disk in disks { disk.close() }
     }

@@ -13,6 +13,7 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 import SystemdSupport
+import TelemetryCore
 import Threads
 import Trust
 import WireProtocol
@@ -47,6 +48,7 @@ final class NodeServer: LoopService {
     private(set) var transport: RPCTransport
     private(set) var peers: PeerLinks
     let keyring: Keyring
+    let telemetry: TelemetryReporter
     var cluster: ClusterView
     let unwrittenBook = PendingAddressBook()
     /// From the thread that writes them to the disks; there since the start.
@@ -162,6 +164,7 @@ final class NodeServer: LoopService {
         let transport = RPCTransport(loop: loop)
         self.transport = transport
         keyring = Keyring(credentials, loop: loop, log: log)
+        telemetry = TelemetryReporter(loop: loop, keyring: keyring)
         keyring.secure(transport)
         var hello: (NodeID) -> Hello = { _ in Hello(role: .node, cluster: 0, name: "") }
         peers = PeerLinks(transport: transport) { hello($0) }
@@ -228,6 +231,11 @@ final class NodeServer: LoopService {
             times.advance(to: now)
             for disk in disks { disk.scheduler.advance(strain: times.strain) }
         }
+        loop.schedule(
+            after: TelemetryReporter.firstReportDelay, repeating: TelemetryReport.interval
+        ) {
+            [unowned self] in reportTelemetry()
+        }
         loop.schedule(after: .seconds(1), repeating: .seconds(1)) { [unowned self] in
             everySecond()
         }
@@ -241,7 +249,8 @@ final class NodeServer: LoopService {
     func hello(expects: NodeID = .none) -> Hello {
         Hello(
             role: .node, cluster: cluster.identity.cluster, node: cluster.node, expects: expects,
-            name: settings.name, version: BuildInfo.version, levels: .own(from: level))
+            name: settings.name, version: BuildInfo.version, levels: .own(from: level),
+            supportsTelemetry: true)
     }
 
     func replica(_ group: GroupID) -> GroupReplica? { replicas[group] }

@@ -270,6 +270,7 @@ final class ClientSession {
         case .run: return true
         case .delay: postpone(command, .waitingForEarlier)
         case .refuse(let error):
+            router.statistics.quotaRefusals += 1
             if transaction != nil { forgetTransaction() }
             reply(error)
         }

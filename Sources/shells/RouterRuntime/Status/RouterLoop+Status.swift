@@ -24,6 +24,7 @@ extension RouterLoop {
     /// Notes how long a command took that was read at `since`. True when that is longer than `slow.request`.
     func observe(_ operation: OperationClass, since: Instant) -> Bool {
         let took = now - since
+        if took.count > slowestRequest.count { slowestRequest = took }
         if operation.rawValue < options.requestDurations.count {
             options.requestDurations[operation.rawValue].observe(took)
         }

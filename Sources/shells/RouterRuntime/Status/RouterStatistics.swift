@@ -69,6 +69,10 @@ struct RouterStatistics: Sendable {
     var busyTurns: UInt64 = 0
     /// Commands for a table that the map does not have.
     var unknownTables: UInt64 = 0
+    /// They are also counted as `overloaded`.
+    var quotaRefusals: UInt64 = 0
+    /// Requests whose client timed out and disconnected. They never get a `CommandResult`.
+    var abandonedRequests: UInt64 = 0
     private var slow = [UInt64](repeating: 0, count: OperationClass.allCases.count)
 
     mutating func count(_ refusal: AccessRefusal) { refusals[refusal.rawValue] += 1 }

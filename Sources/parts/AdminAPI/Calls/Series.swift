@@ -1,0 +1,44 @@
+// The call behind the console's graphs.
+
+import SecurityCore
+
+extension API {
+    public struct MetricSeries: APIRequest {
+        public typealias Response = SeriesView
+        public static let endpoint = Endpoint(
+            "metrics.series", .viewer, .reads,
+            "Show the last hour of requests, errors, latency and resource use")
+        /// The name of a node or router. Default: the whole cluster.
+        public var node: String?
+        /// `node` or `router`, for a name that both have. Default: the node.
+        public var kind: String?
+        /// Milliseconds since 1970; `until` is exclusive.
+        public var since: UInt64?
+        public var until: UInt64?
+
+        public init(
+            node: String? = nil, kind: String? = nil, since: UInt64? = nil, until: UInt64? = nil
+        ) {
+            self.node = node
+            self.kind = kind
+            self.since = since
+            self.until = until
+        }
+    }
+}
+
+public struct SeriesView: Codable, Sendable {
+    /// The beginning of the first step, in milliseconds since 1970.
+    public var start: UInt64
+    public var stepMillis: Int
+    public var now: UInt64
+    /// Arrays of equal length, with one value per step, or null where it is unknown.
+    public var series: [String: [Double?]]
+
+    public init(start: UInt64, stepMillis: Int, now: UInt64, series: [String: [Double?]]) {
+        self.start = start
+        self.stepMillis = stepMillis
+        self.now = now
+        self.series = series
+    }
+}
