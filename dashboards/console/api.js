@@ -3,6 +3,7 @@
 import {setClock} from './words.js';
 
 export class Failure extends Error {
+    /** @param {{code: string, message: string, acting?: string}} failure */
     constructor({code, message, acting}) {
         super(message);
         this.code = code;
@@ -39,6 +40,30 @@ export async function call(verb, given = {}) {
     if (wrong) throw new Failure({code: 'invalidRequest', message: `${wrong} is a number from 1 on`});
     return post('call', {verb, arguments: given});
 }
+
+/** @type {Map<string, {response: Promise<any>, expiresAt: number}>} */
+const cache = new Map();
+
+/**
+ * Like `call`, for panels that refresh less often than their page. At most one request per slot is in flight.
+ * Arguments are not compared: they follow from the URL, and navigation clears the cache.
+ * @param {number} maxAge How long a successful response is reused, in milliseconds.
+ * @param {string} verb
+ * @param {object} [given]
+ * @param {string} [slot] Distinguishes several uses of one verb on a page.
+ */
+export function cachedCall(maxAge, verb, given = {}, slot = verb) {
+    if (cache.get(slot)?.expiresAt > performance.now()) return cache.get(slot).response;
+    const entry = {response: call(verb, given), expiresAt: Infinity};
+    entry.response.then(() => { entry.expiresAt = performance.now() + maxAge; }, () => { entry.expiresAt = 0; });
+    cache.set(slot, entry);
+    return entry.response;
+}
+
+export const clearCache = () => cache.clear();
+
+/** The result of a call, or undefined while it is pending or if it failed. */
+export const resultOf = (response) => response instanceof Failure ? undefined : response;
 
 /// Says who one is; logs in with `user` and `password`, out with `end`.
 export async function session(given = {}) {

@@ -1,27 +1,20 @@
-// The frame of all pages: navigation, time span and selection, who one is, and keeping what is shown up to date.
+// The application: navigation, the session, and polling for the current page.
 
-import {Address, SELECTION, SPANS} from './address.js';
-import {call, Failure, session} from './api.js';
-import cluster from './cluster.js';
+import {Address} from './address.js';
+import {call, clearCache, Failure, session} from './api.js';
 import {drawCanvases, h, name, patchChildren} from './dom.js';
-import heat from './heat.js';
-import now from './now.js';
-import runbook, {fromAlert} from './runbook.js';
-import story from './story.js';
-import whatif from './whatif.js';
-import who from './who.js';
-import {clock, field, moment, present, timeZone} from './words.js';
-import work from './work.js';
+import {connectionAlert, hasTimeRange, installShortcuts, menu, topBar} from './frame.js';
+import {pageOf} from './routes.js';
+import {fromAlert} from './runbook.js';
+import {present} from './words.js';
 
 /// When this page was last asked for anew because another controller acts.
 const RELOADED = 'rangekeeper-reloaded';
-const MENU = {now, story, heat, who, cluster, work, whatif};
-const PAGES = {__proto__: null, ...MENU, runbook};
 /// After so many milliseconds without an answer the page says that it is old.
 const PATIENCE = 8_000;
 
 let address = new Address(fromAlert(location.hash));
-let page = PAGES[address.page] ?? now;
+let page = pageOf(address);
 /// What the page has been told, by the names that it gave its questions.
 let data = {};
 /// What is chosen on the page and not worth a link.
@@ -29,7 +22,10 @@ let own = {};
 let me;
 /// Where else to go when this one is gone.
 let controllers = [];
+let clusterName;
 let failure;
+/** A refresh was skipped while the tab was hidden, and none has finished since. */
+let isSuspended = false;
 let answeredAt;
 /// Rises with every question: answers to an earlier one are dropped.
 let round = 0;
@@ -38,18 +34,23 @@ let isDue = false;
 /// The link of the page in the menu.
 let shown;
 
+/** @type {View} */
 const view = {
     get address() { return address; },
     get own() { return own; },
     get me() { return me; },
     /// May what takes the role `operator`.
     get mayChange() { return ['operator', 'admin'].includes(me?.role); },
+    get isStale() { return Boolean(failure) || isSuspended; },
     redraw() {
         if (isDue) return;
         isDue = true;
         requestAnimationFrame(draw);
     },
-    reload: load,
+    reload() {
+        clearCache();
+        load();
+    },
     /// Puts into the address what the page shows already.
     keep(changes) {
         history.replaceState(null, '', address.to(address.page, changes));
@@ -62,15 +63,12 @@ const view = {
     },
     /// What `paint` makes of an answer, or why there is none.
     part(answer, paint) {
-        if (answer === undefined) return h('span', {class: 'waiting'}, '…');
+        if (answer === undefined) return h('span', {class: 'waiting'}, 'Loading…');
         return answer instanceof Failure ? h('span', {class: 'warning'}, answer.message) : paint(answer);
     },
 };
 
-/// The time on top means nothing to the page, or to what it shows.
-const isAlwaysNow = () => page.isAlwaysNow || page.isNow?.(address);
-
-// Asking
+// Polling
 
 async function load() {
     clearTimeout(timer);
@@ -85,6 +83,7 @@ async function load() {
     if (mine !== round) return;
     // Without a session nothing else is shown that could say why.
     failure = errors.find((error) => error.isUnanswered || !me);
+    isSuspended = false;
     if (!failure) answeredAt = present();
     if (errors.some((error) => error.code === 'unauthenticated')) {
         me = undefined;
@@ -93,12 +92,12 @@ async function load() {
     }
     // Whoever asks a standby for the page is sent to the controller that acts, if that has an admin address.
     if (failure?.acting && Date.now() - Number(sessionStorage.getItem(RELOADED)) > 60_000) {
-        sessionStorage.setItem(RELOADED, Date.now());
+        sessionStorage.setItem(RELOADED, String(Date.now()));
         return setTimeout(() => location.reload(), 1_000);
     }
     view.redraw();
     // What lies in the past does not change.
-    const isOver = page.isHistory && !isAlwaysNow() && address.time.until < present() - 60_000;
+    const isOver = page.isHistory && hasTimeRange(page, address) && address.time.until < present() - 60_000;
     schedule(failure || !me ? 2_000 : isOver || !me.role ? 0 : page.every);
     const lost = (await Promise.all(late)).find((answer) => answer.isUnanswered);
     if (!lost || mine !== round) return;
@@ -127,7 +126,13 @@ async function ask(mine) {
     if (mine !== round || !me.role) return {errors: []};
     if (!controllers.length) call('controller.list').then((answer) => { ({controllers} = answer); }, () => {});
     const isPatient = (part) => page.patient?.includes(part);
-    const answers = Object.entries(page.ask(view)).map(([part, answer]) => [part, outcome(answer).then((value) => {
+    const requests = page.ask(view);
+    const overview = requests.overview ?? (clusterName ? undefined : call('overview'));
+    overview?.then((answer) => {
+        clusterName = answer.name;
+        view.redraw();
+    }, () => {});
+    const answers = Object.entries(requests).map(([part, answer]) => [part, outcome(answer).then((value) => {
         // What was known stays, beside the reason why it is old.
         if (mine === round && !(value.isUnanswered && (data[part] || isPatient(part)))) {
             data[part] = value;
@@ -140,92 +145,40 @@ async function ask(mine) {
     return {errors: values.filter((value) => value instanceof Failure), late: answers.filter(([part]) => isPatient(part)).map(([, answer]) => answer)};
 }
 
-/// Nobody looks at a hidden page.
+/// A hidden tab does not poll.
 function schedule(milliseconds) {
     clearTimeout(timer);
-    if (milliseconds) timer = setTimeout(() => document.hidden ? schedule(milliseconds) : load(), milliseconds);
+    if (!milliseconds) return;
+    timer = setTimeout(() => {
+        if (document.hidden) isSuspended = true; else load();
+    }, milliseconds);
 }
 
 // Drawing
 
 function draw() {
     isDue = false;
-    patchChildren(document.getElementById('frame'), frame());
+    const others = controllers.filter((one) => one.admin && one.name !== me?.controller);
+    patchChildren(document.getElementById('frame'), [
+        menu(view), topBar(view, page, clusterName, account()), ...failure ? [connectionAlert(failure, answeredAt, others)] : []]);
     // On a telephone the menu is longer than the screen.
     const link = document.querySelector('nav [aria-current]');
     if (link && link !== shown) link.scrollIntoView({block: 'nearest', inline: 'nearest'});
     shown = link;
     const main = document.getElementById('main');
-    main.classList.toggle('old', Boolean(failure));
-    patchChildren(main, [!me ? h('p', {class: 'waiting'}, '…') : me.role ? h('div', {class: `page ${address.page}`, 'data-key': address.page},
+    main.classList.toggle('old', view.isStale);
+    patchChildren(main, [!me ? h('p', {class: 'waiting'}, 'Loading…') : me.role ? h('div', {class: `page ${address.page}`, 'data-key': address.page},
         page.view(data, view)) : login()].flat());
     drawCanvases(main);
-    document.title = `${page.title} - Rangekeeper`;
+    document.title = [page.title, me?.role && clusterName, 'Rangekeeper'].filter(Boolean).join(' - ');
 }
 
-function frame() {
-    const pages = Object.entries(MENU).map(([word, one], place) => h('a', {
-        href: address.to(word), 'aria-current': one === page ? 'page' : undefined, title: `${place + 1}`,
-    }, one.title));
-    const person = me?.user ? [name(me.user), h('button', {class: 'plain', onclick: logOut}, 'Log out')]
-        : me?.role && me.hasUsers ? h('button', {class: 'plain', onclick: () => { me = {...me, role: null}; view.redraw(); }}, 'Log in') : [];
-    return [
-        h('nav', {'aria-label': 'Pages'}, h('strong', {class: 'brand', title: me && `${me.controller}, ${me.version}`}, 'Rangekeeper'), pages, h('span', {class: 'person'}, person)),
-        h('div', {class: 'scope'}, me?.role ? [isAlwaysNow() ? [] : times(), selection()] : [],
-            failure ? silence() : []),
-    ];
-}
+// The session
 
-function silence() {
-    const others = controllers.filter((one) => one.admin && one.name !== me?.controller);
-    return h('span', {class: 'warning', role: 'alert'}, `${failure.message}; ${answeredAt ? `as of ${clock(answeredAt)}` : 'trying again'}`,
-        others.length ? '. Ask another one:' : '',
-        others.map((one) => [' ', h('a', {href: `${location.protocol}//${one.admin}/console/${location.hash}`}, name(one.name))]),
-        failure.code === 'notLeader' && !failure.acting ? ['. While no controller is active, ', h('code', {}, 'kvctl status --nodes HOST:PORT'), ' asks the nodes.'] : '');
+function account() {
+    if (me?.user) return [name(me.user), h('button', {class: 'plain', onclick: logOut}, 'Log out')];
+    return me?.role && me.hasUsers && h('button', {class: 'plain', onclick: () => { me = {...me, role: null}; view.redraw(); }}, 'Log in');
 }
-
-function times() {
-    const {since, end, isFixed} = address.time;
-    const choose = (event) => {
-        event.preventDefault();
-        // A field has no seconds, nor which of two hours it is when summer time ends.
-        const [from, to] = [['from', since], ['to', end]].map(([which, shown]) => {
-            const {value} = event.target.elements[which];
-            return value === field(shown) ? Math.round(shown) : new Date(value).getTime();
-        });
-        if (!(from < to)) return view.say('the end has to be behind the beginning', 'warning');
-        event.target.closest('details').open = false;
-        location.hash = address.to(address.page, {since: from, until: to, span: undefined});
-    };
-    return h('div', {class: 'times', role: 'group', 'aria-label': 'Time'},
-        SPANS.map(([word, text]) => h('a', {
-            href: address.to(address.page, {span: word, since: undefined, until: undefined}),
-            'aria-current': !isFixed && word === address.span[0] ? 'true' : undefined,
-        }, text)),
-        h('details', {class: 'menu'},
-            h('summary', {'aria-current': isFixed ? 'true' : undefined}, isFixed ? [since, end].map((at) => moment(at, end - since < 300_000)).join(' to ') : 'From ... to'),
-            h('form', {onsubmit: choose},
-                h('label', {}, 'From', h('input', {type: 'datetime-local', name: 'from', required: true, value: field(since)})),
-                h('label', {}, 'To', h('input', {type: 'datetime-local', name: 'to', required: true, value: field(end)})),
-                h('button', {}, 'Show'))),
-        isFixed ? [] : h('a', {
-            href: address.to(address.page, {since: Math.round(since), until: Math.round(end), span: undefined}),
-            title: 'stops here, so that a link shows others the same',
-        }, 'Hold'),
-        h('span', {class: 'clock'}, timeZone(end)));
-}
-
-function selection() {
-    const used = page.uses(address);
-    return SELECTION.filter((kind) => address.get(kind) !== undefined).map((kind) => h('span', {
-        class: `chip ${used.includes(kind) ? '' : 'idle'}`,
-        title: used.includes(kind) ? undefined : `this page is not about one ${kind}`,
-    }, `${kind} `, name(address.get(kind)), h('a', {
-        href: address.to(address.page, {[kind]: undefined}), 'aria-label': `without ${kind} ${address.get(kind)}`,
-    }, '×')));
-}
-
-// Who one is
 
 function login() {
     const send = async (event) => {
@@ -236,7 +189,7 @@ function login() {
         try {
             me = await session({user: user.value, password: password.value});
             own = {};
-            load();
+            view.reload();
         } catch (error) {
             own = {reason: error.message};
             password.value = '';
@@ -256,10 +209,10 @@ function login() {
 async function logOut() {
     me = await session({end: true});
     [data, own] = [{}, {}];
-    load();
+    view.reload();
 }
 
-// Where one goes
+// Navigation
 
 function go() {
     const next = new Address(fromAlert(location.hash));
@@ -268,13 +221,13 @@ function go() {
     if (!next.isLike(address, page.chooses)) [data, own] = [{}, {}];
     document.querySelector('dialog')?.close();
     address = next;
-    page = PAGES[address.page] ?? now;
+    page = pageOf(address);
     if (isOther) {
         own = {};
         scrollTo(0, 0);
     }
     draw();
-    load();
+    view.reload();
 }
 
 addEventListener('hashchange', () => {
@@ -282,14 +235,11 @@ addEventListener('hashchange', () => {
     go();
 });
 addEventListener('resize', view.redraw);
-matchMedia('(prefers-color-scheme: dark)').addEventListener('change', view.redraw);
-addEventListener('keydown', (event) => {
-    if (event.ctrlKey || event.altKey || event.metaKey || event.target.closest('input, select, textarea, dialog')) return;
-    const word = Object.keys(MENU)[Number(event.key) - 1];
-    if (word) location.hash = address.to(word);
+addEventListener('themechange', view.redraw);
+document.addEventListener('visibilitychange', () => {
+    if (document.hidden || !isSuspended) return;
+    draw();
+    view.reload();
 });
-// Menus close like those of programs.
-addEventListener('click', (event) => {
-    for (const menu of document.querySelectorAll('details.menu[open]')) if (!menu.contains(event.target)) menu.open = false;
-});
+installShortcuts(view);
 go();

@@ -1,6 +1,8 @@
 // Elements. Names, keys and clients are bytes of strangers: they only ever become text nodes.
 
 const HANDLERS = ['onclick', 'oninput', 'onchange', 'onsubmit', 'onkeydown', 'onpointermove', 'onpointerleave'];
+/** Elements that render their own content, in a `draw` function that the page assigns. */
+const SELF_DRAWING = 'canvas, time-graph';
 const SHAPES = 'http://www.w3.org/2000/svg';
 
 function fill(element, properties, children) {
@@ -46,7 +48,7 @@ function patch(old, fresh) {
     }
     if (old.style.cssText !== fresh.style.cssText) old.style.cssText = fresh.style.cssText;
     for (const name of HANDLERS) old[name] = fresh[name];
-    if (old.nodeName === 'CANVAS') {
+    if (old.matches(SELF_DRAWING)) {
         old.draw = fresh.draw;
         return;
     }
@@ -75,17 +77,21 @@ export function patchChildren(parent, fresh) {
     while (parent.childNodes.length > fresh.length) parent.lastChild.remove();
 }
 
-/// Canvases draw when they are in the page and know their size.
+/// Canvases and graphs draw when they are in the page and know their size.
 export function drawCanvases(parent) {
-    for (const canvas of parent.querySelectorAll('canvas')) canvas.draw?.(canvas);
+    for (const canvas of parent.querySelectorAll(SELF_DRAWING)) canvas.draw?.(canvas);
 }
 
-/// A table of things. `columns`: [title, cell, isNumber].
+/**
+ * @param {any[][]} columns Each is [title, cell, isNumber, sort order].
+ * @param {any[]} rows
+ * @param {{key?: (row: any) => string, caption?: string}} options
+ */
 export function table(columns, rows, {key, caption} = {}) {
     const kind = (column) => column[2] ? 'number' : undefined;
     return h('div', {class: 'scroll', tabindex: 0, role: 'region', 'aria-label': caption},
         h('table', {},
-            h('thead', {}, h('tr', {}, columns.map((column) => h('th', {scope: 'col', class: kind(column)}, column[0])))),
+            h('thead', {}, h('tr', {}, columns.map((column) => h('th', {scope: 'col', class: kind(column), 'aria-sort': column[3]}, column[0])))),
             h('tbody', {}, rows.map((row) => h('tr', {'data-key': key?.(row)},
                 columns.map((column) => h('td', {class: kind(column)}, column[1](row))))))));
 }

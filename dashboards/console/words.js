@@ -37,8 +37,8 @@ const decimals = (value) => value.toFixed(value >= 100 || Number.isInteger(value
 export function count(value) {
     if (value === undefined || value === null) return '-';
     if (value < 1_000) return decimals(value);
-    const step = value >= 1e9 ? [1e9, 'G'] : value >= 1e6 ? [1e6, 'M'] : [1e3, 'k'];
-    return `${decimals(value / step[0])}${step[1]}`;
+    const [scale, suffix] = value >= 1e9 ? [1e9, 'G'] : value >= 1e6 ? [1e6, 'M'] : [1e3, 'k'];
+    return `${decimals(value / scale)}${suffix}`;
 }
 
 export function bytes(value) {
@@ -62,6 +62,19 @@ export function duration(value) {
     const left = Math.floor(value % large / small);
     return `${Math.floor(value / large)} ${unit}` + (left ? ` ${left} ${rest}` : '');
 }
+
+/** @param {?number} [micros] */
+export function latency(micros) {
+    if (micros === undefined || micros === null) return '-';
+    return micros < 1_000 ? `${Math.round(micros)} µs` : micros < 1e6 ? `${decimals(micros / 1_000)} ms` : `${decimals(micros / 1e6)} s`;
+}
+
+/** @param {?number} [thousandths] CPU use, shown as in `top`: 100 % is one core. */
+export const cores = (thousandths) => thousandths === undefined || thousandths === null ? '-'
+    : `${(thousandths / 10).toFixed(thousandths < 100 && thousandths % 10 ? 1 : 0)} %`;
+
+/** @param {string} text */
+export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 export const percent = (value) => `${decimals(value)} %`;
 
@@ -111,6 +124,10 @@ export function commandLine(verb, given = {}) {
         'node.maintenance.end': () => ['node', 'maintenance', node, ['--end']],
         'node.weight': () => ['node', 'weight', node, given.weight],
         'node.remove': () => ['node', 'remove', node],
+        'node.probation.end': () => ['node', 'probation', node, ['--end']],
+        'router.remove': () => ['router', 'remove', given.name],
+        'backup.now': () => ['backup', 'now', flag('scope', 'metadata')],
+        'backup.verify': () => ['backup', 'verify', flag('scope', 'metadata')],
         'ops.apply': () => ['apply', operation],
         'config.set': () => ['config', 'set', given.name, given.value],
     }[verb] ?? (() => [...verb.split('.'), operation]);
