@@ -13,6 +13,7 @@ import itertools
 import os
 import pathlib
 import random
+import re
 import shutil
 import statistics
 import struct
@@ -28,7 +29,8 @@ from playwright.sync_api import TimeoutError as BrowserTimeout
 from playwright.sync_api import sync_playwright
 
 NODES, GROUPS, SHARDS, ROUTERS = 200, 1_000, 100_000, 20
-PAGES = ["now", "now?span=30d", "story?span=30d", "heat", "heat?span=30d", "who", "cluster", "work", "whatif"]
+PAGES = ["overview", "overview?span=30d", "metrics", "nodes", "node?node=node-1", "tables", "operations", "events?span=30d", "heat",
+         "heat?span=30d", "clients", "backups", "whatif", "settings"]
 SIZES = {"desk": (1280, 800), "wall": (3840, 2160), "telephone": (390, 844)}
 BYTES_MAX = 1_000_000
 #: Commands that fill the audit log and the log of decisions; operations that are kept.
@@ -44,8 +46,10 @@ new MutationObserver(() => {
     const page = document.querySelector('main > .page');
     const note = (name) => requestAnimationFrame(() => setTimeout(() => { window[name] ??= performance.now(); }));
     if (!page) return;
-    if (page.querySelector('.verdict, .story, .heatmap, table, .job, .question')) note('firstAt');
-    if (!page.querySelector('.waiting')) note('wholeAt');
+    const isComplete = !page.querySelector('.waiting, .graph-values:empty');
+    const first = page.matches('.overview') ? '[data-health]' : '[data-line], .tile, .heatmap, table, .question';
+    if (isComplete || page.querySelector(first)) note('firstAt');
+    if (isComplete) note('wholeAt');
 }).observe(document, {childList: true, subtree: true, characterData: true, attributes: true});"""
 #: With the bytes of files and answers, uncompressed; not with those of the next round of questions.
 FIGURES = """() => [firstAt, wholeAt, performance.getEntries().filter((one) => one.startTime < wholeAt + 1000)
@@ -179,7 +183,7 @@ def take_pictures(browser, controller, place, directory):
         for scheme in ("light", "dark"):
             page.emulate_media(color_scheme=scheme)
             page.wait_for_timeout(200)
-            page.screenshot(path=directory / f"{place.replace('?span=', '-')}-{screen}-{scheme}.png")
+            page.screenshot(path=directory / f"{re.sub('[?].*=', '-', place)}-{screen}-{scheme}.png")
     context.close()
 
 

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import ssl
+from pathlib import Path
 
 import pytest
 from conftest import Cluster, run, wait_for
@@ -97,6 +98,11 @@ def test_the_files_are_whole_small_and_run_nothing_else(open_browser):
     assert sum(map(len, files.values())) < 300_000
     assert not re.search(r"<script>| on\w+=|style=", files["index"])
     assert not any("innerHTML" in text or re.search(r"https?://(?!www\.w3\.org/)", text) for text in files.values())
+
+
+def test_the_chart_library_is_that_of_debian(open_browser):
+    status, _, body = open_browser.ask("GET", "/console/dygraph.min.js")
+    assert (status, body) == (200, Path("/usr/share/javascript/dygraphs/dygraph.min.js").read_bytes())
 
 
 def test_the_answers_are_those_of_kvctl(cluster, open_browser):

@@ -91,7 +91,7 @@ export const charts = (data, view, kind) => h('div', {class: `graphs graphs-${ki
     const hasData = Object.values(series).some((values) => values.length);
     const shared = {
         // A value covers a whole step, and is drawn at its end: an effect never appears before its cause.
-        start: start + stepMillis, step: stepMillis, range: fittedRange(address, hasData ? start : undefined, now),
+        start: start + stepMillis, step: stepMillis, range: fittedRange(address, hasData ? start + stepMillis : undefined, now),
         markers: operationMarkers(data, address, now), onZoom: zoom(address),
     };
     return [
