@@ -1,28 +1,30 @@
-// Commands of kvctl that only look, and their answers as the console shows them.
+// The read-only kvctl commands that the console runs for a runbook, and how their results are shown.
 
 import {call} from './api.js';
+import {stateBadge} from './components.js';
 import {h, name, table} from './dom.js';
-import {ofOperation} from './work.js';
+import {operationTitle} from './operation.js';
 import {bytes, count, duration, moment} from './words.js';
 
-/// Of more rows those are shown that want an eye.
+/** Longer lists are truncated, with problems first. */
 const ROWS = 30;
 
-function rows(caption, columns, all, isOdd = () => false) {
-    if (!all.length) return h('p', {}, `no ${caption}`);
-    const shown = all.length > ROWS ? [...all.filter(isOdd), ...all.filter((one) => !isOdd(one))].slice(0, ROWS) : all;
+function rows(caption, columns, all, isProblem) {
+    if (!all.length) return h('p', {}, `No ${caption}.`);
+    const shown = (all.length > ROWS && isProblem ? [...all.filter(isProblem), ...all.filter((one) => !isProblem(one))] : all).slice(0, ROWS);
     return [table(columns, shown, {caption}), all.length > ROWS ? h('p', {}, `and ${all.length - ROWS} more`) : []];
 }
 
-const state = (word, isWell) => h('span', {class: isWell ? undefined : 'warn'}, word);
+const state = (word, isHealthy) => h('span', {class: isHealthy ? undefined : 'warn'}, word);
+const health = (report) => state(report.health.replace('_', ' '), report.health === 'healthy');
 const sum = (some, field) => some.reduce((all, one) => all + one[field], 0);
 const isUp = (node) => ['up', 'spare'].includes(node.state);
 const isActive = (replica) => replica.state === 'active';
 
 const nodes = (answer) => rows('nodes', [
-    ['Node', (one) => name(one.name)], ['State', (one) => state(one.state, isUp(one))], ['Zone', (one) => name(one.zone || '-')],
+    ['Node', (one) => name(one.name)], ['State', (one) => stateBadge(one.state)], ['Zone', (one) => name(one.zone || '-')],
     ['Replicas', (one) => one.replicas, true], ['Leaders', (one) => one.leaders, true], ['Heartbeat', (one) => duration(one.heartbeatAgeMillis), true],
-    ['Data', (one) => bytes(sum(one.disks, 'dataBytes')), true], ['Free on its disks', (one) => one.disks.map((disk) => bytes(disk.freeBytes)).join(', '), true],
+    ['Data', (one) => bytes(sum(one.disks, 'dataBytes')), true], ['Free space', (one) => one.disks.map((disk) => bytes(disk.freeBytes)).join(', '), true],
 ], answer.nodes, (one) => !isUp(one));
 
 const groups = (answer) => rows('groups', [
@@ -32,19 +34,19 @@ const groups = (answer) => rows('groups', [
 ], answer.groups, (one) => !one.replicas.every(isActive) || !(one.leader || one.leaderless));
 
 const controllers = (answer) => rows('controllers', [
-    ['Controller', (one) => name(one.name)], ['Role', (one) => one.acting ? 'active' : one.role], ['Answers', (one) => state(one.reachable ? 'yes' : 'no', one.reachable)],
-    ['Behind', (one) => one.lag, true], ['State', (one) => one.problem ?? one.state],
+    ['Controller', (one) => name(one.name)], ['Role', (one) => one.acting ? 'active' : one.role], ['Reachable', (one) => state(one.reachable ? 'yes' : 'no', one.reachable)],
+    ['Lag', (one) => one.lag, true], ['State', (one) => one.problem ?? one.state],
 ], answer.controllers);
 
 const operations = (some) => rows('operations', [
-    ['Operation', (one) => one.id], ['What', ofOperation], ['Step', (one) => `${one.step}${one.paused ? ', paused' : ''}`], ['Done', (one) => `${one.percent} %`, true],
-    ['By', (one) => one.origin], ['Started', (one) => moment(one.startedAt)], ['Note', (one) => one.note || one.outcome || one.reason],
+    ['Operation', (one) => one.id], ['Description', operationTitle], ['Step', (one) => `${one.step}${one.paused ? ', paused' : ''}`], ['Progress', (one) => `${one.percent} %`, true],
+    ['Started by', (one) => one.origin], ['Started', (one) => moment(one.startedAt)], ['Note', (one) => one.note || one.outcome || one.reason],
 ], some.toReversed(), (one) => !one.finished);
 
-const decisions = (answer) => !answer.decisions.length ? h('p', {}, 'no decisions') : h('ul', {class: 'plain'},
+const decisions = (answer) => !answer.decisions.length ? h('p', {}, 'No decisions.') : h('ul', {class: 'plain'},
     answer.decisions.toReversed().map((one) => h('li', {class: 'event'}, h('time', {}, moment(one.at)), h('span', {}, one.text))));
 
-const findings = (answer) => [h('p', {}, state(answer.verdict, answer.verdict === 'healthy')), answer.findings.length ? rows('findings', [
+const findings = (answer) => [h('p', {}, health(answer)), answer.findings.length ? rows('findings', [
     ['Code', (one) => one.code], ['Severity', (one) => one.severity], ['Finding', (one) => one.text], ['Advice', (one) => one.advice],
 ], answer.findings) : []];
 
@@ -62,9 +64,9 @@ const tables = (answer) => rows('tables', [['Table', (one) => name(one.name)], [
 
 const why = (given) => ['why', {limit: 10, ...given}, decisions];
 
-/// All that is ever asked for a runbook: the words behind `kvctl`, with `*` for any one; then verb, arguments and what shows the answer.
-const LOOKS = Object.entries({
-    'status': () => ['status', {}, (answer) => [h('p', {}, state(answer.verdict, answer.verdict === 'healthy'), answer.findings.length ? `: ${answer.findings.slice(0, 5).join('; ')}` : ''),
+/** The only commands that a runbook may run: kvctl's arguments (`*` matches any one), then the call, its arguments and its renderer. */
+const DIAGNOSTICS = Object.entries({
+    'status': () => ['status', {}, (answer) => [h('p', {}, health(answer), answer.findings.length ? `: ${answer.findings.slice(0, 5).join('; ')}` : ''),
         controllers(answer), rows('routers', [['Router', (one) => name(one.name)], ['Address', (one) => name(one.resp)]], answer.routers), nodes(answer), groups(answer)]],
     'doctor': () => ['doctor', {}, findings],
     'nodes': () => ['nodes', {}, nodes],
@@ -83,12 +85,12 @@ const LOOKS = Object.entries({
     'ops show *': (id) => ['ops.list', {}, (answer) => operations(answer.operations.filter((one) => one.id === Number(id)))],
     'config get *': (wanted) => ['config.list', {}, (answer) => rows('settings', [['Setting', (one) => one.name], ['Value', (one) => one.value],
         ['Default', (one) => one.default]], answer.settings.filter((one) => one.name === wanted))],
-}).map(([form, look]) => [form.split(' '), look]);
+}).map(([pattern, request]) => ({form: pattern.split(' '), request}));
 
-/// How to `ask` for a command and to `paint` its answer; undefined for one that the console does not run.
-export function lookOf(words = []) {
-    const [, look] = LOOKS.find(([form]) => form.length === words.length && form.every((word, place) => word === '*' || word === words[place])) ?? [];
-    if (!look) return undefined;
-    const [verb, given, paint] = look(words.at(-1));
+/** How to run a command (`ask`) and render its result (`paint`); undefined if the console does not run it. */
+export function diagnosticFor(words = []) {
+    const match = DIAGNOSTICS.find(({form}) => form.length === words.length && form.every((word, place) => word === '*' || word === words[place]));
+    if (!match) return undefined;
+    const [verb, given, paint] = match.request(words.at(-1));
     return {ask: () => call(verb, given), paint};
 }

@@ -1,16 +1,18 @@
-// Which keys took up how much, and when: keys down, time across, and what was decided about them in the same picture.
+// The Heat map page: load by key range (rows) and time (columns), with the controller's decisions marked.
 
 import {call} from './api.js';
-import {offer, undoButton} from './change.js';
+import {offer, revertButton, splitChange} from './change.js';
+import {card, dataTable, empty, pageHeader, tabs} from './components.js';
 import {h, name} from './dom.js';
+import {isDark} from './theme.js';
 import {bytes, clock, count, moment, percent, several} from './words.js';
 
-const MEASURES = {time: 'time used', requests: 'requests', reads: 'reads', writes: 'writes', bytes: 'bytes', slow: 'slow answers'};
+const MEASURES = {time: 'Processing time', requests: 'Requests', reads: 'Reads', writes: 'Writes', bytes: 'Bytes', slow: 'Slow requests'};
 const ROWS = 40;
 const COLUMNS = 240;
-/// As many doublings have colours of their own.
+/** The color scale is logarithmic, and spans this many doublings. */
 const DOUBLINGS = 9;
-/// From next to nothing to the most. One for each colour scheme: what is hot stands out from the page.
+/** From lowest to highest load. In both themes, high load contrasts most with the page. */
 const RAMPS = {
     light: [[255, 247, 214], [253, 207, 120], [244, 137, 62], [203, 54, 52], [92, 14, 56]],
     dark: [[36, 28, 66], [104, 32, 108], [188, 55, 84], [244, 136, 50], [252, 238, 160]],
@@ -18,37 +20,37 @@ const RAMPS = {
 
 const measureOf = (address) => MEASURES[address.get('by')] ? address.get('by') : 'time';
 
-/// Load is kept by node and by client; only slow requests are known by both.
+/** Load is recorded by node or by client; only slow requests can be filtered by both. */
 const takesNode = (address) => address.get('client') === undefined || measureOf(address) === 'slow';
 
 function ask({address}) {
     const {since, until} = address.time;
     const heat = call('heat', {since, until, table: address.get('table'), node: takesNode(address) ? address.get('node') : undefined,
         name: address.get('client'), by: measureOf(address), limit: ROWS, columns: COLUMNS});
-    // The picture does not need these, and would wait behind them.
+    // Sent afterwards, so that they do not delay the map.
     const later = (verb, given) => heat.catch(() => {}).then(() => call(verb, given));
     return {heat, top: later('top', {limit: 200}), nodes: later('nodes')};
 }
 
-/// What `amount` a second is in words; of time a share of one node's, of slow answers those of a column.
+/** Formats an amount per second: time as a share of one node, slow requests as a count per column. */
 function rate({measure, heat}, amount) {
-    if (measure === 'slow') return several(Math.round(amount * heat.stepSeconds), 'slow answer');
+    if (measure === 'slow') return amount ? `at least ${several(Math.round(amount * heat.stepSeconds), 'slow request')}` : 'none recorded';
     if (measure === 'bytes') return `${bytes(amount)}/s`;
     if (measure !== 'time') return `${count(amount)} ${measure}/s`;
     return `${amount < 1_000 ? `${count(amount)} µs/s` : percent(amount / 10_000)} of a node's time`;
 }
 
-/// What the row is called that has no table.
-const restOf = (heat) => heat.node || heat.client || heat.by === 'slow' ? '(the rest)' : '(small tables)';
+/** The label of the row without a table. */
+const restOf = (heat) => heat.node || heat.client || heat.by === 'slow' ? '(other)' : '(small tables)';
 
-/// A name may be that of a table that was dropped, and of another one since.
+/** A dropped table's name may have been reused. */
 const tableOf = (row, heat) => row.table === null ? restOf(heat) : row.table + (row.dropped ? ' (dropped)' : '');
 
 function nodeChoice(data, address) {
     const chosen = address.get('node');
     const names = new Set([...data.nodes?.nodes?.map((node) => node.name) ?? [], ...chosen ? [chosen] : []]);
     return h('select', {'aria-label': 'Node', value: chosen ?? '', onchange: (event) => { location.hash = address.to('heat', {node: event.target.value}); }},
-        h('option', {value: '', 'data-key': ' '}, 'all nodes'), [...names].map((node) => h('option', {value: node, 'data-key': node}, `only ${node}`)));
+        h('option', {value: '', 'data-key': ' '}, 'All nodes'), [...names].map((node) => h('option', {value: node, 'data-key': node}, node)));
 }
 
 const show = (data, view) => {
@@ -56,15 +58,14 @@ const show = (data, view) => {
     const measure = measureOf(address);
     const client = address.get('client');
     return [
-        h('h1', {}, 'Which keys, and when', client === undefined ? [] : [': only ', name(client)]),
-        h('div', {class: 'tools'}, h('span', {role: 'group', 'aria-label': 'Colour shows'},
-            Object.entries(MEASURES).map(([word, text]) => h('a', {
-                href: address.to('heat', {by: word}), 'aria-current': word === measure ? 'true' : undefined,
-            }, text))), takesNode(address) ? nodeChoice(data, address) : []),
+        pageHeader('Heat map', {subtitle: ['Load by key range and time', client === undefined ? [] : [' for client ', name(client)]]}),
+        h('div', {class: 'tools'},
+            tabs('Measure', Object.entries(MEASURES).map(([by, label]) => [label, address.to('heat', {by}), by === measure])),
+            takesNode(address) ? nodeChoice(data, address) : []),
         view.part(data.heat, (heat) => {
             const notes = heat.notes.length ? h('p', {class: 'about'}, heat.notes.join(' ')) : [];
             if (!heat.rows.length) {
-                return [notes, h('p', {}, measure === 'slow' ? 'No slow requests in this period.' : 'No load was recorded in this period.')];
+                return [notes, empty(`No ${measure === 'slow' ? 'slow requests are' : 'load is'} recorded for this time range.`)];
             }
             const map = {heat, measure, view, most: mostOf(heat)};
             const cell = own.cell && own.cell.row < heat.rows.length && own.cell.column < heat.columns.length ? own.cell : undefined;
@@ -76,9 +77,10 @@ const show = (data, view) => {
                         place && tableOf(heat.rows[place - 1], heat) === tableOf(row, heat) ? [] : h('strong', {}, name(tableOf(row, heat))),
                         h('span', {}, name(row.start || (row.end === null ? '(all keys)' : '(first)')))))),
                     canvas(map, cell),
-                    h('p', {class: 'legend'}, h('span', {class: 'ramp'}), ` up to ${rate(map, map.most)}, each step half of it. `
-                        + 'Grey: nothing is known. A line: a decision about these keys.')),
-                h('section', {class: cell ? 'card chosen' : 'card', 'aria-live': 'polite', 'data-key': 'cell'}, cell ? details(map, cell, data.top) : h('p', {}, 'Choose a place in the picture for its keys, its load and what to do.')),
+                    h('p', {class: 'legend'},
+                        h('span', {}, '0 ', h('i', {class: 'ramp'}), ` ${rate(map, map.most)} (log scale)`),
+                        h('span', {}, h('i', {class: 'no-data'}), ' No data'), h('span', {}, h('i', {class: 'decision'}), ' Controller decision'))),
+                h('section', {class: cell ? 'card chosen' : 'card', 'aria-live': 'polite', 'data-key': 'cell'}, cell ? details(map, cell, data.top) : h('p', {class: 'muted'}, 'Select a cell to see its key range, load and actions.')),
                 decisions(map),
             ];
         }),
@@ -88,9 +90,9 @@ const show = (data, view) => {
 const mostOf = (heat) => Math.max(1e-9, ...heat.rows.flatMap((row) => row.amounts.map((amount, place) =>
     heat.columns[place].seconds ? amount / heat.columns[place].seconds : 0)));
 
-// The picture
+// Drawing
 
-/// Few enough for a browser to remember them: it reads each as text.
+/** Few enough for the browser to cache the parsed colors. */
 const SHADES = 72;
 
 const shadesOf = (ramp) => Array.from({length: SHADES + 1}, (_, shade) => {
@@ -116,7 +118,7 @@ function canvas(map, cell) {
     };
     const steps = {ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0]};
     const element = h('canvas', {
-        tabindex: 0, role: 'application', 'aria-label': 'Load by keys and time; the arrow keys choose a place',
+        tabindex: 0, role: 'application', 'aria-label': 'Load by key range and time. Use the arrow keys to select a cell.',
         style: {'--rows': heat.rows.length},
         onclick: (event) => choose(at(event)),
         onpointermove: (event) => {
@@ -144,7 +146,7 @@ function paint(target, {heat, most}, cell) {
     if (target.height !== height) target.height = height;
     const context = target.getContext('2d');
     const styles = getComputedStyle(target);
-    const shades = shadesOf(RAMPS[matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light']);
+    const shades = shadesOf(RAMPS[isDark() ? 'dark' : 'light']);
     const x = (column) => Math.round(column / heat.columns.length * width);
     const y = (row) => Math.round(row / heat.rows.length * height);
     context.clearRect(0, 0, width, height);
@@ -159,7 +161,7 @@ function paint(target, {heat, most}, cell) {
             context.fillRect(x(place), y(line), x(place + 1) - x(place), y(line + 1) - y(line));
         });
     });
-    // Tables stand apart.
+    // Separators between tables.
     context.fillStyle = styles.getPropertyValue('--card');
     heat.rows.forEach((row, line) => {
         if (line && tableOf(heat.rows[line - 1], heat) !== tableOf(row, heat)) context.fillRect(0, y(line) - scale, width, 2 * scale);
@@ -178,15 +180,15 @@ function paint(target, {heat, most}, cell) {
     context.strokeRect(x(cell.column) - scale, y(cell.row) - scale, x(cell.column + 1) - x(cell.column) + 2 * scale, y(cell.row + 1) - y(cell.row) + 2 * scale);
 }
 
-// One place in it
+// The selected cell
 
 function amountAt(map, row, column) {
     const {heat} = map;
     const {seconds} = heat.columns[column];
-    return seconds ? rate(map, heat.rows[row].amounts[column] / seconds) : 'not known';
+    return seconds ? rate(map, heat.rows[row].amounts[column] / seconds) : 'no data';
 }
 
-/// Keys in their order: text has other bytes than printable ones as `\xNN`, and numbers of virtual ranges behind `hash:`.
+/** Makes displayed keys comparable: unprintable bytes appear as `\xNN`, and virtual ranges as `hash:N`. */
 const order = (key) => key.startsWith('hash:') ? String.fromCharCode(Number(key.slice(5)))
     : key.replace(/\\x([0-9a-fA-F]{2})/g, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
 
@@ -203,19 +205,19 @@ function details(map, cell, top) {
     return [
         h('h2', {}, name(tableOf(row, heat)), ': ', name(row.start || '(first)'), ' to ', name(row.end ?? '(last)')),
         h('p', {}, `${moment(column.at)} to ${clock(end)}: `, h('strong', {}, amountAt(map, cell.row, cell.column))),
-        shard ? h('p', {}, `Now the busiest part of it is shard ${shard.id} in group ${shard.group} with ${count(shard.reads + shard.writes)} requests/s. `, pattern(shard)) : [],
+        shard ? h('p', {}, `Busiest now: shard ${shard.id} in group ${shard.group}, with ${count(shard.reads + shard.writes)} requests/s. `, pattern(shard)) : [],
         h('p', {class: 'ways'},
-            row.table && row.table !== address.get('table') ? h('a', {href: address.to('heat', {table: row.table})}, 'only this table') : [],
-            heat.stepSeconds > 60 ? h('a', {href: address.around('heat', column.at, heat.stepSeconds * 10)}, 'this time closer') : [],
-            h('a', {href: address.to('who', during)}, 'slow requests then'),
-            h('a', {href: address.story(during)}, 'what happened then'),
-            h('a', {href: address.to('who', {table: row.table ?? undefined})}, 'who causes it'),
+            row.table && row.table !== address.get('table') ? h('a', {href: address.to('heat', {table: row.table})}, 'Filter by this table') : [],
+            heat.stepSeconds > 60 ? h('a', {href: address.around('heat', column.at, heat.stepSeconds * 10)}, 'Zoom in') : [],
+            h('a', {href: address.to('clients', during)}, 'Slow requests'),
+            h('a', {href: address.story(during)}, 'Events'),
+            h('a', {href: address.to('clients', {table: row.table ?? undefined})}, 'Top clients'),
             row.table && !row.dropped ? h('button', {type: 'button', class: 'plain', onclick: () => offerSplit(row, shard, view)},
                 shard?.median ? 'Plan a split here' : 'Plan a split') : []),
     ];
 }
 
-/// Of a shard in this row: its busiest, or else its largest.
+/** Offers to split the row's busiest shard, or else its largest. */
 async function offerSplit(row, busiest, view) {
     let shard = busiest;
     try {
@@ -223,25 +225,21 @@ async function offerSplit(row, busiest, view) {
     } catch (error) {
         return view.say(error.message, 'warning');
     }
-    offer(view, {
-        verb: 'split', title: `Split a shard of ${row.table}`, given: {table: row.table, ...shard?.median ? {at: shard.median} : {shard: shard?.id}},
-        fields: [{name: 'at', label: 'At the key', hint: 'where its load or its size halves', instead: 'shard'},
-            {name: 'to', label: 'One half goes to', choices: [['', 'the group that suits best'], ['new', 'a new group'], ['none', 'nowhere']]}],
-    });
+    offer(view, splitChange({table: row.table, ...shard?.median ? {at: shard.median} : {shard: shard?.id}}));
 }
 
-/// Whether a cut helps.
+/** Says whether a split would help. */
 function pattern(shard) {
     if (shard.hottestPercent >= 50) {
-        return [`One key takes ${shard.hottestPercent} % of them: `, name(shard.hottest), '. No split helps against that.'];
+        return [`One key takes ${shard.hottestPercent} % of the requests: `, name(shard.hottest), '. A split cannot spread a single key.'];
     }
-    return shard.median ? ['They halve at ', name(shard.median), ': a split there helps.'] : '';
+    return shard.median ? ['A split at ', name(shard.median), ' would halve the load.'] : '';
 }
 
-const decisions = ({heat, view}) => heat.marks.length ? h('section', {class: 'card'}, h('h2', {}, 'Decided in this time'),
-    h('ul', {class: 'plain'}, heat.marks.toReversed().slice(0, 50).map((mark) => h('li', {'data-key': `${mark.at} ${mark.text}`},
-        h('time', {}, moment(mark.at)), ' ', mark.text, ' ',
-        h('a', {href: mark.operation ? view.address.story({op: mark.operation}) : view.address.around('story', mark.at, 60)}, 'more'), ' ',
-        undoButton(view, {id: mark.operation, undo: mark.undo}))))) : [];
+const decisions = ({heat, view}) => heat.marks.length ? card('Controller decisions', {key: 'decisions'}, dataTable(view, [
+    {title: 'Time', cell: ({at, operation}) => h('a', {href: operation ? view.address.to('operations', {op: operation}) : view.address.around('events', at, 60)}, moment(at))},
+    {title: 'Decision', cell: ({text}) => h('div', {class: 'described'}, text)},
+    {title: 'Actions', cell: ({operation, undo}) => revertButton(view, {id: operation, undo}), numeric: true},
+], heat.marks.toReversed(), {caption: 'Decisions', key: ({at, text}) => `${at} ${text}`, pageSize: 10})) : [];
 
-export default {title: 'Heat', uses: (address) => ['table', ...takesNode(address) ? ['node'] : [], 'client'], isHistory: true, every: 30_000, ask, view: show};
+export default {title: 'Heat map', uses: (address) => ['table', ...takesNode(address) ? ['node'] : [], 'client'], isHistory: true, every: 30_000, ask, view: show};

@@ -1,36 +1,38 @@
-// The page of a finding or an alert: whether something has to be done now, its diagnosis with the answers, and its steps.
+// The runbook of a finding or alert: its urgency, its diagnostic commands with live results, and its steps.
 
 import {SUBJECTS} from './address.js';
-import {lookOf} from './answers.js';
+import {diagnosticFor} from './answers.js';
 import {call, Failure} from './api.js';
-import {offer} from './change.js';
+import {described, offer} from './change.js';
+import {pageHeader} from './components.js';
 import {h, table} from './dom.js';
+import {operationLink} from './operation.js';
 import {brief, kvctl, several} from './words.js';
 
 const CODE = /^(RK\d+|KV[A-Za-z]+)\.md$/;
 const KINDS = {now: 'bad', perhaps: 'warn', later: 'warn', no: 'good'};
 
-/// To the page of a finding or an alert, for the names in its `text`.
-export const runbook = ({code, text}) => h('a', {href: `#runbook?${new URLSearchParams({code, ...text ? {about: brief(text)} : {}})}`}, code);
+/** A link to the runbook of a finding or alert. */
+export const runbook = ({code, text = ''}) => h('a', {href: `#runbook?${new URLSearchParams({code, ...text ? {about: brief(text)} : {}})}`}, code);
 
-/// Alerts of Prometheus put the name of a file behind the address that they are given.
+/** Alert rules append the runbook's file name to a base URL. */
 export const fromAlert = (hash) => hash.replace(/^#runbook\/(\w+)\.md$/, '#runbook?code=$1');
 
-/// What a finding names counts for more than a selection that has come along.
+/** The finding's own subject takes precedence over a filter carried over from another page. */
 const subjectOf = (address) => address.get('about') ? undefined : SUBJECTS.find((word) => address.get(word) !== undefined);
 
-/// This one looks ahead at the loss of each node, which is too dear to be repeated.
-const DEAR = 'RK030';
+/** This runbook simulates the loss of each node, which is too expensive to poll. */
+const EXPENSIVE = 'RK030';
 let every;
 
 function ask({address}) {
-    every = address.get('code') === DEAR ? 0 : 10_000;
+    every = address.get('code') === EXPENSIVE ? 0 : 10_000;
     const subject = subjectOf(address);
     const value = address.get(subject);
     const given = !subject ? {} : {[subject === 'op' ? 'operation' : subject]: ['node', 'table'].includes(subject) ? value : Number(value)};
     const page = call('runbook', {name: address.get('code') ?? '', words: address.get('about'), ...given});
-    // That one is refused is an answer too.
-    const answer = async ({text, words}) => [text, await lookOf(words)?.ask().catch((error) => {
+    // A refusal is shown as the command's result.
+    const answer = async ({text, words}) => [text, await diagnosticFor(words)?.ask().catch((error) => {
         if (error instanceof Failure) return error;
         throw error;
     })];
@@ -43,10 +45,10 @@ const show = (data, view) => [view.part(data.page, (page) => {
     for (const block of page.blocks) if (block.kind === 'heading' || !sections.length) sections.push([block]); else sections.at(-1).push(block);
     const subject = ['node', 'group', 'shard', 'operation', 'table'].find((kind) => page.names[kind] !== undefined);
     return [
+        pageHeader(page.title, {subtitle: 'Runbook'}),
         h('section', {class: `verdict ${KINDS[page.urgency]}`, 'data-key': 'verdict'},
-            h('h1', {}, 'Action needed now? ', page.verdict),
-            page.first ? h('p', {}, 'See first: ', runbook({code: page.first})) : [],
-            h('h2', {}, page.title),
+            h('h2', {}, 'Action needed now? ', page.verdict),
+            page.first ? h('p', {}, 'More urgent: ', runbook({code: page.first})) : [],
             page.cases.length ? h('ul', {}, page.cases.map((one) => h('li', {}, h('strong', {}, brief(one.text)), one.advice ? `: ${one.advice}` : '')),
                 page.omitted ? h('li', {}, `and ${page.omitted} more`) : []) : [],
             progress(page.blocks.filter((block) => block.step))),
@@ -55,48 +57,35 @@ const show = (data, view) => [view.part(data.page, (page) => {
     ];
 })];
 
-/// The button stands below, behind the words that say when to press it.
+/** Links to the next step instead of offering it, so that the user reads its conditions first. */
 function progress(steps) {
     const open = steps.find(({step}) => step.state !== 'done');
     if (!steps.length || open?.step.state === 'needless') return [];
     const look = () => {
         const element = document.querySelector('.step.open');
         element.scrollIntoView({block: 'center'});
-        element.querySelector('button, a')?.focus();
+        (element.querySelector('button') ?? element.querySelector('a'))?.focus();
     };
     return h('p', {class: 'ways'}, h('span', {}, `${steps.filter(({step}) => step.state === 'done').length} of ${several(steps.length, 'step')} done`,
-        open ? [open.step.state === 'next' ? '; next: ' : '; under way: ', h('code', {}, open.text)] : []),
-    open ? h('button', {type: 'button', class: 'plain', onclick: look}, 'To that step') : []);
+        open ? [open.step.state === 'next' ? '; next: ' : '; in progress: ', h('code', {}, open.text)] : []),
+    open ? h('button', {type: 'button', class: 'plain', onclick: look}, 'Go to step') : []);
 }
-
-/// For the question before a step: its title, and what it means where no plan tells.
-const QUESTIONS = {
-    'replace': ({node, group}) => ({title: group ? `Replace the replica of group ${group} on ${node}` : `Move the replicas of ${node} to a spare`}),
-    'drain': ({node}) => ({title: `Move all replicas off ${node}`}),
-    'node.remove': ({node}) => ({title: `Remove ${node}`, text: 'It is refused if it comes back.', word: node}),
-    'node.maintenance': ({node}) => ({title: `Take ${node} out for maintenance`, text: 'Its leaders go to other nodes. Repair and alerts leave it alone until the time is over.'}),
-    'node.maintenance.end': ({node}) => ({title: `End the maintenance of ${node}`}),
-    'node.weight': ({node}) => ({title: `Change the weight of ${node}`, text: 'Its share of load and replicas: 10 is the default, with 0 it takes nothing new.'}),
-    'config.set': ({name, value}) => ({title: `Set ${name} to ${value}`}),
-    'ops.resume': ({operation}) => ({title: `Resume operation ${operation}`, text: 'It goes on where it is.'}),
-    'ops.apply': ({operation}) => ({title: `Apply proposal ${operation}`, text: 'What the rule has left open is chosen when it begins, and may differ from this plan.'}),
-};
 
 function stepOf({text, step}, page, view) {
     const {address} = view;
-    const question = QUESTIONS[step.verb]?.(step.arguments);
+    const change = described({verb: step.verb, given: step.arguments});
     const press = () => {
-        // The page stays with these names when the step has ended their finding, and does not go on to the next node's.
+        // Pin the subject, or the page would move on to another node once this step resolves the finding.
         const about = Object.entries(page.names).map(([noun, name]) => `${noun} ${name}`).join(', ');
         if (!address.get('about') && !subjectOf(address)) view.keep({about});
-        offer(view, {verb: step.verb, given: step.arguments, ...question});
+        offer(view, change);
     };
     const state = {
-        done: () => 'done',
-        running: () => h('a', {href: address.story({op: step.operation})}, `operation ${step.operation} is at it`),
-        next: () => h('button', {type: 'button', onclick: press}, `${question.title} …`),
-        needless: () => `not now: ${step.reason}`,
-        later: () => 'after the step before it',
+        done: () => 'Done',
+        running: () => operationLink(address, step.operation, `In progress: operation ${step.operation}`),
+        next: () => h('button', {type: 'button', onclick: press}, change.title),
+        needless: () => `Not applicable now: ${step.reason}`,
+        later: () => 'Complete the previous step first',
     }[step.state];
     return h('div', {class: `step ticked ${step.state} ${['next', 'running'].includes(step.state) ? 'open' : ''}`},
         h('span', {class: 'tick', 'aria-hidden': 'true'}, step.state === 'done' ? '✓' : ''), h('code', {class: 'line'}, text), h('p', {}, state()));
@@ -107,16 +96,16 @@ function part(block, data, view) {
     if (block.kind === 'heading') return h('h2', {}, block.text);
     if (block.kind === 'code') return h('pre', {tabindex: 0}, block.text);
     if (block.kind === 'text') return paragraphs(block.text);
-    const look = lookOf(block.words);
+    const look = diagnosticFor(block.words);
     const answer = data.answers instanceof Map ? data.answers.get(block.text) : data.answers;
     return h('div', {class: 'step'},
         h('code', {class: 'line'}, block.text),
-        block.comment || !look ? h('p', {class: 'legend'}, [block.comment, look ? '' : 'not run here'].filter(Boolean).join('; ')) : [],
+        block.comment || !look ? h('p', {class: 'legend'}, [block.comment, look ? '' : 'run this in a terminal'].filter(Boolean).join('; ')) : [],
         look ? h('div', {class: 'more'}, view.part(answer, look.paint))
-            : block.example ? h('details', {}, h('summary', {class: 'legend'}, 'what it printed once, elsewhere'), h('pre', {tabindex: 0}, block.example)) : []);
+            : block.example ? h('details', {}, h('summary', {class: 'legend'}, 'Example output'), h('pre', {tabindex: 0}, block.example)) : []);
 }
 
-// As much of Markdown as the pages use
+// The subset of Markdown that runbooks use
 
 const ITEM = /^(-|\d+\.) /;
 
@@ -144,7 +133,7 @@ const inline = (text) => text.split(/(`[^`]+`|\*\*[^*]+\*\*|\[[^\]]+\]\([^)]+\))
     const [, words, file] = /^\[([^\]]+)\]\(([^#)]*)/.exec(piece);
     const code = CODE.exec(file)?.[1];
     if (code) return h('a', {href: `#runbook?code=${code}`}, inline(words));
-    // The controller has the procedures as text, and none of the other pages.
+    // The controller serves procedures as plain text, but not the rest of the documentation.
     return /^[\w-]+\.md$/.test(file) ? h('a', {href: `../runbooks/${file}`, target: '_blank'}, inline(words))
         : [inline(words), file ? ` (${file.replace('../', '')})` : ''];
 });

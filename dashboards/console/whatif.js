@@ -1,26 +1,27 @@
-// What would happen: the controller's own rules decide about a copy of the cluster, in fast time.
+// The What if page: simulates a scenario by running the controller's rules on a copy of the cluster.
 
 import {askOnce, call, Failure} from './api.js';
 import {changeButton} from './change.js';
-import {h, name, table} from './dom.js';
-import {next} from './now.js';
-import {brief, bytes, clock, commandLine, count, day, duration, list, percent, quoted} from './words.js';
+import {card, dataTable, empty, pageHeader, tile, tiles} from './components.js';
+import {h, name} from './dom.js';
+import {kindBadge} from './events.js';
+import {brief, bytes, capitalize, commandLine, count, duration, list, moment, percent, quoted, several} from './words.js';
 
-/// The question stands in the address, in the words of kvctl.
+/** The URL parameters that hold the scenario, named after kvctl's flags. */
 const FIELDS = ['lose', 'for', 'fill', 'add', 'load', 'data', 'set', 'days'];
 
 const wrong = (message) => new Failure({code: 'invalidRequest', message});
 
 const words = (text) => (text ?? '').split(/[\s,]+/).filter(Boolean);
 
-/// Names of tables may have commas and spaces.
+/** Table names may contain commas and spaces. */
 const factors = (text) => (text ?? '').split(/(?<=\d[x%])[\s,]+/).map((word) => word.trim()).filter(Boolean);
 
-/// `2x`, `orders=+30%`: of one table or of all.
+/** Parses factors for all tables (`2x`) or for one (`orders=+30%`). */
 function changesOf(text, what) {
     return factors(text).map((word) => {
         const [, name, sign, number, unit] = /^(?:(.+)=)?([+-]?)(\d+(?:\.\d+)?)(x|%)$/.exec(word) ?? [];
-        if (!number || (unit === '%') !== Boolean(sign)) throw wrong(`${what} is 2x, 0.5x, +30% or orders=3x, not ${word}`);
+        if (!number || (unit === '%') !== Boolean(sign)) throw wrong(`${what} must be a factor such as 2x, 0.5x, +30% or orders=3x, not ${word}`);
         const value = Number(number);
         return {...name ? {table: name} : {}, percent: Math.max(0, Math.round(unit === 'x' ? value * 100 : sign === '-' ? 100 - value : 100 + value))};
     });
@@ -29,17 +30,17 @@ function changesOf(text, what) {
 function questionOf(address) {
     const [minutes, days, added] = ['for', 'days', 'add'].map((field) => {
         const text = address.get(field) ?? '';
-        if (!/^\d{0,7}$/.test(text)) throw wrong(`${field} is a whole number, not ${text}`);
+        if (!/^\d{0,7}$/.test(text)) throw wrong(`${field} must be a whole number, not ${text}`);
         return Number(text);
     });
     return {
         lose: words(address.get('lose')), fill: words(address.get('fill')),
         question: {
             nodes: [], controllers: [], full: [], added,
-            load: changesOf(address.get('load'), 'load'), data: changesOf(address.get('data'), 'records'),
+            load: changesOf(address.get('load'), 'load'), data: changesOf(address.get('data'), 'data size'),
             settings: words(address.get('set')).map((word) => {
                 const place = word.indexOf('=');
-                if (place < 1) throw wrong(`a setting is NAME=VALUE, not ${word}`);
+                if (place < 1) throw wrong(`a setting must be NAME=VALUE, not ${word}`);
                 return {name: word.slice(0, place), value: word.slice(place + 1)};
             }),
             ...minutes ? {away: minutes * 60} : {}, ...days ? {seconds: days * 86_400} : {},
@@ -60,11 +61,11 @@ function line(address) {
     return ['kvctl whatif', ...values].join(' ');
 }
 
-/// The same question is not asked again by itself: an answer may take a minute.
+/** A simulation can take a minute, so it is not repeated automatically. */
 const forecastOnce = askOnce();
-/// How often somebody has asked by the button.
+/** Counts clicks on Simulate, each of which starts a new run. */
 let asks = 0;
-/// By this the controller knows which forecast nobody waits for any more.
+/** Lets the controller cancel this page's previous simulation. */
 const [PAGE] = crypto.getRandomValues(new Uint32Array(1));
 
 function ask({address}) {
@@ -89,70 +90,96 @@ const show = (data, view) => {
     const names = [...new Set([...data.nodes?.nodes?.flatMap((node) => [node.name, node.zone && `zone:${node.zone}`]) ?? [],
         ...data.controllers?.controllers?.map((one) => one.name) ?? []])].filter(Boolean);
     const field = (id, label, hint, more = {}) => h('label', {}, label, h('input', {name: id, placeholder: hint, value: address.get(id) ?? '', autocomplete: 'off', ...more}));
-    const examples = [['the busiest node died', {lose: data.nodes?.nodes?.toSorted((one, other) => other.leaders - one.leaders)[0]?.name}],
-        ['twice the load', {load: '2x'}], ['two nodes more', {add: 2}], ['records doubled in 90 days', {data: '2x', days: 90}]];
+    /** @type {[string, Object][]} */
+    const examples = [['The node with the most leaders fails', {lose: data.nodes?.nodes?.toSorted((one, other) => other.leaders - one.leaders)[0]?.name}],
+        ['Load doubles', {load: '2x'}], ['Two nodes are added', {add: 2}], ['Data doubles in 90 days', {data: '2x', days: 90}]];
     const clear = Object.fromEntries(FIELDS.map((one) => [one, undefined]));
     return [
-        h('h1', {}, 'What would happen if'),
+        pageHeader('What if', {subtitle: 'Simulate failures and growth'}),
         h('form', {class: 'card question', onsubmit: send},
             h('datalist', {id: 'names'}, names.map((value) => h('option', {value}))),
-            field('lose', 'these died', 'node-3, zone:a', {list: 'names'}),
-            field('for', 'for so many minutes', 'for good', {type: 'number', min: 1}),
-            field('fill', 'these disks filled up', 'node-2', {list: 'names'}),
-            field('add', 'so many nodes joined', '0', {type: 'number', min: 0, max: 100}),
-            field('load', 'requests became', '2x, orders=+30%'),
-            field('data', 'records became', '2x, orders=3x'),
-            field('set', 'settings were', 'split.rate=500'),
-            field('days', 'within so many days', 'at once', {type: 'number', min: 1, max: 1_825}),
-            h('p', {class: 'answers'}, h('button', {}, 'Ask'), h('span', {}, 'Nothing changes in the cluster.'))),
+            field('lose', 'Failed nodes or zones', 'node-3, zone:a', {list: 'names'}),
+            field('for', 'Failure duration (minutes)', 'Permanent', {type: 'number', min: 1}),
+            field('fill', 'Nodes with full disks', 'node-2', {list: 'names'}),
+            field('add', 'Added nodes', '0', {type: 'number', min: 0, max: 100}),
+            field('load', 'Request rate', '2x, orders=+30%'),
+            field('data', 'Data size', '2x, orders=3x'),
+            field('set', 'Settings', 'split.rate=500'),
+            field('days', 'Period (days)', 'Immediate', {type: 'number', min: 1, max: 1_825}),
+            h('p', {class: 'answers'}, h('button', {}, 'Simulate'), h('span', {class: 'muted'}, 'A simulation does not change the cluster.'))),
         isAsked(address) ? [
             h('p', {}, h('code', {class: 'line'}, line(address))),
-            data.forecast ? view.part(data.forecast, (forecast) => answer(forecast, view)) : h('p', {class: 'waiting', role: 'status'}, 'The rules decide. That takes up to a minute …'),
-        ] : h('p', {class: 'ways'}, 'For example: ', examples.map(([text, changes]) => h('a', {href: address.to('whatif', {...clear, ...changes})}, text))),
+            data.forecast ? view.part(data.forecast, (forecast) => result(forecast, view)) : h('p', {class: 'waiting', role: 'status'}, 'Simulating. This can take up to a minute…'),
+        ] : h('p', {class: 'ways'}, 'Examples: ', examples.map(([text, changes]) => h('a', {href: address.to('whatif', {...clear, ...changes})}, text))),
     ];
 };
 
-// The answer
+// The result
 
 const groupsOf = (groups) => `${groups.length === 1 ? 'group' : 'groups'} ${list(groups, 8)}`;
 
-function outage(one) {
-    const what = groupsOf(one.groups) + (one.tables.length ? ` (${list(one.tables)})` : '');
-    return one.lasts === undefined ? `outage of ${what} with no recovery` : `outage of ${what} for ${duration(one.lasts)}`;
+/**
+ * @param {Object} forecast The response of the `forecast` call.
+ * @param {View} view
+ */
+function result(forecast, view) {
+    const {outages, dangers, events, advice, omitted} = forecast;
+    const notes = [forecast.lack && brief(forecast.lack), forecast.limit, ...forecast.notes].filter(Boolean);
+    const section = (title, columns, rows) => rows.length ? card(title, {key: title}, dataTable(view, columns, rows, {caption: title, pageSize: 10})) : [];
+    return [
+        summary(forecast),
+        notes.length ? card('Notes', {key: 'notes'}, notes.map((note) => h('p', {}, note))) : [],
+        section('Outages', [
+            {title: 'Unavailable', cell: ({groups}) => groupsOf(groups)},
+            {title: 'Tables', cell: ({tables}) => list(tables) || '-'},
+            {title: 'Duration', cell: ({lasts}) => lasts === undefined ? 'No recovery' : duration(lasts), numeric: true},
+        ], outages),
+        section('Recommended actions', [
+            {title: 'Command', cell: (step) => h('div', {class: 'described'}, h('code', {}, commandLine(step.verb, argumentsOf(step))), h('small', {}, step.reason))},
+            {title: 'Actions', cell: (step) => changeButton(view, 'Review plan', {verb: step.verb, given: argumentsOf(step)}), numeric: true},
+        ], advice),
+        section('Nodes before and after', nodeColumns(), forecast.nodes),
+        section('Remaining risks', [
+            {title: 'Further failure', cell: ({zone, nodes}) => zone ? `Zone ${zone}` : nodes.join(' and ')},
+            {title: 'Would become unavailable', cell: ({groups}) => groupsOf(groups)},
+        ], dangers),
+        card('Simulated events', {key: 'events'}, omitted ? h('p', {class: 'muted'}, `${several(omitted, 'earlier event')} not shown.`) : [],
+            events.length ? h('div', {class: 'log'}, events.map((event) => h('p', {class: 'event'},
+                h('time', {}, moment(event.at)), kindBadge(event), h('span', {class: 'text'}, event.text)))) : empty('The controller would take no action.')),
+    ];
 }
 
-function answer(forecast, view) {
-    const {course, outages, nodes, events, advice} = forecast;
-    const copied = forecast.copiedBytes ? `; ${bytes(forecast.copiedBytes)} are copied` : '';
-    const isLost = course.left > 0 && nodes.some((node) => !node.after);
-    const data = course.wholeAfter !== undefined ? `fully replicated after ${duration(course.wholeAfter)}` : !isLost ? 'fully replicated'
-        : `${course.left} lost replicas are not replaced in the simulated period${forecast.question.seconds ? '' : '; if repair.after is longer, give a number of days'}`;
-    const change = (paint) => (node) => {
-        const [before, after] = [node.before, node.after].map((figures) => figures ? paint(figures) : '-');
+/** The call arguments of a recommended step. Only a split takes the table. */
+const argumentsOf = (step) => ({...step, verb: undefined, reason: undefined, table: step.verb === 'split' ? step.table : undefined});
+
+function summary({course, outages, nodes, dangers, question, copiedBytes, madeAt, until}) {
+    const isDown = outages.some(({lasts}) => lasts === undefined);
+    const isShort = course.wholeAfter === undefined && course.left > 0 && nodes.some((node) => !node.after);
+    const isFragile = dangers.some((danger) => !danger.zone && danger.nodes.length === 1);
+    const longest = Math.max(0, ...outages.map(({lasts}) => lasts ?? 0));
+    const hint = question.seconds ? '' : '. If repair.after is longer, set a period.';
+    return tiles(
+        isDown ? tile('Clients', 'Outage', {tone: 'bad', detail: 'No recovery'})
+            : outages.length ? tile('Clients', 'Interrupted', {tone: 'warn', detail: `For up to ${duration(longest)}`}) : tile('Clients', 'No outage', {tone: 'good'}),
+        isShort ? tile('Replicas', `${course.left} missing`, {tone: 'warn', detail: `Not replaced in the simulated period${hint}`})
+            : tile('Replicas', 'Complete', {tone: 'good', detail: course.wholeAfter !== undefined && `Fully replicated after ${duration(course.wholeAfter)}`}),
+        tile('One more node failure', isFragile ? 'Outage' : isDown ? 'No worse' : 'Tolerated', {tone: isFragile ? 'warn' : isDown ? undefined : 'good'}),
+        tile('Data copied', bytes(copiedBytes ?? 0)), tile('Simulated period', duration(until - madeAt)));
+}
+
+function nodeColumns() {
+    const change = (title, format) => ({title, numeric: true, cell: (node) => {
+        const [before, after] = [node.before, node.after].map((figures) => figures ? format(figures) : '-');
         return before === after ? before : `${before} → ${after}`;
-    };
-    const fact = (title, text) => h('div', {class: 'fact'}, h('h2', {}, title), h('p', {}, text));
+    }});
     return [
-        h('section', {class: 'card facts', 'data-key': 'answer'},
-            fact('Clients', outages.length ? list(outages.map(outage), 5) : 'notice nothing'),
-            fact('Data', data + copied),
-            fact('Next', next(forecast) + (forecast.lack ? `. ${brief(forecast.lack)}` : '')),
-            fact('Watched', duration(forecast.until - forecast.madeAt) + (forecast.limit ? `: ${forecast.limit}` : '')),
-            forecast.notes.map((note) => h('p', {}, note))),
-        advice.length ? h('section', {class: 'card', 'data-key': 'advice'}, h('h2', {}, 'Can be done now'), h('ul', {class: 'plain'}, advice.map((one) => {
-            const {verb, reason, table, ...given} = one;
-            if (verb === 'split') given.table = table;
-            return h('li', {}, h('code', {}, commandLine(verb, given)), ` ${reason} `, changeButton(view, 'See the plan', {verb, given, title: 'What can be done about it'}, ''));
-        }))) : [],
-        h('section', {class: 'card', 'data-key': 'nodes'}, h('h2', {}, 'Nodes before and after'), table([
-            ['node', (node) => name(node.name)], ['', (node) => node.state],
-            ['replicas', change((one) => one.replicas), true], ['leaders', change((one) => one.leaders), true],
-            ['requests/s', change((one) => count(one.operations)), true], ['size', change((one) => bytes(one.bytes)), true],
-            ['disks', change((one) => one.totalBytes ? percent(Math.round((1 - one.freeBytes / one.totalBytes) * 100)) : '-'), true],
-        ], nodes, {key: (node) => node.name, caption: 'Nodes before and after'})),
-        h('section', {class: 'card story', 'data-key': 'events'}, h('h2', {}, 'What would be decided'),
-            events.length ? events.map((event, place) => h('p', {class: 'event'}, place && day(events[place - 1].at) === day(event.at) ? '' : day(event.at) === day(forecast.madeAt) ? '' : h('strong', {}, `${day(event.at)} `),
-                h('time', {}, clock(event.at)), h('span', {class: `mark ${event.kind}`}), ` ${event.text}`)) : h('p', {}, 'Nothing.')),
+        {title: 'Node', cell: (node) => name(node.name), sort: (node) => node.name},
+        {title: 'State', cell: ({state}) => state === 'ill' ? 'Slow' : capitalize(state), sort: ({state}) => state},
+        change('Replicas', ({replicas}) => replicas),
+        change('Leaders', ({leaders}) => leaders),
+        change('Requests/s', ({operations}) => count(operations)),
+        change('Size', (figures) => bytes(figures.bytes)),
+        change('Disk used', ({freeBytes, totalBytes}) => totalBytes ? percent(Math.round((1 - freeBytes / totalBytes) * 100)) : '-'),
     ];
 }
 

@@ -1,0 +1,22 @@
+// The findings that concern one page.
+
+import {Failure} from './api.js';
+import {findingList} from './banner.js';
+import {h} from './dom.js';
+
+/** @type {(kind: string, name: string) => (finding: any) => boolean} */
+export const isAbout = (kind, name) => ({subjects}) => subjects?.some((subject) => subject.kind === kind && subject.name === name);
+
+/**
+ * @param {any} report The response of the `doctor` call, which may be pending or have failed.
+ * @param {(finding: any) => boolean} matches
+ * @param {View} view
+ */
+export function findingsCard(report, matches, view) {
+    if (report instanceof Failure) return h('p', {class: 'warning'}, `Findings are unknown: ${report.message}`);
+    const findings = report?.findings.filter(matches) ?? [];
+    const has = (severity) => findings.some((finding) => finding.severity === severity);
+    return findings.length ? h('section', {
+        class: 'banner findings', 'aria-label': 'Findings', 'data-key': 'findings', 'data-tone': has('critical') ? 'bad' : has('warning') ? 'warn' : undefined,
+    }, findingList(findings, view.address)) : [];
+}

@@ -1,0 +1,58 @@
+// The Nodes page: the cluster's zones, daemons and replication groups.
+
+import {call} from './api.js';
+import {card, compareNames, dataTable, pageHeader, stateTone} from './components.js';
+import {h, name} from './dom.js';
+import {groupColumns, groupState, worstFirst} from './groups.js';
+import {nodeTable, serviceTable} from './members.js';
+import {several} from './words.js';
+
+/** Above this many nodes, the zone map omits the names of healthy ones. */
+const NAMED_MAX = 40;
+const TONES = ['bad', 'warn', 'muted', 'good', 'info'];
+
+const toneOf = ({state}) => stateTone(state) ?? 'muted';
+
+const ask = () => ({overview: call('overview'), status: call('status')});
+
+/**
+ * @param {{overview?: Object, status?: Object}} data
+ * @param {View} view
+ */
+function render({overview, status}, view) {
+    return [
+        pageHeader('Nodes', {subtitle: status?.nodes && [several(status.nodes.length, 'node'), several(status.groups.length, 'replication group')].join(' · ')}),
+        status?.upgrade ? card('Upgrade', {key: 'upgrade'}, h('p', {}, status.upgrade)) : [],
+        view.part(overview, ({members}) => [
+            zoneMap(members.filter(({kind}) => kind === 'node'), view.address),
+            card('Storage nodes', {key: 'nodes'}, nodeTable(view, members)),
+            card('Routers and controllers', {key: 'services'}, serviceTable(view, members)),
+        ]),
+        card('Replication groups', {key: 'groups'}, view.part(status, ({groups}) => dataTable(view, groupColumns(view.address), worstFirst(groups), {
+            caption: 'Groups', key: ({id}) => `${id}`, emptyText: 'No groups have been formed yet.',
+            filter: (group) => [group.id, groupState(group).label, ...group.replicas.map(({node}) => node)].join(' '),
+        }))),
+    ];
+}
+
+/**
+ * @param {{name: string, state: string, zone?: string}[]} nodes
+ * @param {Address} address
+ */
+function zoneMap(nodes, address) {
+    const zones = [...Map.groupBy(nodes, (node) => node.zone ?? '')].sort(([a], [b]) => compareNames(a, b));
+    const cell = (node) => {
+        const state = node.state === 'ill' ? 'slow' : node.state;
+        const label = `${node.name}: ${state}`;
+        const isNamed = nodes.length <= NAMED_MAX || toneOf(node) !== 'good';
+        // Keyboard users reach the unnamed ones through the node table.
+        return h('a', {class: `zone-node ${toneOf(node)}`, href: address.to('node', {node: node.name}), title: label, 'aria-label': label,
+            tabindex: isNamed ? undefined : -1, 'data-key': node.name},
+        isNamed ? [name(node.name), state === 'up' ? [] : h('small', {}, state)] : []);
+    };
+    return h('div', {class: 'zones', 'data-key': 'zones'}, zones.map(([zone, members]) => card(zone ? name(zone) : 'No zone', {
+        key: `zone ${zone}`, actions: zone ? h('a', {href: address.to('whatif', {lose: `zone:${zone}`})}, 'Simulate failure') : undefined,
+    }, h('div', {class: 'zone-nodes'}, members.toSorted((a, b) => TONES.indexOf(toneOf(a)) - TONES.indexOf(toneOf(b))).map(cell)))));
+}
+
+export default {title: 'Nodes', uses: () => [], isAlwaysNow: true, every: 5_000, ask, view: render};
