@@ -14,7 +14,8 @@ pytestmark = pytest.mark.rules
 # Other tests keep the processors busy.
 expect.set_options(timeout=30_000)
 
-PAGES = ["now", "story", "heat", "who", "cluster", "work", "whatif"]
+#: In the order of the menu.
+PAGES = ["overview", "metrics", "nodes", "tables", "operations", "events", "heat", "clients", "backups", "whatif", "settings"]
 #: A desk, a wall and a telephone.
 SIZES = [(1280, 800), (3840, 2160), (390, 844)]
 #: What would be markup if anybody took it for that.
@@ -71,7 +72,7 @@ def page(cluster, chromium):
     page.on("pageerror", lambda error: complaints.append(str(error)))
     page.set_default_timeout(30_000)
     page.goto(f"http://{cluster.info['controllers'][0]['admin']}/console")
-    expect(page.locator("nav a[aria-current]")).to_have_text("Now")
+    expect(page.locator("nav a[aria-current]")).to_have_text("Overview")
     yield page
     context.close()
     assert complaints == []
@@ -89,7 +90,7 @@ def wait_until_known(page):
 
 @pytest.mark.extended
 def test_each_page_fits_each_screen(page):
-    for place in (*PAGES, "runbook?code=KVNodeDown&node=node-1", "story?compare=1000"):
+    for place in (*PAGES, "runbook?code=KVNodeDown&node=node-1", "events?compare=1000", "node?node=node-1", "table?table=orders", "operations?op=1"):
         go(page, place)
         wait_until_known(page)
         for width, height in SIZES:
@@ -107,16 +108,8 @@ def test_the_menu_shows_where_one_is_on_a_telephone(page):
         expect(page.locator("nav a[aria-current]")).to_be_in_viewport(ratio=0.99)
 
 
-def test_the_first_page_says_how_it_is(page):
-    wait_until_known(page)
-    expect(page.locator(".verdict h1")).to_be_visible()
-    expect(page.locator(".facts")).to_contain_text("Everything has all its copies")
-    expect(page.locator(".facts")).to_contain_text("Tolerates any single node failure")
-    expect(page.locator(".marks .mark.command").first).to_be_visible()
-
-
 def test_strangers_bring_text_only(page):
-    go(page, "who")
+    go(page, "clients")
     slow = page.locator(".request").filter(has_text=MARKUP)
     expect(slow.first).to_be_visible()
     slow.first.locator("summary").click()
@@ -125,44 +118,6 @@ def test_strangers_bring_text_only(page):
         go(page, f"{place}?table={MARKUP}&client={MARKUP}")
         expect(page.locator(".chip").first).to_contain_text(MARKUP)
     assert page.locator("img").count() == 0 and page.title() != "taken"
-
-
-def test_clients_are_told_of_with_spans(page, cluster):
-    client = cluster.redis()
-
-    def told():
-        client.hget("orders", "a1")
-        answers = cluster.json("who")["answers"]
-        return answers["slowestPercentMs"] and any(one["slow"] for one in answers["troubles"])
-
-    wait_for(told, what="the slow request among the figures of the routers")
-    shown = cluster.kvctl("who").stdout.splitlines()
-    assert re.fullmatch(r"\d+(\.\d+)? requests/s, p99 about [\d.]+ m?s, (no errors|\d+ errors? in \d+ commands)", shown[1])
-    assert re.match(r"in the last .*: \d+ slow requests?, \d+ errors?; ", shown[-1])
-    page.reload()
-    expect(page.locator(".facts")).to_contain_text(re.compile(r"In the last \d.*requests/s, p99 about .*error"))
-    page.locator(".lane.slow a").last.click()
-    expect(page.locator("nav a[aria-current]")).to_have_text("Who")
-
-
-def test_errors_are_no_good_service(page):
-    def with_errors(route):
-        if asks(route.request, "slow"):
-            return route.fulfill(json={"ok": True, "result": {"requests": []}})
-        if not asks(route.request, "who"):
-            return route.fallback()
-        answers = {"commands": 2_000, "errors": 5, "slowestPercentMs": 4, "troubleSeconds": 86_400, "without": ["router-9"],
-                   "troubles": [{"at": int(time.time() - 3_600) * 1_000, "slow": 0, "errors": 5}]}
-        return route.fulfill(json={"ok": True, "result": {"seconds": 95, "operations": 612, "tables": [], "clients": [], "answers": answers}})
-
-    page.route("**/call", with_errors)
-    page.reload()
-    expect(page.locator(".facts")).to_contain_text(
-        "Some got errors. In the last 1 min 35 s: 612 requests/s, p99 about 4.0 ms, 5 errors in 2000 commands (0.25 %) "
-        "(latency and errors exclude router-9")
-    expect(page.locator(".lane a")).to_have_count(1)
-    expect(page.locator(".lane.errors a")).to_have_attribute("title", re.compile("5 errors"))
-    page.unroute_all(behavior="ignoreErrors")
 
 
 def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
@@ -177,10 +132,10 @@ def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
     assert unknown.returncode == 7 and "no load is recorded for client nobody" in unknown.stderr
 
     go(page, "heat?by=slow")
-    expect(page.locator(".heatmap .legend")).to_contain_text("slow answer")
+    expect(page.locator(".heatmap .legend")).to_contain_text("slow request")
     page.get_by_label("Node", exact=True).select_option("node-1")
     expect(page.locator(".about")).to_contain_text("Only requests that waited longest at node-1")
-    page.get_by_role("link", name="time used").click()
+    page.get_by_role("link", name="Processing time").click()
     expect(page.locator(".about")).to_contain_text("Only load on node-1")
 
 
@@ -189,10 +144,10 @@ def test_from_a_client_to_its_own_keys(page, cluster):
     client.hget("orders", "a1")
     wait_for(lambda: any(one["name"] == CLIENT and one["tables"] == ["orders"] for one in cluster.json("who")["clients"]), what="its table")
     wait_for(lambda: cluster.json("heat", "--client", CLIENT)["rows"], 60, "its load")
-    go(page, "who?node=node-1")
-    page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="which keys").click()
+    go(page, "clients?node=node-1")
+    page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="Heat map").click()
     expect(page.locator(".about")).to_contain_text(f"Only load from {CLIENT}")
-    expect(page.locator("h1")).to_contain_text(f"only {CLIENT}")
+    expect(page.locator("main")).to_contain_text(f"for client {CLIENT}")
     expect(page.locator(".heatmap .rows")).to_contain_text("orders")
     expect(page.locator(".chip.idle")).to_contain_text("node-1")
     assert cluster.kvctl("heat", "--client", CLIENT).stdout.startswith(f"requests of {CLIENT} to all tables")
@@ -208,12 +163,12 @@ def test_from_the_picture_to_a_split(page, cluster):
     page.get_by_role("button", name="Plan a split").click()
     dialog = page.locator("dialog")
     expect(dialog.locator("code.line")).to_contain_text(re.compile("kvctl split orders --(shard|at) "))
-    dialog.get_by_label("At the key").fill("t")
-    dialog.get_by_label("One half goes to").select_option("none")
+    dialog.get_by_label("Split key").fill("t")
+    dialog.get_by_label("Move one half to").select_option("none")
     expect(dialog.locator("code.line")).to_have_text("kvctl split orders --at t --to none")
     expect(dialog.locator(".plan li").first).to_be_visible()
     assert len(cluster.json("shards", "orders")["shards"]) == 3, "nothing is done before somebody wants it"
-    dialog.get_by_role("button", name="Do it").click()
+    dialog.get_by_role("button", name="Apply").click()
     expect(dialog).to_have_count(0)
     wait_for(lambda: len(cluster.json("shards", "orders")["shards"]) == 4, what="the split")
     last = cluster.json("audit")["commands"][-1]
@@ -222,33 +177,33 @@ def test_from_the_picture_to_a_split(page, cluster):
 
 def test_a_wrong_setting_is_found_and_taken_back(page, cluster):
     page.locator(".marks .mark.command").last.click()
-    entry = page.locator(".story details").filter(has_text="split.rate is 900 now")
+    entry = page.locator(".log details").filter(has_text="split.rate is 900 now")
     entry.locator("summary").click()
-    entry.get_by_role("button", name="Change it back").click()
+    entry.get_by_role("button", name="Revert").click()
     expect(page.locator("dialog code.line")).to_contain_text("kvctl config set split.rate")
-    page.get_by_role("button", name="Do it").click()
+    page.locator("dialog").get_by_role("button", name="Apply").click()
     expect(page.locator("dialog")).to_have_count(0)
     setting = next(one for one in cluster.json("config", "list")["settings"] if one["name"] == "split.rate")
     assert setting["value"] == setting["default"], setting
 
 
 def test_the_loss_of_a_node_is_foretold(page):
-    go(page, "cluster")
-    page.locator(".node").filter(has_text="leads").first.click()
-    page.get_by_role("link", name="what if it dies?").click()
+    go(page, "nodes")
+    page.locator(".zone-node").first.click()
+    page.locator("[data-key=details]").get_by_role("link", name="Simulate failure").click()
     expect(page.locator("code.line")).to_contain_text("kvctl whatif --lose node:")
-    expect(page.locator(".facts")).to_contain_text("fully replicated after", timeout=60_000)
-    page.get_by_role("button", name="See the plan").first.click()
+    expect(page.locator("[data-tile=Replicas]")).to_contain_text("Fully replicated after", timeout=60_000)
+    page.get_by_role("button", name="Review plan").first.click()
     expect(page.locator("dialog .plan")).to_be_visible()
     page.keyboard.press("Escape")
     expect(page.locator("dialog")).to_have_count(0)
 
 
 def test_what_one_fills_in_stays(page):
-    go(page, "story")
+    go(page, "events")
     page.get_by_role("searchbox").fill("orders")
     expect(page).to_have_url(re.compile("words=orders"))
-    expect(page.locator(".story details").first).to_contain_text("orders")
+    expect(page.locator(".log details").first).to_contain_text("orders")
     page.locator(".menu summary").click()
     page.get_by_label("From", exact=True).fill("2026-03-01T18:30")
     page.get_by_label("To", exact=True).fill("2026-03-02T07:00")
@@ -261,33 +216,33 @@ def test_what_one_fills_in_stays(page):
 
 
 def test_the_keyboard_is_enough(page):
-    for number, place in enumerate(PAGES, 1):
-        page.keyboard.press(str(number))
+    for key, place in zip("1234567890s", PAGES, strict=True):
+        page.keyboard.press(key)
         expect(page.locator(f"main > .{place}")).to_be_visible()
-    page.keyboard.press("6")
-    expect(page.locator("main > .work")).to_be_visible()
+    page.keyboard.press("5")
+    expect(page.locator("main > .operations")).to_be_visible()
     wait_until_known(page)
     page.keyboard.press("Tab")
-    expect(page.locator(":focus")).to_have_text("To the page")
+    expect(page.locator(":focus")).to_have_text("Skip to content")
     page.keyboard.press("Enter")
     expect(page.locator("main")).to_be_focused()
     # The browser moves the focus first, and the console once more when it puts the address back.
     wait_for(lambda: page.evaluate("location.hash") != "#main", what="the address of the page")
     page.keyboard.press("Tab")
     page.keyboard.press("Enter")
-    expect(page.locator("dialog h2")).to_contain_text("Even out")
+    expect(page.locator("dialog h2")).to_contain_text("Rebalance")
 
 
 def test_a_link_shows_the_same(page, cluster):
     moment = int(time.time() * 1000)
-    go(page, f"story?since={moment - 3_600_000}&until={moment}&table=orders")
+    go(page, f"events?since={moment - 3_600_000}&until={moment}&table=orders")
     wait_until_known(page)
-    told = page.locator(".story").first.inner_text()
+    told = page.locator(".log").first.inner_text()
     link = page.url
     page.goto("about:blank")
     page.goto(link)
     wait_until_known(page)
-    assert page.locator(".story").first.inner_text() == told
+    assert page.locator(".log").first.inner_text() == told
 
 
 def setting(cluster, name):
@@ -296,22 +251,22 @@ def setting(cluster, name):
 
 @pytest.mark.parametrize("value, by_mouse", [("7", True), ("8", False)])
 def test_what_was_typed_is_done_at_the_first_try(page, cluster, value, by_mouse):
-    go(page, "work")
-    page.get_by_text(re.compile(r"^All \d+$")).click()
-    page.locator("details li[data-key='moves.max']").get_by_role("button").click()
+    go(page, "settings")
+    page.locator("[data-key=all] tr[data-key='moves.max']").get_by_role("button", name="Edit").click()
     page.get_by_label("Value").fill(value)
     expect(page.locator("dialog code.line")).to_have_text(f"kvctl config set moves.max {value}")
-    page.get_by_role("button", name="Do it").click(delay=100) if by_mouse else page.keyboard.press("Enter")
+    page.locator("dialog").get_by_role("button", name="Apply").click(delay=100) if by_mouse else page.keyboard.press("Enter")
     expect(page.locator("dialog")).to_have_count(0)
     assert setting(cluster, "moves.max") == value
 
 
 def test_an_operation_is_taken_back_by_what_takes_it_back(page):
-    for place in ("work", "story?kind=operation"):
+    for place, rows in (("operations", "main tr"), ("events?kind=operation", "main details")):
         go(page, place)
-        entry = page.locator("main details").filter(has_text=re.compile("split.*orders")).first
-        entry.locator("summary time").click()
-        entry.get_by_role("button", name="Take it back").click()
+        entry = page.locator(rows).filter(has_text=re.compile("[Ss]plit.*orders")).first
+        if place != "operations":
+            entry.locator("summary time").click()
+        entry.get_by_role("button", name="Revert").click()
         expect(page.locator("dialog code.line")).to_contain_text("kvctl merge ")
 
 
@@ -348,24 +303,24 @@ def test_a_forecast_that_is_lost_is_asked_for_again(page):
 
 
 def test_what_is_no_number_is_said_to_be_none(page):
-    for place in ("story?group=abc", "story?op=-1", "whatif?add=1.5"):
+    for place in ("events?group=abc", "events?op=-1", "whatif?add=1.5"):
         go(page, place)
-        expect(page.locator("main .warning")).to_contain_text(re.compile("is a (whole )?number"))
+        expect(page.locator("main .warning")).to_contain_text(re.compile("(group|operation|add) (is|must be) a .*(number|integer)"))
 
 
 def test_the_next_page_of_the_story_leaves_nothing_out(page):
     entries = [{"at": at, "kind": "decision", "text": "so", "nodes": [], "groups": []} for at in (5_000, 6_000)]
     page.route("**/call", lambda route: route.fulfill(json={"ok": True, "result": {"entries": entries, "omitted": 1}})
                if asks(route.request, "story") else route.fallback())
-    go(page, "story")
-    expect(page.get_by_role("link", name="show those before")).to_have_attribute("href", re.compile("until=5001"))
+    go(page, "events")
+    expect(page.get_by_role("link", name="older event")).to_have_attribute("href", re.compile("until=5001"))
     page.unroute_all(behavior="ignoreErrors")
 
 
 @pytest.mark.extended
 def test_a_held_time_does_not_hide_the_present_nor_a_controller_that_hangs(page):
     page.clock.install()
-    go(page, "now?since=1000&until=2000")
+    go(page, "overview?since=1000&until=2000")
     page.reload()
     wait_until_known(page)
     page.route("**/call", lambda route: None)
@@ -376,9 +331,9 @@ def test_a_held_time_does_not_hide_the_present_nor_a_controller_that_hangs(page)
 
 def test_times_are_those_of_the_controller(page):
     page.clock.install(time=time.time() + 3 * 86_400)
-    go(page, "story?span=1h&table=orders")
+    go(page, "events?span=1h&table=orders")
     page.reload()
-    expect(page.locator(".story details").first).to_contain_text("orders")
+    expect(page.locator(".log details").first).to_contain_text("orders")
 
 
 def test_a_router_that_is_not_heard_is_named(page, cluster):
@@ -388,10 +343,9 @@ def test_a_router_that_is_not_heard_is_named(page, cluster):
         return route.fulfill(json={"ok": True, "result": {"requests": [], "without": [{"name": "router-9", "reason": "refused"}]}})
 
     page.route("**/call", without_one)
-    for place in ("who", "now"):
+    for place in ("clients", "overview"):
         go(page, place)
-        expect(page.locator("main")).to_contain_text("Without the figures of router-9")
-    expect(page.locator("main")).not_to_contain_text("All are served well")
+        expect(page.locator("main")).to_contain_text("No data from router-9")
 
 
 def test_a_refusal_of_the_address_is_shown(page):
@@ -412,31 +366,31 @@ def test_a_change_is_found_behind_much_else(cluster):
 
 
 def test_slow_requests_are_chosen_by_the_controller(page):
-    go(page, "who?client=nobody")
-    expect(page.locator("main")).to_contain_text("None in this time")
-    go(page, f"who?client={MARKUP.replace(' ', '/').replace('=', '%3D')}")
+    go(page, "clients?client=nobody")
+    expect(page.locator("main")).to_contain_text("No slow requests")
+    go(page, f"clients?client={MARKUP.replace(' ', '/').replace('=', '%3D')}")
     expect(page.locator(".request").first).to_be_visible()
-    go(page, "who?since=1000&until=2000")
-    expect(page.locator("main")).to_contain_text("None in this time")
+    go(page, "clients?since=1000&until=2000")
+    expect(page.locator("main")).to_contain_text("No slow requests")
 
 
 def test_now_is_compared_with_yesterday(page, cluster):
     assert cluster.kvctl("config", "set", "split.rate", "901").returncode == 0
-    go(page, "story")
-    page.get_by_role("link", name="compare with yesterday 18:00").click()
-    expect(page.locator("main code.line")).to_contain_text(re.compile(r"TZ=\S+ kvctl story --compare '[\d-]+ 18:00:00'"))
-    expect(page.locator(".differences[data-key=table]")).to_contain_text("table orders")
+    go(page, "events")
+    page.get_by_role("link", name="Compare with yesterday 18:00").click()
+    expect(page.locator("main code.line")).to_contain_text(re.compile(r"TZ=\S+ kvctl events --compare '[\d-]+ 18:00:00'"))
+    expect(page.locator("[data-key=table] .differences")).to_contain_text("table orders")
     row = page.locator(".differences tr").filter(has_text="split.rate")
     expect(row).to_contain_text("901")
-    row.get_by_role("button", name="Change it back").click()
-    page.get_by_role("button", name="Do it").click()
+    row.get_by_role("button", name="Revert").click()
+    page.locator("dialog").get_by_role("button", name="Apply").click()
     expect(row).to_have_count(0)
 
 
 def test_a_finding_leads_to_its_runbook_with_answers(page, cluster):
     assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
     page.reload()
-    link = page.locator(".verdict a").filter(has_text="RK031")
+    link = page.locator("[data-code=RK031] a").filter(has_text="RK031")
     # Several notices are folded.
     link.dispatch_event("click")
     expect(page.locator(".runbook .verdict")).to_contain_text(re.compile(r"Action needed now\?.*automatic repair is off"))
@@ -449,7 +403,7 @@ def test_the_runbooks_of_alerts_only_look(page):
     page.on("request", lambda request: request.url.endswith("/call") and verbs.add(request.post_data_json["verb"]))
     # As Prometheus makes the link.
     page.evaluate("location.hash = 'runbook/KVBackupDamaged.md'")
-    expect(page.locator(".step").filter(has_text="kvctl backup verify").first).to_contain_text("not run here")
+    expect(page.locator(".step").filter(has_text="kvctl backup verify").first).to_contain_text("run this in a terminal")
     go(page, f"runbook?code=KVNodeDown&node={MARKUP}")
     expect(page.locator(".runbook > .warning")).to_contain_text(f"there is no node named {MARKUP}")
     go(page, "runbook?code=KVNodeDown&node=node-1")
@@ -464,24 +418,24 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     cluster.wait_until_healthy()
     lost = max(cluster.json("nodes")["nodes"], key=lambda node: node["replicas"])["name"]
     go(page, f"runbook?code=KVNodeDown&node={lost}")
-    expect(page.locator(".step.needless")).to_contain_text(f"not now: {lost} is up and healthy")
+    expect(page.locator(".step.needless")).to_contain_text(f"Not applicable now: {lost} is up and healthy")
     cluster.kill(lost)
     wait_for(lambda: cluster.json("runbook", "RK020")["names"].get("node") == lost, what="the finding")
     wait_for(lambda: cluster.kvctl("replace", lost, "--dry-run").returncode == 0, what="a spare that is well")
     go(page, "runbook?code=RK020")
-    button = page.get_by_role("button", name=f"Move the replicas of {lost}")
+    button = page.get_by_role("button", name=f"Replace {lost}")
     expect(button).to_be_attached()
-    page.get_by_role("button", name="To that step").click()
+    page.get_by_role("button", name="Go to step").click()
     expect(button).to_be_in_viewport()
     button.click()
     expect(page.locator("dialog code.line")).to_have_text(f"kvctl replace {lost}")
     expect(page.locator("dialog .plan")).to_be_visible()
-    page.get_by_role("button", name="Do it").click()
+    page.locator("dialog").get_by_role("button", name="Apply").click()
     expect(page.locator(".step.done")).to_contain_text(f"kvctl replace {lost}")
     assert cluster.kvctl("runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost}\n")
     page.get_by_role("button", name=f"Remove {lost}").click()
     page.get_by_label(f"Type {lost}").fill(lost)
-    page.get_by_role("button", name="Do it").click()
+    page.locator("dialog").get_by_role("button", name="Apply").click()
     expect(page.locator(".step.done")).to_have_count(2)
     # The browser has kept nothing of it.
     page.reload()

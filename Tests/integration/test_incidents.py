@@ -78,10 +78,10 @@ def test_one_reads_a_whole_table(cluster, operator):
     client = cluster.redis(timeout=30, client_name="analytics")
     assert len(client.hgetall("events")) == 12_000
     one = operator()
-    one.sees("Some had to wait", ".facts")
+    one.sees("hgetall events analytics", "[data-key=slow]")
     one.clicks_on(one.page.get_by_role("link", name="hgetall events"))
     one.clicks_on(one.page.locator(".request summary").filter(has_text="hgetall"))
-    one.sees("HSCAN gives it in pages")
+    one.sees("Use HSCAN")
     one.sees("analytics")
     assert "hgetall events: ok" in one.types("slow", "--table", "events")
     wait_for(lambda: any(client["name"] == "analytics" for client in cluster.json("who")["clients"]), what="the router's next report")
@@ -96,8 +96,8 @@ def test_one_key_is_hot(cluster, operator):
     try:
         wait_for(lambda: any(one["code"] == "RK050" for one in cluster.json("doctor")["findings"]), what="the hot key")
         one = operator()
-        one.sees("the key 0000000000000500 of table orders takes", ".facts")
-        one.clicks_on(one.page.locator(".facts").get_by_role("link", name="RK050"))
+        one.sees("the key 0000000000000500 of table orders takes", "[data-key=load]")
+        one.clicks_on(one.page.locator("[data-key=load]").get_by_role("link", name="RK050"))
         assert "a hot key cannot be split" in one.types("doctor")
         assert "0000000000000500" in one.types("top", "--once")
     finally:
@@ -114,8 +114,8 @@ def test_a_leader_hangs(cluster, operator):
     try:
         cluster.redis().hset("orders", "a", "2")
         one = operator()
-        one.sees("its connection is still open, so the process or its machine hangs", ".verdict")
-        one.clicks_on(one.page.locator(".verdict").get_by_role("link", name=leader))
+        one.sees("its connection is still open, so the process or its machine hangs", ".banner")
+        one.clicks_on(one.page.locator(".banner").get_by_role("link", name=leader))
         one.clicks_on(one.page.get_by_role("button", name="Replace"))
         one.sees(f"kvctl replace {leader}", "dialog code.line")
         assert f"{leader} is" in one.types("doctor").splitlines()[1], "the cause comes first"
@@ -135,9 +135,9 @@ def test_a_rack_is_lost(cluster, operator):
     text = f"no node of zone zone-2 sends heartbeats: {', '.join(lost)}"
     wait_for(lambda: text in cluster.kvctl("doctor").stdout, what="the finding")
     one = operator()
-    one.sees(text, ".verdict")
-    one.clicks_on(one.page.locator(".verdict").get_by_role("link", name="zone-2"))
-    expect(one.page.locator(".zone").filter(has_text="zone-2").locator(".node.bad, .node.warn")).to_have_count(len(lost))
+    one.sees(text, ".banner")
+    one.clicks_on(one.page.locator(".banner").get_by_role("link", name="zone-2"))
+    expect(one.page.locator("[data-key='zone zone-2']").locator(".zone-node.bad, .zone-node.warn")).to_have_count(len(lost))
     assert text in one.types("doctor").splitlines()[1]
     assert "# not now: no node of its zone sends heartbeats" in cluster.kvctl("runbook", "RK020", "node", holder).stdout
     for name in lost:
@@ -153,8 +153,8 @@ def test_a_setting_of_yesterday_evening(cluster, operator):
     one = operator()
     assert "automatic repair is off" in one.types("doctor")
     assert "repair is off now, was auto" in one.types("story", "--since", "yesterday")
-    one.sees("repair is off now, was auto", ".facts")
-    one.clicks_on(one.page.get_by_role("button", name="Change it back"))
+    one.sees("repair is off now, was auto", "[data-key=changes]")
+    one.clicks_on(one.page.get_by_role("button", name="Revert"))
     one.sees("kvctl config set repair auto", "dialog code.line")
-    one.clicks_on(one.page.get_by_role("button", name="Do it"))
+    one.clicks_on(one.page.get_by_role("button", name="Apply"))
     wait_for(lambda: lost not in [replica["node"] for replica in cluster.group_of("orders")["replicas"]], 60, "the repair")
