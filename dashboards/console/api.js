@@ -37,7 +37,7 @@ async function post(path, body) {
 export async function call(verb, given = {}) {
     // Addresses are typed by hand too, and what is no number would be sent as none.
     const wrong = ['group', 'shard', 'operation'].find((thing) => typeof given[thing] === 'number' && (given[thing] >>> 0 !== given[thing] || !given[thing]));
-    if (wrong) throw new Failure({code: 'invalidRequest', message: `${wrong} is a number from 1 on`});
+    if (wrong) throw new Failure({code: 'invalidRequest', message: `${wrong} must be a positive integer`});
     return post('call', {verb, arguments: given});
 }
 

@@ -52,7 +52,7 @@ function findingRow(finding, address) {
 }
 
 /** @type {(findings: any[], address: Address) => Content} */
-function findingList(findings, address) {
+export function findingList(findings, address) {
     const problems = findings.filter((finding) => finding.severity !== 'notice').length;
     const expanded = Math.max(1, Math.min(EXPANDED_FINDINGS, problems));
     const rows = (from, to) => h('ul', {}, findings.slice(from, to).map((finding) => findingRow(finding, address)));
