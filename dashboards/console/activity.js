@@ -67,7 +67,7 @@ function load({tables, clients}, data, address) {
             h('a', {href: address.to('heat', {...UNSELECTED, table: table.name === DROPPED ? undefined : table.name})}, name(table.name)),
             meter(table.nodesPercent / 100, percent(table.nodesPercent)),
         ]) : empty('No recent requests'),
-        dominant && note('Mostly from client ', h('a', {href: address.to('clients', {client: dominant})}, name(dominant))),
+        tables.length > 0 && note('Share of node time', dominant && ['; mostly for client ', h('a', {href: address.to('clients', {client: dominant})}, name(dominant))]),
         findings.slice(0, ROWS).map((finding) => note(brief(finding.text), ' ', runbook(finding))),
         without(data),
     ];

@@ -64,6 +64,14 @@ export function groupNearby(items, distance) {
     return groups;
 }
 
+/** Round values from zero to at least `peak`. The library's own ticks often leave a small graph with a single label. */
+function valueTicks(peak, isBytes) {
+    const minStep = peak / 5;
+    const decade = 10 ** Math.floor(Math.log10(minStep));
+    const step = isBytes ? 2 ** Math.ceil(Math.log2(minStep)) : decade * [1, 2, 5, 10].find((factor) => decade * factor >= minStep);
+    return Array.from({length: Math.ceil(peak / step) + 1}, (_, index) => index * step);
+}
+
 function timeLabel(date, granularity) {
     return granularity >= Dygraph.Granularity.DAILY ? day(date).slice(5) : clock(date, granularity < Dygraph.Granularity.MINUTELY);
 }
@@ -181,21 +189,19 @@ class TimeGraph extends HTMLElement {
         const style = getComputedStyle(this);
         const color = (variable) => style.getPropertyValue(variable).trim();
         const fontSize = Math.round(parseFloat(style.fontSize) * 0.78);
+        const ticks = valueTicks(Math.max(minScale, peak), isBytes);
         const isFilled = lines.filter((line) => !line.isLimit).length === 1;
         return {
             labels: ['Time', ...lines.map((line) => line.label)],
             series: Object.fromEntries(lines.map((line) => [line.label, {
                 color: color(line.color), fillGraph: isFilled && !line.isLimit, strokePattern: line.isLimit ? [5, 4] : null,
             }])),
-            dateWindow: range, valueRange: [0, Math.max(minScale, peak) * 1.12], yRangePad: 2,
+            dateWindow: range, valueRange: [0, ticks.at(-1) * 1.06], yRangePad: 2,
             strokeWidth: 1.75, pointSize: 2, highlightCircleSize: 0, fillAlpha: 0.1, rightGap: 12,
             gridLineColor: color('--line'), gridLineWidth: 1, axisLineColor: color('--line'), axisLabelFontSize: fontSize,
             axes: {
                 x: {ticker: Dygraph.dateTicker, axisLabelFormatter: timeLabel, drawGrid: false, pixelsPerLabel: fontSize * 6, axisLabelWidth: fontSize * 5},
-                y: {
-                    axisLabelFormatter: (value) => value ? format(Number(value.toPrecision(12))) : '0', labelsKMG2: isBytes,
-                    pixelsPerLabel: fontSize * 2.4, axisLabelWidth: fontSize * 4.6,
-                },
+                y: {ticker: () => ticks.map((value) => ({v: value, label: value ? format(value) : '0'})), axisLabelWidth: fontSize * 4.6},
             },
             // Only dragging with a mouse: the library's touch gestures would block scrolling.
             interactionModel: {mousedown: Dygraph.defaultInteractionModel.mousedown, willDestroyContextMyself: true},

@@ -9,7 +9,7 @@ import {count, duration, moment, present, several} from './words.js';
 
 const MINUTE = 60_000;
 /** In a group of events, the first of these kinds gives the color. */
-const LANES = {'Commands': ['command'], 'Operations': ['operation', 'leaders'], 'Incidents': ['alert', 'finding', 'daemon'], 'Slow requests': ['slow']};
+const LANES = {'Commands': ['command'], 'Operations': ['operation', 'leaders'], 'Health': ['alert', 'finding', 'daemon'], 'Slow requests': ['slow']};
 /** Routers count errors and slow requests in periods of this length, for a day. */
 const PERIOD = 5 * MINUTE;
 const MARKS_PER_LANE = 80;
