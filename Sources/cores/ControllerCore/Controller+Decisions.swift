@@ -28,7 +28,8 @@ extension Controller {
         kind: Decision.Kind = .decision, nodes: [NodeID] = [],
         group: GroupID = .none, groups: [GroupID] = [], operation: OperationID = .none,
         shard: ShardID = .none, table: String? = nil, cause: UInt64 = 0, ago: Nanoseconds = .zero,
-        check: DecisionCheck? = nil, now: Instant, into effects: inout ControllerEffects
+        check: DecisionCheck? = nil, links: EventLinks? = nil, now: Instant,
+        into effects: inout ControllerEffects
     ) {
         let fullText = check?.appended(to: text) ?? text
         effects.append(.decided(fullText))
@@ -44,6 +45,7 @@ extension Controller {
         }
         if level >= .sixth {
             decision.storedEvent = event
+            decision.links = links
             decision.check = check
         } else {
             decision.text = fullText

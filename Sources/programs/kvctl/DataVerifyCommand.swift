@@ -109,7 +109,7 @@ extension DataBackupReport {
             : palette.bad(Quantity.of(findings.count, "finding"))
                 + (result.isRestorable ? "; the newest state can still be restored" : "")
         let problems = findings.map {
-            palette.bad($0.problem.contains($0.name) ? $0.problem : "\($0.name): \($0.problem)")
+            palette.bad("\($0.name): \($0.problem)")
         }
         return (result.tables.isEmpty ? [] : table.lines(palette)) + problems + [
             "\(Quantity.of(result.objects, "object")), \(Quantity.bytes(result.bytes)) read: \(verdict)"

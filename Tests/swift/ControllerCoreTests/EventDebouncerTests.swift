@@ -183,6 +183,30 @@ import Testing
 
     // MARK: Findings and alerts
 
+    private static func about(_ name: String) -> EventLinks {
+        EventLinks(primary: [.init("node", name)])
+    }
+
+    @Test(arguments: [FormatVersion.fifth, .sixth])
+    func theNextControllerDoesNotLogAnOpenFindingAgain(level: FormatVersion) throws {
+        let bench = try Self.bench()
+        bench.controller.rise = FormatUpgrade(level: level)
+        let links = EventLinks(
+            primary: [.init("node", "x")], related: [.init("table", "a"), .init("table", "b")])
+        var finding = ObservedFinding(code: "RK020", text: "x is down for 5 s", links: links)
+        bench.step(.findings([finding]))
+        bench.now = bench.now + .seconds(10)
+        bench.step(.findings([finding]))
+        let logged = try #require(Self.told(bench, .finding).first)
+        #expect(logged.links == (level == .sixth ? links : nil))
+        var next = FindingChanges(bench.store.durable.decisions)
+        finding.text = level == .sixth ? "reworded" : "x is down for 9 s"
+        for seconds: UInt64 in [0, 20, 40] {
+            #expect(next.news(of: [finding], next: 9, now: .origin + .seconds(seconds)) == [])
+            (finding.text, finding.links) = ("reworded again", Self.about("x"))
+        }
+    }
+
     @Test func findingsAreToldOnceTheyHaveLasted() throws {
         let bench = try Self.bench()
         func find(_ seconds: UInt64, _ silence: Int?) {
@@ -192,7 +216,8 @@ import Testing
                     silence.map {
                         [
                             ObservedFinding(
-                                code: "RK020", text: "x is down, no heartbeat for \($0) s")
+                                code: "RK020", text: "x is down, no heartbeat for \($0) s",
+                                links: Self.about("x"))
                         ]
                     }
                         ?? []))
@@ -206,7 +231,7 @@ import Testing
         find(30, 15)
         find(35, 20)
         let found = try #require(Self.told(bench, .finding).first)
-        #expect(found.event == .finding(code: "RK020", message: "x is down, no heartbeat for 5 s"))
+        #expect(found.event == .finding(code: "RK020", message: "x is down, no heartbeat for 15 s"))
         #expect(Self.told(bench, .finding).count == 1, "figures are no news")
         // The next controller knows what was told.
         var next = FindingChanges(bench.store.durable.decisions)
@@ -214,7 +239,7 @@ import Testing
         #expect(next.news(of: [], next: 9, now: later) == [])
         #expect(
             next.news(of: [], next: 9, now: later + .seconds(10)) == [
-                .over(found.event, told: found.number)
+                .over(found.event, found.links, told: found.number)
             ])
         find(40, nil)
         find(51, nil)
@@ -228,7 +253,7 @@ import Testing
     @Test func thousandsOfFindingsAreNotToldOneByOne() {
         var changes = FindingChanges([])
         let all = (0..<1_000).map {
-            ObservedFinding(code: "RK011", text: "group \($0) lacks a replica")
+            ObservedFinding(code: "RK011", text: "lacks a replica", links: Self.about("\($0)"))
         }
         #expect(changes.news(of: all, next: 1, now: .origin) == [])
         #expect(changes.news(of: all, next: 1, now: .origin + .seconds(10)).count == 8)
@@ -239,18 +264,24 @@ import Testing
     func whatIsOverKeepsNothingFromBeingTold(seconds: UInt64) {
         var changes = FindingChanges([])
         var now = Instant.origin
-        func find(_ text: String?, for seconds: UInt64) -> [FindingChanges.News] {
+        func find(_ node: String?, for seconds: UInt64) -> [FindingChanges.News] {
             (0..<seconds / 5).flatMap { _ in
                 now = now + .seconds(5)
-                let findings = text.map { [ObservedFinding(code: "RK020", text: $0)] } ?? []
+                let findings =
+                    node.map {
+                        [ObservedFinding(code: "RK020", text: "down", links: Self.about($0))]
+                    } ?? []
                 return changes.news(of: findings, next: 1, now: now)
             }
         }
         for node in 1...12 {
-            _ = find("node-\(node) is down for 5 s", for: seconds) + find(nil, for: 15)
+            _ = find("node-\(node)", for: seconds) + find(nil, for: 15)
         }
-        for text in ["node-13 is down for 5 s", "node-1 is down for 9 s"] {
-            #expect(find(text, for: 15) == [.found(.finding(code: "RK020", message: text))])
+        for node in ["node-13", "node-1"] {
+            #expect(
+                find(node, for: 15) == [
+                    .found(.finding(code: "RK020", message: "down"), Self.about(node))
+                ])
             _ = find(nil, for: 15)
         }
     }
@@ -287,7 +318,7 @@ import Testing
         send(false)
         #expect(Self.told(bench, .relief).map(\.cause) == [told.number])
         next = AlertChanges(bench.store.durable.decisions)
-        #expect(next.news(of: [again], next: 9) == [.found(told.event)])
+        #expect(next.news(of: [again], next: 9) == [.found(told.event, again.links)])
     }
 
     // MARK: Records

@@ -119,12 +119,12 @@ import Testing
     }
 
     @Test func findingsAndLabelsNameThings() {
-        let named = Named(nodes: ["node-1", "node-2"], tables: ["orders"])
+        let named = LegacyLinks(nodes: ["node-1", "node-2"], tables: ["orders"])
         #expect(
-            named.first(in: "group 2 lacks a replica: not active on node-1, node-2")
+            named.all(in: "group 2 lacks a replica: not active on node-1, node-2").placeholders
                 == ["group": "2", "node": "node-1"])
         #expect(
-            named.first(in: "KVDiskLow (instance node-2, table orders): node-12 is full")
+            named.all(in: "KVDiskLow (instance node-2, table orders): node-12 is full").placeholders
                 == ["node": "node-2", "table": "orders"])
         #expect(named.all(in: "wait: operations 3, 4 and 5 more").map(\.name) == ["3", "4"])
     }

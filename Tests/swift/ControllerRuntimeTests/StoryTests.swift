@@ -139,7 +139,8 @@ import Testing
             inbox.takeAll() == [
                 Alert(
                     name: "KVDiskLow (disk 0, instance n:1)", summary: "disk 0 is full",
-                    isFiring: true)
+                    isFiring: true,
+                    links: EventLinks(primary: [.init("node", "n:1"), .init("disk", "0")]))
             ])
         #expect(inbox.takeAll().isEmpty)
     }

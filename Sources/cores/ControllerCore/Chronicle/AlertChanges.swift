@@ -7,11 +7,13 @@ public struct Alert: Hashable, Sendable {
     public var name: String
     public var summary: String
     public var isFiring: Bool
+    public var links: EventLinks
 
-    public init(name: String, summary: String, isFiring: Bool) {
+    public init(name: String, summary: String, isFiring: Bool, links: EventLinks = EventLinks()) {
         self.name = name
         self.summary = summary
         self.isFiring = isFiring
+        self.links = links
     }
 }
 
@@ -47,9 +49,9 @@ struct AlertChanges: Sendable {
             let event = ClusterEvent.alert(name: name, summary: alert.summary)
             if alert.isFiring, told[name] == nil, told.count < Self.countMax {
                 told[name] = next + UInt64(news.count)
-                news.append(.found(event))
+                news.append(.found(event, alert.links))
             } else if !alert.isFiring, let number = told.removeValue(forKey: name) {
-                news.append(.over(event, told: number))
+                news.append(.over(event, alert.links, told: number))
             }
         }
         return news

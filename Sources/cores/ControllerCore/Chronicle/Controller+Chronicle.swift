@@ -119,11 +119,14 @@ extension Controller {
     ) {
         for one in news {
             switch one {
-            case .found(let event): decide(event, kind: kind, now: now, into: &effects)
-            case .over(let event, let told):
+            case .found(let event, let links):
+                decide(
+                    event.text(at: level), event: event, kind: kind, links: links, now: now,
+                    into: &effects)
+            case .over(let event, let links, let told):
                 decide(
                     "resolved: \(event.text(at: level))", event: .plain(.resolved), kind: .relief,
-                    cause: told, now: now, into: &effects)
+                    cause: told, links: links, now: now, into: &effects)
             }
         }
     }

@@ -1,4 +1,4 @@
-// What wants an operator's eye, told of once it has lasted: what is over in a moment is no news.
+// Logs the start and the end of findings that last.
 
 import KVBase
 
@@ -7,23 +7,31 @@ public struct ObservedFinding: Hashable, Sendable {
     /// `RK020`.
     public var code: String
     public var text: String
+    public var links: EventLinks
 
-    public init(code: String, text: String) {
+    public init(code: String, text: String, links: EventLinks) {
         self.code = code
         self.text = text
+        self.links = links
     }
 }
 
 struct FindingChanges: Sendable {
     enum News: Hashable, Sendable {
-        case found(ClusterEvent)
+        case found(ClusterEvent, EventLinks?)
         /// The finding, and the entry that reported it.
-        case over(ClusterEvent, told: UInt64)
+        case over(ClusterEvent, EventLinks?, told: UInt64)
+    }
+
+    private enum Identity: Hashable, Sendable {
+        case linked(code: String, [EventLinks.Link])
+        /// An earlier controller logged it without links.
+        case legacy(code: String, String)
     }
 
     private struct Known: Sendable {
-        /// Code and text without figures, which change all the time.
-        var words: String
+        var identity: Identity
+        var links: EventLinks?
         var code: String
         var text: String
         /// Whether it is there, and since when that is so.
@@ -52,9 +60,11 @@ struct FindingChanges: Sendable {
         for decision in decisions where decision.kind == .finding && !over.contains(decision.number)
         {
             guard case .finding(let code, let text) = decision.event else { continue }
+            let identity =
+                decision.links.map { Identity.linked(code: code, $0.primary) }
+                ?? Identity.legacy(code: code, LegacyEvents.identity(ofFinding: text))
             var one = Known(
-                words: Refusals.words(of: "\(code) \(text)"), code: code, text: text, since: .origin
-            )
+                identity: identity, links: decision.links, code: code, text: text, since: .origin)
             one.told = decision.number
             known.append(one)
         }
@@ -64,27 +74,41 @@ struct FindingChanges: Sendable {
     /// first of them; the others follow.
     mutating func news(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News] {
         // For look-up only.
-        var places: [String: Int] = [:]
+        var places: [Identity: Int] = [:]
         var counts: [String: (open: Int, all: Int)] = [:]
         for (place, one) in known.enumerated() {
-            places[one.words] = place
+            places[one.identity] = place
             counts[one.code, default: (0, 0)].all += 1
             if one.isThere || one.told != 0 { counts[one.code, default: (0, 0)].open += 1 }
         }
         var found: Set<Int> = []
+        let legacyCodes = Set(known.filter { $0.links == nil }.map(\.code))
         for finding in findings {
             let text = finding.text
-            let words = Refusals.words(of: "\(finding.code) \(text)")
+            let identity = Identity.linked(code: finding.code, finding.links.primary)
+            if places[identity] == nil, legacyCodes.contains(finding.code),
+                let place = places.removeValue(
+                    forKey: .legacy(code: finding.code, LegacyEvents.identity(ofFinding: text)))
+            {
+                known[place].identity = identity
+                known[place].links = finding.links
+                places[identity] = place
+            }
             let (open, all) = counts[finding.code] ?? (0, 0)
-            if let place = places[words] {
-                found.insert(place)
-                // It has come again, with other figures.
-                if !known[place].isThere, known[place].told == 0 { known[place].text = text }
+            if let place = places[identity] {
+                // The resolution repeats what was logged.
+                if found.insert(place).inserted, known[place].told == 0 {
+                    known[place].text = text
+                    known[place].links = finding.links
+                }
             } else if open < Self.countMax, all < Self.rememberedMax {
-                places[words] = known.count
+                places[identity] = known.count
                 counts[finding.code] = (open + 1, all + 1)
                 found.insert(known.count)
-                known.append(Known(words: words, code: finding.code, text: text, since: now))
+                known.append(
+                    Known(
+                        identity: identity, links: finding.links, code: finding.code, text: text,
+                        since: now))
             }
         }
         var news: [News] = []
@@ -101,7 +125,8 @@ struct FindingChanges: Sendable {
             if !isThere { known[place].wasOver = true }
             known[place].pace.told(now)
             let event = ClusterEvent.finding(code: one.code, message: one.text)
-            news.append(isThere ? .found(event) : .over(event, told: one.told))
+            news.append(
+                isThere ? .found(event, one.links) : .over(event, one.links, told: one.told))
         }
         known.removeAll {
             !$0.isThere && $0.told == 0 && (!$0.wasOver || now - $0.since >= Self.memory)

@@ -21,7 +21,7 @@ public struct EventRecord: Hashable, Sendable {
     }
 
     public let type: String
-    public let fields: [Field]
+    public internal(set) var fields: [Field]
 
     init(_ type: String, _ fields: KeyValuePairs<String, Value>) {
         self.type = type

@@ -51,6 +51,9 @@ enum LegacyEvents {
 
     // MARK: Reading
 
+    /// Identifies a finding that was stored without links.
+    static func identity(ofFinding text: String) -> String { Refusals.words(of: text) }
+
     /// The event of an entry that was stored without one.
     static func event(of entry: Decision) -> ClusterEvent? {
         let text = Sentence(entry.text)

@@ -47,6 +47,8 @@ public struct Decision: Hashable, Sendable {
 
     /// From level 6 on.
     var storedEvent: ClusterEvent?
+    /// For findings, alerts and their resolutions, from level 6 on.
+    public internal(set) var links: EventLinks?
 
     /// What happened. For an older entry it is decoded from the text on each access.
     public var event: ClusterEvent { storedEvent ?? LegacyEvents.event(of: self) ?? .plain(.other) }
@@ -88,7 +90,11 @@ public struct Decision: Hashable, Sendable {
         writer.write(list: groups) { writer, group in writer.write(group) }
         writer.write(table)
         writer.write(cause)
-        if let storedEvent { EventRecord(storedEvent).encode(into: &writer) }
+        if let storedEvent {
+            var record = EventRecord(storedEvent)
+            record.fields += links?.fields ?? []
+            record.encode(into: &writer)
+        }
         check?.encode(into: &writer)
     }
 
@@ -114,7 +120,11 @@ public struct Decision: Hashable, Sendable {
         }
         table = try reader.readString()
         cause = try reader.readUInt64()
-        if tag & Self.eventFlag != 0 { storedEvent = try EventRecord(from: &reader).event() }
+        if tag & Self.eventFlag != 0 {
+            let record = try EventRecord(from: &reader)
+            storedEvent = try record.event()
+            links = EventLinks(record)
+        }
         if !reader.isAtEnd { check = try DecisionCheck(from: &reader) }
     }
 }

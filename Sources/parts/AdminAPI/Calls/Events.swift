@@ -130,6 +130,8 @@ public struct StoryEntryView: Codable, Sendable {
     public var text: String
     /// One per step. Controllers up to 0.3 send none.
     public var events: [EventView]
+    /// For a finding, an alert or its resolution, from format version 6.
+    public var subjects: [SubjectView]?
     public var nodes: [String]
     public var groups: [UInt32]
     public var shard: UInt32?

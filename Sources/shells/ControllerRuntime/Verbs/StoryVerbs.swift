@@ -107,7 +107,7 @@ extension ControllerServer {
         guard let controller else { return [] }
         return health.report(self, views(of: controller)).findings
             .filter { !$0.severity.isNotice }.map {
-                ObservedFinding(code: $0.code.rawValue, text: $0.text)
+                ObservedFinding(code: $0.code.rawValue, text: $0.text, links: EventLinks($0))
             }
     }
 }

@@ -60,7 +60,8 @@ final class AlertInbox: Sendable {
         let name = alert.labels["alertname"] ?? "alert"
         return Alert(
             name: plain(labels.isEmpty ? name : "\(name) (\(labels.joined(separator: ", ")))"),
-            summary: plain(alert.annotations?["summary"] ?? ""), isFiring: alert.status == "firing")
+            summary: plain(alert.annotations?["summary"] ?? ""), isFiring: alert.status == "firing",
+            links: EventLinks(alertLabels: alert.labels.mapValues(plain)))
     }
 
     /// One line of text that is not too long.

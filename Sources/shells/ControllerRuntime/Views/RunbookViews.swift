@@ -11,7 +11,10 @@ import ShardCore
 struct AlertState: Sendable {
     typealias Case = RunbookView.Case
 
-    /// By `node`, `table`, `group`, `shard` and `operation`.
+    /// The kinds of subjects that runbook commands have placeholders for.
+    static let placeholderKinds = ["table", "group", "node", "shard", "operation"]
+
+    /// By kind.
     var names: [String: String]
     /// What is found or fires now, as far as it is about these names.
     var cases: [Case]
@@ -19,7 +22,7 @@ struct AlertState: Sendable {
     var present: [[String: String]]
     /// Of an alert: the story has its end.
     var isOver: Bool
-    /// The worst that is found, of whatever kind.
+    /// The first critical finding, with any code.
     var worst: Case?
 }
 
@@ -136,97 +139,79 @@ extension ClusterViews {
     ) -> AlertState {
         let decisions = controller.storedDecisions
         // A page stays with its node when the last step has forgotten it.
-        let named = Named(
+        let legacy = LegacyLinks(
             nodes: Set(controller.nodes.elements.map(\.record.name))
                 .union(forgottenNodes.values),
             tables: Set(controller.tables.elements.map(\.name)))
-        var wanted = named.first(in: String(told.prefix(1_024)))
-        switch subject {
-        case .table(let name)?: wanted["table"] = name
-        case .node(_, let name)?: wanted["node"] = name
-        case .group(let id)?: wanted["group"] = "\(id)"
-        case .shard(let id)?: wanted["shard"] = "\(id)"
-        case .operation(let id)?: wanted["operation"] = "\(id)"
-        case nil: break
+        // A command must not be filled in with a router, or with a node that was never admitted.
+        func known(_ links: [EventLinks.Link]) -> [EventLinks.Link] {
+            links.filter { $0.kind != Subject.Kind.node.rawValue || legacy.nodes.contains($0.name) }
         }
+        func links(of decision: Decision) -> [EventLinks.Link] {
+            known(decision.links?.all ?? legacy.all(in: decision.text))
+        }
+        var wanted = legacy.all(in: String(told.prefix(1_024))).placeholders
+        if let link = subject?.link { wanted[link.kind] = link.name }
         // What else a finding names changes while it lasts.
-        let main = ["table", "group", "node", "shard", "operation"].first { wanted[$0] != nil }
-        func isMeant(_ text: String) -> Bool {
+        let main = AlertState.placeholderKinds.first { wanted[$0] != nil }
+        func isMeant(_ links: [EventLinks.Link]) -> Bool {
             guard let main, let name = wanted[main] else { return true }
-            let all = named.all(in: text).filter { $0.noun == main }
-            return all.isEmpty || all.contains { $0.name == name }
-        }
-        let all = findings.map {
-            AlertState.Case(
-                code: $0.code.rawValue, severity: $0.severity.name, text: $0.text, advice: $0.advice
-            )
+            return links.contains(EventLinks.Link(main, name))
+                || !links.contains { $0.kind == main }
         }
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         let alerts = decisions.filter {
             guard $0.kind == .alert, case .alert(let name, _) = $0.event else { return false }
-            return name.prefix { $0 != " " } == code && isMeant($0.text)
+            return name.prefix { $0 != " " } == code && isMeant(links(of: $0))
         }
-        let cases =
-            all.filter { $0.code == code && isMeant($0.text) }
-            + alerts.reversed().filter { !over.contains($0.number) }.map {
-                AlertState.Case(code: code, text: $0.text)
-            }
-        // Of a finding that is over, the last time that it was told of.
-        let last =
-            cases.first?.text ?? alerts.last?.text
+        var cases: [(view: AlertState.Case, links: [EventLinks.Link])] = []
+        for finding in findings where finding.code.rawValue == code {
+            let subjects = known(EventLinks(finding).all)
+            if isMeant(subjects) { cases.append((AlertState.Case(finding), subjects)) }
+        }
+        for alert in alerts.reversed() where !over.contains(alert.number) {
+            cases.append((AlertState.Case(code: code, text: alert.text), links(of: alert)))
+        }
+        // A finding that is resolved takes its names from its last entry.
+        let logged =
+            alerts.last
             ?? decisions.last {
                 guard $0.kind == .finding, case .finding(code, _) = $0.event else { return false }
-                return isMeant($0.text)
-            }?.text
-        let names = wanted.merging(named.first(in: last ?? "")) { given, _ in given }
+                return isMeant(links(of: $0))
+            }
+        let last = cases.first?.links ?? logged.map(links(of:)) ?? []
+        let names = wanted.merging(last.placeholders) { given, _ in given }
         let isAlert = code.hasPrefix("KV")
         let present = cases.map { one in
-            let all = named.all(in: one.text)
             // Some alerts are about the whole cluster.
-            return names.filter { noun, name in
-                all.contains { $0 == (noun, name) } || isAlert && !all.contains { $0.noun == noun }
+            names.filter { kind, name in
+                one.links.contains(EventLinks.Link(kind, name))
+                    || isAlert && !one.links.contains { $0.kind == kind }
             }
         }
         // Not everybody has Alertmanager tell the controllers.
         let isUnheard = isAlert && alerts.isEmpty
         return AlertState(
-            names: names, cases: cases, present: isUnheard ? [names] : present,
+            names: names, cases: cases.map(\.view), present: isUnheard ? [names] : present,
             isOver: cases.isEmpty && !alerts.isEmpty,
-            worst: all.first { $0.severity == FindingSeverity.critical.name })
+            worst: findings.first { $0.severity == .critical }.map { AlertState.Case($0) })
     }
 }
 
-/// What the words of findings and the labels of alerts name.
-struct Named {
-    let nodes: Set<String>
-    let tables: Set<String>
-
-    func all(in text: String) -> [(noun: String, name: String)] {
-        let words = text.split(separator: " ").map { word -> String in
-            var word = word.drop { $0 == "(" }
-            while let last = word.last, ",:;)".contains(last) { word.removeLast() }
-            return String(word)
-        }
-        var (found, before) = ([(noun: String, name: String)](), "")
-        for word in words {
-            if before == "table", tables.contains(word) {
-                found.append((before, word))
-            } else if UInt32(word) != nil, ["group", "shard", "operation"].contains(before) {
-                found.append((before, word))
-            } else if UInt32(word) != nil, before == "operations" {
-                // More may follow.
-                found.append(("operation", word))
-                continue
-            } else if nodes.contains(word) {
-                found.append(("node", word))
-            }
-            before = word
-        }
-        return found
+extension RunbookView.Case {
+    fileprivate init(_ finding: Finding) {
+        self.init(
+            code: finding.code.rawValue, severity: finding.severity.name, text: finding.text,
+            advice: finding.advice)
     }
+}
 
-    /// The first of each kind.
-    func first(in text: String) -> [String: String] {
-        Dictionary(all(in: text).map { ($0.noun, $0.name) }) { first, _ in first }
+extension [EventLinks.Link] {
+    /// The first name of each kind.
+    var placeholders: [String: String] {
+        let pairs = filter { AlertState.placeholderKinds.contains($0.kind) }.map {
+            ($0.kind, $0.name)
+        }
+        return Dictionary(pairs) { first, _ in first }
     }
 }

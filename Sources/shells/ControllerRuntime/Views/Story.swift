@@ -2,25 +2,26 @@
 
 import AdminAPI
 import ControllerCore
+import HealthCore
 import KVBase
 import ShardCore
 
 /// What `kvctl why` and `kvctl story` are asked about.
 enum EventSubject {
     case table(String)
-    /// `.none`: there is none of this name, or none any more.
+    /// `.none`: neither the cluster nor the log has a node of this name.
     case node(NodeID, String)
     case group(GroupID)
     case shard(ShardID)
     case operation(OperationID)
 
-    /// As sentences name it.
-    var words: String {
+    var link: EventLinks.Link {
         switch self {
-        case .table(let name), .node(_, let name): name
-        case .group(let id): "group \(id)"
-        case .shard(let id): "shard \(id)"
-        case .operation(let id): "operation \(id)"
+        case .table(let name): EventLinks.Link(.table(name))
+        case .node(_, let name): EventLinks.Link(.node(name))
+        case .group(let id): EventLinks.Link(.group(id))
+        case .shard(let id): EventLinks.Link(.shard(id))
+        case .operation(let id): EventLinks.Link(.operation(id))
         }
     }
 
@@ -150,7 +151,8 @@ extension ClusterViews {
         if let name = arguments.node {
             let node = controller.nodes.elements.first { $0.record.name == name }
             return .node(
-                node?.record.id ?? .none,
+                node?.record.id ?? forgottenNodes.filter { $0.value == name }.keys.max()
+                    ?? NodeID.none,
                 try checked(name, of: "node", bytesMax: Limits.daemonNameBytesMax))
         }
         if let id = arguments.group { return .group(GroupID(id)) }
@@ -203,21 +205,22 @@ extension ClusterViews {
 
     func isAbout(_ subject: EventSubject, _ decision: Decision) -> Bool {
         switch subject {
-        // The id of one that was removed is not known any more.
-        case .node(.none, let name):
-            let isOfRemoved = decision.nodes.contains { controller.nodes[$0] == nil }
-            return isOfRemoved && decision.text.mentions(name)
+        case .node(.none, _): return false
         case .node(let id, _): if decision.nodes.contains(id) { return true }
         case .group(let id):
             if decision.group == id || decision.groups.contains(id) { return true }
         case .shard(let id): if decision.shard == id || works(decision, on: id) { return true }
-        case .operation(let id): return decision.operation == id
+        case .operation(let id): if decision.operation == id { return true }
         case .table(let name): if isAbout(table: name, decision) { return true }
         }
         switch decision.kind {
-        case .decision, .leaders: return false
-        // Their records have no more than the words.
-        case .daemon, .finding, .relief, .alert: return decision.text.mentions(subject.words)
+        case .decision, .leaders, .daemon: return false
+        case .finding, .relief, .alert:
+            let link = subject.link
+            let links =
+                decision.links?.all
+                ?? LegacyLinks(nodes: [link.name], tables: [link.name]).all(in: decision.text)
+            return links.contains(link)
         }
     }
 
@@ -279,7 +282,7 @@ extension ClusterViews {
         if entry.operation != .none, texts.count > 2 { texts = [texts[0], texts[texts.count - 1]] }
         let groups = Set(decisions.flatMap { [$0.group] + $0.groups }).filter { $0 != .none }
         let last = decisions.last?.at ?? 0
-        return StoryEntryView(
+        var view = StoryEntryView(
             at: entry.at, until: last > entry.at ? last : nil,
             kind: entry.kind,
             text: texts.joined(separator: "; "), events: decisions.map { EventView($0.event) },
@@ -288,6 +291,10 @@ extension ClusterViews {
             table: decisions.first { !$0.table.isEmpty }?.table,
             operation: entry.operation == .none ? nil : entry.operation.rawValue,
             command: entry.command)
+        view.subjects = decisions.first?.links?.all.map {
+            SubjectView(kind: $0.kind, name: $0.name)
+        }
+        return view
     }
 }
 
