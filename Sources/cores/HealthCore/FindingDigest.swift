@@ -33,8 +33,9 @@ public struct FindingDigest: Hashable, Sendable {
 }
 
 extension HealthReport {
+    /// Without provisional findings, which must not raise alerts.
     public var digests: [FindingDigest] {
-        let byCode = Dictionary(grouping: findings, by: \.code)
+        let byCode = Dictionary(grouping: findings.prefix(isProvisional ? 1 : .max), by: \.code)
         return FindingCode.allCases.compactMap { code in
             byCode[code].map { FindingDigest(code, $0) }
         }

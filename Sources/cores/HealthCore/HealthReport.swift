@@ -24,6 +24,8 @@ public struct HealthReport: Sendable {
     public let summary: String
     /// The cause of the worst problem first.
     public let findings: [Finding]
+    /// All findings but the first may only mean that a daemon has not reported yet.
+    let isProvisional: Bool
 
     private var severity: FindingSeverity { findings.lazy.map(\.severity).max() ?? .notice }
 

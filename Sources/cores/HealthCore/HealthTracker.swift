@@ -34,7 +34,8 @@ public struct HealthTracker: Sendable {
         return HealthReport(
             state: state, since: since,
             summary: reason.map { $0.headline ?? $0.text } ?? "no problems found",
-            findings: dated(entries.map(\.finding), wallClock: wallClock))
+            findings: dated(entries.map(\.finding), wallClock: wallClock),
+            isProvisional: isTakingOver)
     }
 
     private mutating func dated(_ findings: [Finding], wallClock: UInt64) -> [Finding] {

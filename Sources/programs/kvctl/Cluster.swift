@@ -12,6 +12,8 @@ struct Cluster {
     private let knownRouters: [String]
     /// RPC addresses of nodes, for when no controller can be asked.
     let knownNodes: [String]
+    /// By RPC address, as far as they are known without asking.
+    private(set) var controllerNames: [String: String] = [:]
     let timeout: Double
 
     init(_ invocation: Invocation) throws(Failure) {
@@ -26,6 +28,7 @@ struct Cluster {
                     in: invocation.string("identity") ?? file.identity(in: directory)))
             knownRouters = file.routers.map(\.resp)
             knownNodes = file.nodes.map(\.rpc)
+            for controller in file.controllers { controllerNames[controller.rpc] = controller.name }
             return
         }
         let contexts = try Contexts.read()

@@ -20,8 +20,24 @@ extension Command {
     ]
 
     private static func showHealth(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call(API.Status())
-        let keys = ["verdict", "isWhole", "findings", "notices"]
+        let cluster = try Cluster(invocation)
+        let status: APIReply<StatusView>
+        do throws(Failure) {
+            status = try cluster.call(API.Status())
+        } catch {
+            if let outage = ControllerOutage.diagnose(error, in: cluster),
+                let health = outage.health, let summary = outage.summary
+            {
+                let json: JSONValue = [
+                    "health": .string(health), "summary": .string(summary),
+                    "verdict": .string(outage.verdict), "findings": [.string(summary)],
+                    "notices": [],
+                ]
+                print(json, invocation) { _, palette in ["\(palette.state(health)): \(summary)"] }
+            }
+            throw error
+        }
+        let keys = ["health", "summary", "verdict", "isWhole", "findings", "notices"]
         let json = JSONValue.object(status.json.fields.filter { keys.contains($0.key) })
         print(json, invocation) { _, palette in [StatusReport(status.body).verdictLine(palette)] }
         return status.verdict == "healthy" ? .ok : .unhealthy

@@ -9,7 +9,8 @@ enum KeyRedaction {
         "config.json", "metrics.txt", "debug.json", "debug-settings.json",
     ]
     private static let keylessFields: Set<String> = [
-        "acks", "address", "admin", "caller", "cluster", "code", "engine", "form", "group", "kind",
+        "acks", "address", "admin", "caller", "causedBy", "cluster", "code", "engine", "form",
+        "group", "health", "kind",
         "leader", "level", "name", "node", "nodes", "origin", "partitioning", "proven", "replica",
         "resp", "role", "rpc", "runbook", "severity", "stage", "state", "step", "table", "tables",
         "type", "user", "verb", "verdict", "version", "zone",

@@ -1,5 +1,6 @@
 // What `status` can say while no controller acts, or none is named: what the nodes themselves know.
 
+import HealthCore
 import KVBase
 import OperatorClient
 import ShardCore
@@ -30,6 +31,7 @@ struct NodesStatus {
             "group \($0["id"].text) has no leader"
         }
         return [
+            "health": .string(HealthState.unknown.name),
             "verdict": .string(verdict), "findings": .array(findings.map { .string($0) }),
             "cluster": .string(hex(newest.cluster)),
             "revision": .unsigned(newest.mapRevision.rawValue),

@@ -270,8 +270,16 @@ extension Command {
     }
 
     private static func doctor(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let result = try Cluster(invocation).call(API.Doctor())
-        print(result, invocation, OperationReport.findings)
-        return result.verdict == "healthy" ? .ok : .unhealthy
+        let cluster = try Cluster(invocation)
+        do throws(Failure) {
+            let result = try cluster.call(API.Doctor())
+            print(result, invocation, OperationReport.findings)
+            return result.verdict == "healthy" ? .ok : .unhealthy
+        } catch {
+            if let outage = ControllerOutage.diagnose(error, in: cluster) {
+                print(local: outage, invocation, OperationReport.findings)
+            }
+            throw error
+        }
     }
 }

@@ -157,7 +157,9 @@ enum OperationReport {
         let counts = [(findings.count - notices, "finding"), (notices, "notice")]
             .filter { $0.0 > 0 }.map { Quantity.of($0.0, $0.1) }
         var lines = [
-            StatusReport.verdict(examination.verdict, isWhole: examination.isWhole, palette) + ": "
+            StatusReport.state(
+                examination.health, verdict: examination.verdict, isWhole: examination.isWhole,
+                palette) + ": "
                 + (counts.isEmpty ? "nothing to do" : counts.joined(separator: ", "))
         ]
         for finding in findings {
@@ -169,7 +171,12 @@ enum OperationReport {
             lines.append(
                 "\(finding.code) \(colored): \(TextTable.plain(finding.text))")
             lines.append("      \(TextTable.plain(finding.advice))")
-            if !finding.runbook.isEmpty { lines.append("      see \(finding.runbook)") }
+            var notes = finding.runbook.isEmpty ? [] : ["see \(finding.runbook)"]
+            if let since = finding.since, severity != "notice" {
+                notes.append("since \(time(since))")
+            }
+            if let cause = finding.causedBy { notes.append("likely cause: \(cause)") }
+            if !notes.isEmpty { lines.append("      " + notes.joined(separator: "; ")) }
         }
         // On a single machine this is not a finding. Without running nodes it is not known.
         if examination.hasDataBackup == false, examination.verdict == "healthy",

@@ -53,7 +53,9 @@ extension Command {
             let palette = Palette(invocation)
             let report = StatusReport(status.body)
             Terminal.data(report.verdictLine(palette))
-            for notice in report.notices { Terminal.data("notice: " + notice) }
+            for notice in report.notices where notice != status.summary {
+                Terminal.data("notice: " + notice)
+            }
             if let upgrade = status.upgrade.value {
                 Terminal.data("upgrade: \(upgrade); see: kvctl upgrade status")
             }

@@ -1,5 +1,6 @@
 // Formats nodes, groups, shards and tables as text.
 
+import HealthCore
 import OperatorClient
 
 /// The sections of `kvctl status`.
@@ -10,19 +11,36 @@ struct StatusReport {
 
     /// `degraded: group 2 has no leader; node-3 is down`.
     func verdictLine(_ palette: Palette) -> String {
-        Self.verdict(status.verdict, isWhole: status.isWhole, palette) + ": " + facts
+        // Says more than "unknown": the nodes were asked, and they have no controller.
+        let health = status.verdict == "uncontrolled" ? nil : status.health
+        return Self.state(health, verdict: status.verdict, isWhole: status.isWhole, palette) + ": "
+            + facts
     }
 
-    /// Of `status` and of `doctor`.
-    static func verdict(_ verdict: String, isWhole: Bool?, _ palette: Palette) -> String {
-        palette.state(verdict)
+    /// The first word of `status`, `health` and `doctor`. Older controllers send only a verdict.
+    static func state(_ health: String?, verdict: String, isWhole: Bool?, _ palette: Palette)
+        -> String
+    {
+        if let health { return palette.state(health.replacing("_", with: " ")) }
+        return palette.state(verdict)
             + (verdict == "healthy" && isWhole == false ? ", with reduced redundancy" : "")
     }
 
-    /// What the verdict rests on.
+    /// A failed rack causes thousands of findings.
+    private static let factsMax = 12
+
+    /// The reasons for the state.
     var facts: String {
-        let findings = status.findings
-        return findings.isEmpty ? summary : findings.joined(separator: "; ")
+        var facts = status.findings
+        if status.health != HealthState.healthy.name, let reason = status.summary,
+            !facts.contains(reason)
+        {
+            facts.insert(reason, at: 0)
+        }
+        guard !facts.isEmpty else { return summary }
+        return facts.prefix(Self.factsMax).joined(separator: "; ")
+            + (facts.count > Self.factsMax
+                ? "; and \(facts.count - Self.factsMax) more: kvctl doctor" : "")
     }
 
     /// What leaves the verdict as it is.

@@ -152,7 +152,7 @@ struct Palette {
         switch word {
         case "up", "healthy", "active", "leader", "running", "spare", "follower": good(word)
         case "ill", "suspect", "degraded", "draining", "drained", "restoring", "lagging", "learner",
-            "candidate", "starting":
+            "candidate", "starting", "at risk", "unknown":
             warning(word)
         case "down", "unavailable", "uncontrolled", "failed", "unreachable", "died": bad(word)
         default: word

@@ -1,0 +1,54 @@
+// What `doctor` and `health` report when no controller is active.
+
+import HealthCore
+import OperatorClient
+import Threads
+
+enum ControllerOutage {
+    /// The request itself has already used up its timeout.
+    private static let probeSeconds = 1.0
+
+    /// Asks all controllers at once. Nil if `failure` has another cause, or one of them is active after all.
+    static func diagnose(_ failure: Failure, in cluster: Cluster) -> DoctorView? {
+        guard failure.isOfNoController else { return nil }
+        var names = cluster.controllerNames
+        var addresses = cluster.controllers.addresses
+        var answers = probe(addresses, cluster)
+        // A standby knows the names of its peers, and those that the command line omits.
+        let responding = answers.compactMap { $0?.name }
+        let peers = answers.flatMap { $0?.controllers ?? [] }.filter {
+            !responding.contains($0.name)
+        }
+        for peer in peers { names[peer.rpc] = peer.name }
+        let omitted = Set(peers.map(\.rpc)).subtracting(addresses).sorted()
+        addresses += omitted
+        answers += probe(omitted, cluster)
+        guard !answers.contains(where: { $0?.acting == true }) else { return nil }
+
+        let finding = Finding.noActiveController(
+            unreachable: zip(addresses, answers).filter { $0.1 == nil }.map { names[$0.0] ?? $0.0 },
+            standing: answers.compactMap { $0?.name })
+        var view = DoctorView(
+            verdict: "uncontrolled",
+            findings: [
+                DoctorView.Finding(
+                    code: finding.code.rawValue, severity: finding.severity.name,
+                    text: finding.text, advice: finding.advice, runbook: finding.code.runbook,
+                    subjects: finding.subjects.map {
+                        SubjectView(kind: $0.kind.rawValue, name: $0.name)
+                    })
+            ])
+        (view.health, view.summary) = (finding.state.name, finding.text)
+        return view
+    }
+
+    private static func probe(_ addresses: [String], _ cluster: Cluster) -> [ControllersView?] {
+        let (identity, seconds) = (cluster.controllers.identity, min(probeSeconds, cluster.timeout))
+        return inParallel(addresses, atOnce: 16) { (address) -> ControllersView? in
+            let deadline = Deadline(seconds: seconds)
+            return try? ControllerConnection(
+                address: address, identity: identity, deadline: deadline
+            ).call(API.ListControllers(), deadline: deadline).body
+        }
+    }
+}
