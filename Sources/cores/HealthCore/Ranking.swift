@@ -100,7 +100,8 @@ enum Ranking {
                 finding.causedBy = index.map { entries[$0].finding.code }
                 for subject in finding.explainedSubjects {
                     let key = Key(code: code, subject: subject)
-                    candidates[key] = candidates[key] ?? entries.count
+                    // A node replaces its zone as the direct cause of its groups' findings.
+                    if subject != nil || candidates[key] == nil { candidates[key] = entries.count }
                 }
                 causeIndices.append(index)
                 entries.append(
