@@ -1,18 +1,21 @@
 """Hundreds of nodes and some routers in one Python process, around a real controller that has the metadata of `kvsim metadata`.
 
 They hold no records. Nodes report replicas, shards and load as often as real ones, and lead what they are told to; all
-other commands are left undone. Nodes and routers answer `/debug/who` and `/debug/slow` with full pages.
+other commands are left undone. Nodes and routers send telemetry, and answer `/debug/who` and `/debug/slow` with full pages.
 """
 
 import asyncio
 import collections
 import contextlib
+import itertools
 import json
+import math
 import random
 import struct
 import threading
 import time
 
+import fake_telemetry as telemetry
 from conftest import run
 from fake_cluster import HELLO, HIGHEST, STANDING, Reader, blob, frame, sequence
 
@@ -168,9 +171,35 @@ class FakeFleet:
         host, _, port = self.address.rpartition(":")
         reader, writer = await asyncio.open_connection(host, int(port))
         self.writers.append(writer)
-        greeting = struct.pack("<BQII", role, self.cluster, node, 0) + blob(name) + sequence([*map(blob, addresses), blob(self.version)])
+        greeting = struct.pack("<BQII", role, self.cluster, node, 0) + blob(name) + sequence([*map(blob, addresses), blob(self.version),
+                                                                                              blob(telemetry.FEATURE)])
         writer.write(frame(HELLO, greeting, (1, HIGHEST)))
+        self.tasks.append(asyncio.create_task(self.send_telemetry(role, writer)))
         return reader, writer
+
+    def telemetry_fields(self, role, moment):
+        """Load that rises and falls every two minutes."""
+        load = (1 + 0.3 * math.sin(moment / 20)) * random.uniform(0.9, 1.1)
+        requests = load * telemetry.INTERVAL * (4_000 if role == NODE else 40_000)
+        fields = {telemetry.TRAFFIC: telemetry.traffic([int(requests * share) for share in (0.1, 0.3, 0.4, 0.17, 0.02 * load, 0.008, 0.002 * load)]),
+                  telemetry.CPU: telemetry.numbers(load * 1e9), telemetry.MEMORY: telemetry.numbers((4 + load) * (1 << 30 if role == NODE else 1 << 24)),
+                  telemetry.DESCRIPTORS: telemetry.numbers(900, 65_536)}
+        if role == ROUTER:
+            return fields | {telemetry.CONNECTIONS: telemetry.numbers(500, 10_000)}
+        return fields | {telemetry.DISK: telemetry.numbers(324 << 30, 1 << 40), telemetry.COPIED: telemetry.numbers(max(0, load - 1) * 4e6),
+                         telemetry.FOLLOWERS: sequence([blob(random.choice(list(self.nodes))) + telemetry.numbers(load * 20)])}
+
+    async def send_telemetry(self, role, writer):
+        """As a daemon that has run for a day: the first frame has its backlog."""
+        await asyncio.sleep(random.random() * telemetry.INTERVAL)
+        day = 86_400
+        started, reports = time.monotonic() - day, []
+        for uptime in itertools.count(day - (telemetry.BACKLOG - 1) * telemetry.INTERVAL, telemetry.INTERVAL):
+            await asyncio.sleep(started + uptime + 0.01 - time.monotonic())
+            reports.append(telemetry.report(uptime, self.telemetry_fields(role, started + uptime)))
+            if uptime >= day:
+                writer.write(frame(telemetry.TELEMETRY, telemetry.message(time.monotonic() - started, reports)))
+                reports = []
 
     async def serve(self, pages):
         """The address of an admin server with these."""

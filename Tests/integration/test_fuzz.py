@@ -12,6 +12,7 @@ import time
 import pytest
 
 import fake_cluster as wire
+import fake_telemetry as telemetry
 from conftest import is_alive, wait_for
 from drawn_commands import CommandTable, resp
 from test_client_sessions import Session
@@ -118,6 +119,7 @@ def controller_bodies():
     yield wire.UNREACHABLE, struct.pack("<I", 1)
     yield wire.CLIENT_HEAT, wire.blob("cart") + wire.sequence([struct.pack("<IIIQQ", 1, 5, 5, MOST, MOST)])
     yield QUOTA_USAGE, b"\x01" + wire.blob("shop") + struct.pack("<6Q", *[1 << 40] * 6)
+    yield telemetry.TELEMETRY, telemetry.message(2, [telemetry.report(2, {telemetry.TRAFFIC: telemetry.traffic([5, 1])})])
     yield wire.WATCH_MAP, struct.pack("<Q", 0)
     yield wire.WATCH_MAP, struct.pack("<Q", MOST)
     yield wire.TABLE_REQUEST, (
