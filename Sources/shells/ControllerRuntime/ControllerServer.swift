@@ -16,6 +16,7 @@ import ReplicationCore
 import SecurityCore
 import ShardCore
 import SystemdSupport
+import TelemetryCore
 import Trust
 import WireProtocol
 
@@ -54,6 +55,8 @@ final class ControllerServer: LoopService {
     let maps: MapFeed
     let copies: ClusterCopies
     let heat: HeatStore
+    /// Standbys keep it too.
+    var telemetry: ClusterTelemetry
     let desk: ConsoleState
     private let warm: WarmShards
     let transport: RPCTransport
@@ -118,6 +121,9 @@ final class ControllerServer: LoopService {
         keyring = Keyring(credentials, loop: loop, log: log)
         keyring.secure(transport)
         jobs = BackgroundJobs(loop)
+        telemetry = ClusterTelemetry(
+            now: loop.now,
+            wallClock: Timestamp(milliseconds: EventLoop.wallClockNanoseconds() / 1_000_000))
         maps = MapFeed(loop)
         copies = ClusterCopies(loop)
         heat = HeatStore(directory: settings.dataDirectory, loop: loop, log: log)
@@ -504,7 +510,7 @@ final class ControllerServer: LoopService {
             node: home.helloNode, name: settings.core.name,
             // The second is for nodes, which send browsers here.
             addresses: [settings.adminAddress, settings.adminScheme], version: BuildInfo.version,
-            levels: .own(from: rise.admitted))
+            levels: .own(from: rise.admitted), supportsTelemetry: true)
     }
 
     func issueConnection() -> ConnectionID {

@@ -1,10 +1,12 @@
 // One connection to the controller: of a node, a router, or an operator's tool.
 
 import ControllerCore
+import EventLoop
 import KVBase
 import RPC
 import SecurityCore
 import ShardCore
+import TelemetryCore
 import WireProtocol
 
 final class ControllerSession: RPCConnectionDelegate {
@@ -53,6 +55,16 @@ final class ControllerSession: RPCConnectionDelegate {
         server.noteStranger(on: self)
     }
 
+    /// Nil unless the peer is a node or router.
+    var daemonName: DaemonName? {
+        guard let peer = connection.peer else { return nil }
+        return switch peer.role {
+        case .node: .node(peer.name)
+        case .router: .router(peer.name)
+        case .controller, .operatorTool, .joiner: nil
+        }
+    }
+
     /// Programs of the first release would register again, and ask for the map once more.
     var knowsLevels: Bool { connection.peer.map { $0.levels != .first } ?? false }
 
@@ -91,6 +103,13 @@ final class ControllerSession: RPCConnectionDelegate {
             var usage: [QuotaUsage] = []
             while !reader.isAtEnd { usage.append(try QuotaUsage(from: &reader)) }
             server.observe(usage, from: id)
+        case .telemetry:
+            guard let daemonName else {
+                throw DatabaseError(
+                    .malformed, "protocol error: only nodes and routers send telemetry")
+            }
+            let message = try TelemetryMessage(from: &reader)
+            server.telemetry.receive(message, from: daemonName, now: server.loop.now)
         case .watchMap:
             let revision: Revision = try reader.read()
             server.watchMap(self, from: revision, reader.isAtEnd ? .whole : try reader.readEnum())

@@ -1,4 +1,4 @@
-// The handlers of calls about the decision log and the event log.
+// The handlers of calls about the decision log, the event log and the metrics history.
 
 import AdminAPI
 
@@ -8,6 +8,7 @@ extension AdminVerb {
             AdminVerb(API.ListDecisions.self, ControllerServer.listDecisions),
             AdminVerb(API.ListEvents.self, ControllerServer.listEvents),
             AdminVerb(API.CompareState.self, ControllerServer.compareState),
+            AdminVerb(API.MetricSeries.self, ControllerServer.showSeries),
         ]
     }
 }

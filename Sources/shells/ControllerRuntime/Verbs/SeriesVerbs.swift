@@ -1,0 +1,63 @@
+// The handler of `metrics.series`.
+
+import AdminAPI
+import ControllerCore
+import EventLoop
+import KVBase
+import RPC
+import ShardCore
+import TelemetryCore
+import WireProtocol
+
+extension ControllerServer {
+    func showSeries(_ call: APICall<API.MetricSeries>) throws(DatabaseError) {
+        let request = call.request
+        guard request.since ?? 0 <= request.until ?? .max else {
+            throw DatabaseError(.invalidRequest, "since must not be later than until")
+        }
+        let wallClock = EventLoop.wallClockNanoseconds() / 1_000_000
+        let history = telemetry.series(
+            of: try daemon(of: request), since: request.since.map { Timestamp(milliseconds: $0) },
+            until: request.until.map { Timestamp(milliseconds: $0) }, now: loop.now,
+            wallClock: Timestamp(milliseconds: wallClock))
+        var series: [String: [Double?]] = [:]
+        for kind in SeriesKind.allCases {
+            let divisor: Double = kind == .requests || kind == .errors ? 1_000 : 1
+            series["\(kind)"] = history.points.map { $0[kind].map { Double($0) / divisor } }
+        }
+        call.succeed(
+            SeriesView(
+                start: history.start.milliseconds, stepMillis: TelemetrySeries.stepMillis,
+                now: wallClock, series: series))
+    }
+
+    /// Nil for the whole cluster.
+    private func daemon(of request: API.MetricSeries) throws(DatabaseError) -> DaemonName? {
+        guard request.kind == nil || request.node != nil else {
+            throw DatabaseError(.invalidRequest, "kind requires the argument node")
+        }
+        guard let name = request.node else { return nil }
+        let candidates: [DaemonName] =
+            switch request.kind {
+            case nil: [.node(name), .router(name)]
+            case "node": [.node(name)]
+            case "router": [.router(name)]
+            default: throw DatabaseError(.invalidRequest, "kind must be node or router")
+            }
+        guard let daemon = candidates.first(where: hasSeries) else {
+            throw DatabaseError(
+                .refused,
+                "there is no \(request.kind ?? "node or router") named \(name.prefix(100))")
+        }
+        return daemon
+    }
+
+    /// A member that sends no telemetry has empty series, and a former member keeps its history.
+    private func hasSeries(_ daemon: DaemonName) -> Bool {
+        if telemetry.latest(of: daemon, now: loop.now) != nil { return true }
+        return switch daemon.kind {
+        case .node: controller?.nodes.elements.contains { $0.record.name == daemon.name } == true
+        case .router: sessions.values.contains { $0.daemonName == daemon }
+        }
+    }
+}
