@@ -88,11 +88,15 @@ extension NodeStatus {
     /// Slow disks to report: degraded ones, and those that have been slow for `patience` along with
     /// the rest of the cluster.
     public func slowDisks(patience: Nanoseconds) -> [(path: String, isIll: Bool)] {
-        disks.indices.compactMap { index in
-            let isIll = index < diskIllnesses.count && diskIllnesses[index] != nil
-            guard disks[index].state == .slow, isIll || delays.slowTime(ofDisk: index) >= patience
-            else { return nil }
-            return (disks[index].path, isIll)
+        // A process that is being stalled measures slow writes on any disk.
+        guard loopIllness?.isRelative != true else { return [] }
+        return disks.indices.compactMap { index in
+            let illness = index < diskIllnesses.count ? diskIllnesses[index] : nil
+            let isReported =
+                disks[index].state == .slow
+                ? illness != nil || delays.slowTime(ofDisk: index) >= patience
+                : illness?.isFull == false && loopIllness == nil
+            return isReported ? (disks[index].path, illness != nil) : nil
         }
     }
 }
