@@ -6,11 +6,6 @@ import KVBase
 public enum HealthPolicy {
     private static let backupLagCritical = Nanoseconds.seconds(600)
 
-    public static func disk(freeBytes: UInt64, totalBytes: UInt64, isFull: Bool) -> FindingSeverity?
-    {
-        isFull || freeBytes < totalBytes / 20 ? .warning : nil
-    }
-
     public static func probation(isRepeated: Bool) -> FindingSeverity {
         isRepeated ? .warning : .notice
     }

@@ -62,7 +62,7 @@ final class ControllerServer: LoopService {
     let transport: RPCTransport
     let keyring: Keyring
     /// Nil when the metadata is not in etcd.
-    private let certificates: CertificateWatch?
+    let certificates: CertificateWatch?
     /// To the active controller, while this one stands by.
     var clockLink: ClockLink?
     private var listener: RPCServer?

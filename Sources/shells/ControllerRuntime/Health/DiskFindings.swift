@@ -7,6 +7,7 @@ import ShardCore
 
 extension ClusterViews {
     func diskFindings() -> [Finding] {
+        let limits = LimitCheck(percent: HealthThresholds(of: controller).limitPercent)
         var findings: [Finding] = []
         for node in currentNodes {
             var replace: String {
@@ -31,7 +32,7 @@ extension ClusterViews {
             }
             for disk in node.disks {
                 guard
-                    let severity = HealthPolicy.disk(
+                    let severity = limits.disk(
                         freeBytes: disk.freeBytes, totalBytes: disk.totalBytes,
                         isFull: disk.state == .full)
                 else { continue }

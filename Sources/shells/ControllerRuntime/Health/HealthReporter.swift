@@ -11,6 +11,7 @@ final class HealthReporter {
     /// The longest time between two reports.
     static let interval = Nanoseconds.seconds(1)
 
+    let detectors = Detectors()
     private let metrics: HealthMetrics
     private var tracker = HealthTracker()
     private var spareCapacity = SpareCapacityScan()
@@ -20,7 +21,10 @@ final class HealthReporter {
 
     /// Keeps metrics and start times current while nobody asks for a report.
     func refresh(_ server: ControllerServer) {
-        guard server.isActing, let views = try? server.views() else { return }
+        guard server.isActing, let views = try? server.views() else {
+            return detectors.standBy(server)
+        }
+        detectors.observe(server, views)
         _ = report(server, views)
     }
 
@@ -46,6 +50,8 @@ final class HealthReporter {
         var findings = server.ownFindings()
         findings += views.nodeFindings()
         findings += views.diskFindings()
+        findings += views.partitionFindings(sessions: server.sessions)
+        findings += detectors.findings
         findings += views.groupFindings(tables: layout.tables)
         findings += views.repairFindings(unplaceable: spareCapacity.example(controller, now: now))
         findings += views.operationFindings()
@@ -68,6 +74,7 @@ final class HealthReporter {
     }
 
     func standDown() {
+        detectors.standDown()
         tracker = HealthTracker()
         spareCapacity = SpareCapacityScan()
         layouts = CachedCheck()

@@ -8,7 +8,7 @@ import ShardCore
 
 extension ClusterViews {
     func nodeFindings() -> [Finding] {
-        silenceFindings() + degradationFindings() + reachabilityFindings() + timestampFindings()
+        silenceFindings() + degradationFindings() + refusalFindings() + timestampFindings()
             + maintenanceFindings()
     }
 
@@ -68,25 +68,8 @@ extension ClusterViews {
         return findings
     }
 
-    private func reachabilityFindings() -> [Finding] {
-        var findings: [Finding] = []
-        findings += controller.nodes.refused(now: now).map {
-            .refused(.node(shortened($0.name)), $0.reason)
-        }
-        for (node, other) in controller.unreachedNodes(now: now) {
-            let address = try? SocketAddress.parse(node.rpcAddress)
-            findings.append(
-                Finding(
-                    .nodeUnreachable, .warning, about: [.node(node.name)],
-                    related: other.map { [.node($0)] } ?? [],
-                    text: "\(other ?? "a router") cannot reach \(node.name) at \(node.rpcAddress)",
-                    advice: address?.isLoopback == true
-                        ? "that is a loopback address: set listen.rpc = :\(address?.port ?? 0) in the "
-                            + "settings of \(node.name)"
-                        : "check firewalls; if \(node.name) is behind NAT or in a container: set "
-                            + "announce.rpc in its settings"))
-        }
-        return findings
+    private func refusalFindings() -> [Finding] {
+        controller.nodes.refused(now: now).map { .refused(.node(shortened($0.name)), $0.reason) }
     }
 
     private func timestampFindings() -> [Finding] {

@@ -56,6 +56,9 @@ final class CertificateWatch {
         }
     }
 
+    /// Seconds since 1970; 0 for an unreadable file.
+    var latest: [(use: String, seconds: Int64)] { zip(files, expiries.values).map { ($0.use, $1) } }
+
     /// Waits for the reading under way.
     func close() { jobs.close() }
 

@@ -1,0 +1,27 @@
+// The input of the error and latency checks.
+
+import KVBase
+import TelemetryCore
+
+/// What clients saw in the last few seconds, in total and at each router that is reporting.
+public struct ClientTraffic: Sendable {
+    public static let spanMax = Nanoseconds.seconds(5)
+
+    let total: TelemetryWindow
+    private let byRouter: [(name: String, window: TelemetryWindow)]
+
+    /// Covers at most half of `sustain`, so that a single event leaves the window before it could be reported.
+    public init(
+        _ telemetry: ClusterTelemetry, routers: [String], sustain: Nanoseconds, now: Instant
+    ) {
+        let span = min(Self.spanMax, Nanoseconds(sustain.count / 2))
+        total = telemetry.clientWindow(span, now: now) ?? TelemetryWindow()
+        byRouter = routers.compactMap { name in
+            telemetry.window(of: .router(name), span, now: now).map { (name, $0) }
+        }
+    }
+
+    func routers(where isAffected: (TelemetryWindow) -> Bool) -> [Subject] {
+        byRouter.filter { isAffected($0.window) }.map { .router($0.name) }
+    }
+}

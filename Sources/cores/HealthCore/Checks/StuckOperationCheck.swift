@@ -1,0 +1,69 @@
+// RK045: an operation makes no progress.
+
+import KVBase
+
+public struct StuckOperationCheck: Sendable {
+    /// An operation that is neither paused nor only proposed.
+    public struct Operation: Sendable {
+        public enum Activity: Sendable {
+            /// `unreportedBytes`: how much the step may process without showing progress.
+            case working(unreportedBytes: UInt64)
+            /// It may be queued behind operations on the same groups, or behind any if it names no group.
+            case waiting
+        }
+
+        let id: UInt32
+        let parent: UInt32
+        let groups: [GroupID]
+        let activity: Activity
+        /// Any change counts as progress.
+        let progress: [UInt64]
+
+        public init(
+            id: UInt32, parent: UInt32, groups: [GroupID], activity: Activity, progress: [UInt64]
+        ) {
+            self.id = id
+            self.parent = parent
+            self.groups = groups
+            self.activity = activity
+            self.progress = progress
+        }
+
+        fileprivate func waits(for other: Operation) -> Bool {
+            if other.parent == id { return true }
+            guard case .waiting = activity, case .working = other.activity else { return false }
+            return groups.isEmpty || other.groups.contains(where: groups.contains)
+        }
+    }
+
+    /// The slowest rate expected of a step that shows no progress.
+    private static let bytesPerSecondMin: UInt64 = 8 << 20
+
+    /// For look-up only.
+    private var lastProgress: [UInt32: (progress: [UInt64], at: Instant)] = [:]
+
+    public init() {}
+
+    /// Returns the stuck operations. Those that wait for another are left out, so the result names the cause.
+    public mutating func observe(
+        _ operations: [Operation], after limit: Nanoseconds, now: Instant
+    ) -> [(id: UInt32, idle: Nanoseconds)] {
+        let previous = exchange(&lastProgress, with: [:])
+        var stuck: [(id: UInt32, idle: Nanoseconds)] = []
+        for operation in operations {
+            var since = now
+            if let last = previous[operation.id], last.progress == operation.progress,
+                !operations.contains(where: operation.waits)
+            {
+                since = last.at
+            }
+            lastProgress[operation.id] = (operation.progress, since)
+            var allowed = limit
+            if case .working(let bytes) = operation.activity {
+                allowed = limit + .seconds(min(bytes / Self.bytesPerSecondMin, 86_400))
+            }
+            if now - since >= allowed { stuck.append((operation.id, now - since)) }
+        }
+        return stuck
+    }
+}

@@ -1,0 +1,23 @@
+// Keeps brief events from raising a finding, and brief recoveries from clearing it.
+
+import KVBase
+
+struct SustainedCondition: Sendable {
+    /// Longer than the interval of telemetry reports.
+    private static let clearAfter = Nanoseconds.seconds(3)
+
+    private var period: (start: Instant, last: Instant)?
+    /// The latest candidate, once there has been one without interruption for long enough.
+    private(set) var finding: Finding?
+
+    var duration: Nanoseconds { period.map { $0.last - $0.start } ?? .zero }
+
+    mutating func observe(_ candidate: Finding?, sustain: Nanoseconds, now: Instant) {
+        if let candidate {
+            period = (period?.start ?? now, now)
+            if finding != nil || duration >= sustain { finding = candidate }
+        } else if let period, finding == nil || now - period.last >= Self.clearAfter {
+            self = Self()
+        }
+    }
+}

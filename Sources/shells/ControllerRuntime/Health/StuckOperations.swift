@@ -1,0 +1,71 @@
+// Describes operations to `StuckOperationCheck`, and words its results.
+
+import AdminAPI
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+extension ClusterViews {
+    var runningOperations: [StuckOperationCheck.Operation] {
+        let open = openOperations
+        let paused = open.map(\.record).filter(\.isPaused)
+        // A pause holds the parts of an operation, and the operation that waits for a part.
+        let held = Set(paused.map(\.id) + paused.map(\.parent))
+        return open.compactMap { status in
+            let record = status.record
+            guard record.step != .proposed, !held.contains(record.id),
+                !paused.contains(where: { $0.id == record.parent }), let view = operation(record.id)
+            else { return nil }
+            let (activity, groups) = activity(of: record)
+            var progress = [UInt64(record.step.rawValue), record.changedAt]
+            // The figures of a waiting operation change with its groups' sizes.
+            if case .working = activity {
+                progress += [status.reached, status.copied.bytes]
+                if view.bytesTotal == nil || record.kind == .backup {
+                    progress.append(UInt64(view.percent))
+                }
+            }
+            return StuckOperationCheck.Operation(
+                id: record.id.rawValue, parent: record.parent.rawValue, groups: groups,
+                activity: activity, progress: progress)
+        }
+    }
+
+    private func activity(
+        of record: OperationRecord
+    ) -> (StuckOperationCheck.Operation.Activity, [GroupID]) {
+        switch record.kind {
+        case .drain, .replaceNode:
+            return (.waiting, controller.nodes[record.old.node]?.groups ?? [])
+        case .rebalance: return (.waiting, [])
+        case .split, .move, .merge:
+            guard record.step != .forming, let work = record.work else { return (.waiting, []) }
+            return (
+                .working(unreportedBytes: record.step == .verifying ? work.bytes : 0),
+                [work.source, work.target]
+            )
+        case .replaceReplica, .addReplica:
+            return record.step == .creating
+                ? (.waiting, []) : (.working(unreportedBytes: 0), [record.group])
+        case .backupData, .verifyData, .restoreTable, .drill:
+            // Disks digest and upload in parallel, so the fullest one bounds the time.
+            let bytes = controller.nodes.elements.flatMap(\.disks).map(\.dataBytes).max()
+            return (.working(unreportedBytes: bytes ?? 0), [])
+        case .transfer, .backup, .verifyBackup, .restore, .revive, .reconcile, .swapTables:
+            return (.working(unreportedBytes: 0), [record.group])
+        }
+    }
+
+    func stuckFinding(_ id: OperationID, idle: Nanoseconds) -> Finding? {
+        guard let status = controller.storedOperation(id) else { return nil }
+        let record = status.record
+        return Finding(
+            .operationStuck, .risk, about: [.operation(id)], related: subjects(of: record),
+            text:
+                "operation \(id) (\(record.kind.words)) has made no progress for \(idle.count / 1_000_000_000) s"
+                + (status.note.isEmpty ? ", in the step \(record.step.words)" : ": \(status.note)"),
+            advice: "kvctl ops show \(id); remove the cause, or: kvctl ops cancel \(id)",
+            since: wallClock - idle.count / 1_000_000)
+    }
+}
