@@ -50,6 +50,7 @@ public struct Controller: Sendable {
     public internal(set) var security: Security
     var desk = PendingSecurityWork()
     public internal(set) var quotas: Quotas
+    public internal(set) var routers: RouterMembers
     public internal(set) var api: APIState
     var pendingAdmissions: PendingAdmissions
     var log: DecisionLog
@@ -111,6 +112,7 @@ public struct Controller: Sendable {
         security = durable.security
         api = APIState(durable)
         quotas = Quotas(durable.quotas)
+        routers = RouterMembers(durable.routers)
         pendingAdmissions = PendingAdmissions(durable.admissions)
         log = DecisionLog(durable.decisions, durable.auditHead)
         chronicle = EventDebouncer(durable.decisions)
@@ -189,6 +191,7 @@ public struct Controller: Sendable {
         case .commanded(let entry): log.command = entry
         case .findings(let findings): observe(findings, now: now, into: &effects)
         case .alerts(let alerts): observe(alerts, now: now, into: &effects)
+        case .routers(let event): handle(event, now: now, into: &effects)
         case .daemons(let others): observe(others, now: now, into: &effects)
         case .clock(let milliseconds):
             if clock == nil { resumeMaintenances(at: milliseconds, now: now) }

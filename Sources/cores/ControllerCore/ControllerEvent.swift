@@ -70,6 +70,7 @@ public enum ControllerEvent: Sendable {
     case alerts([Alert])
     /// Controllers and routers, and what their programs can do. Once a second.
     case daemons([FormatUpgrade.Daemon])
+    case routers(RouterEvent)
     /// The wall clock in milliseconds since 1970, for records that operators read. Once a second.
     case clock(UInt64)
     /// Answered by `.securityAnswer`, as the next one.

@@ -19,6 +19,9 @@ private struct DrawnValue {
         case .toggle:
             let isOn = random.chance(1, in: 2)
             (text, value) = (isOn ? "on" : "off", isOn ? 1 : 0)
+        case .name:
+            (text, value) = random.pick([("auto", 0), ("prod-1", 1), ("", nil), ("a b", nil)])
+            return
         case .count(let range):
             let number = random.around(range)
             (text, value) = (String(number), range.contains(number) ? number : nil)
@@ -69,6 +72,7 @@ private struct DrawnValue {
                     #expect(value == nil || goTogether.contains(setting), step)
                 } else {
                     model[setting.name] = try setting.write(#require(value, step))
+                    if case .name = setting.form, !isDefault { model[setting.name] = text }
                     wasSet.insert(setting.name)
                 }
                 #expect(values(bench.controller) == model, step)

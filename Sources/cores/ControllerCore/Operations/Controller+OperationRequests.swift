@@ -67,6 +67,7 @@ extension Controller {
                 try setSpare(node, isSpare, request, now: now, into: &effects)
             case .removeNode(let node):
                 try removeNode(node, request, now: now, into: &effects)
+            case .removeRouter(let name): try removeRouter(name, request, now: now, into: &effects)
             case .maintenance(let node, let time):
                 try beginMaintenance(of: node, for: time, request, now: now, into: &effects)
             case .endMaintenance(let node):
@@ -84,7 +85,7 @@ extension Controller {
         }
     }
 
-    func find(node name: String) throws(DatabaseError) -> NodeStatus {
+    public func find(node name: String) throws(DatabaseError) -> NodeStatus {
         guard let node = nodes.elements.first(where: { $0.record.name == name }) else {
             let known = nodes.elements.prefix(20).map(\.record.name).joined(separator: ", ")
             throw DatabaseError(.refused, "there is no node named \(name); there are \(known)")

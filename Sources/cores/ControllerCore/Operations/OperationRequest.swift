@@ -56,6 +56,7 @@ public enum OperationRequest: Hashable, Sendable {
     case setSpare(node: String, Bool)
     /// Forgets a node that holds nothing and does not run.
     case removeNode(String)
+    case removeRouter(String)
     /// Leaders leave the node and repair leaves its replicas alone, for so long at most.
     case maintenance(node: String, for: Nanoseconds)
     case endMaintenance(node: String)
@@ -100,6 +101,7 @@ extension OperationRequest {
         case .setWeight(let node, let weight): "weight \(weight) of \(node)"
         case .setSpare(let node, let isSpare): "\(node) as \(isSpare ? "a spare" : "no spare")"
         case .removeNode(let node): "removal of \(node)"
+        case .removeRouter(let name): "removal of router \(name.prefix(140))"
         case .maintenance(let node, _): "maintenance of \(node)"
         case .endProbation(let node): "the end of the probation of \(node)"
         case .endMaintenance(let node): "the end of the maintenance of \(node)"

@@ -38,6 +38,7 @@
 // api-token/NAME       an `APIToken`
 // idempotency/KEY      an `IdempotencyRecord`
 // quota/KIND/NAME      a `Quota`
+// router/SLOT          a `RouterMember`; SLOT is 4 bytes, big-endian
 
 import KVBase
 import SecurityCore
@@ -79,6 +80,7 @@ enum StoreKey {
     static let idempotencyPrefix = Bytes("idempotency/".utf8)
     static let quotaPrefix = Bytes("quota/".utf8)
     static let probationPrefix = Bytes("probation/".utf8)
+    static let routerPrefix = Bytes("router/".utf8)
 
     static func node(_ id: NodeID) -> Bytes { key(nodePrefix, id.rawValue) }
     static func group(_ id: GroupID) -> Bytes { key(groupPrefix, id.rawValue) }
@@ -97,6 +99,7 @@ enum StoreKey {
     static func weight(_ id: NodeID) -> Bytes { key(weightPrefix, id.rawValue) }
     static func maintenance(_ id: NodeID) -> Bytes { key(maintenancePrefix, id.rawValue) }
     static func probation(_ id: NodeID) -> Bytes { key(probationPrefix, id.rawValue) }
+    static func router(_ slot: UInt32) -> Bytes { key(routerPrefix, slot) }
     static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
     static func audit(_ number: UInt64) -> Bytes { key(auditPrefix, number) }
     static func token(_ number: UInt64) -> Bytes { key(tokenPrefix, number) }
@@ -295,6 +298,7 @@ struct DurableState {
     var apiTokens: [APIToken] = []
     var idempotencyRecords: [IdempotencyRecord] = []
     var quotas: [Quota] = []
+    var routers: [(slot: UInt32, member: RouterMember)] = []
 
     /// Throws `.newer` when a later version wrote them, and `.storageFailed` that names the record when one cannot
     /// be read.
@@ -420,6 +424,8 @@ struct DurableState {
                 try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                     try Quota(from: &reader)
                 })
+        } else if key.starts(with: StoreKey.routerPrefix) {
+            routers.append((StoreKey.number(of: key), try RouterMember(decoding: value)))
         } else if key.starts(with: StoreKey.heldPrefix) {
             held.append(NodeID(StoreKey.number(of: key)))
         } else if key.starts(with: StoreKey.decisionPrefix) {

@@ -7,6 +7,11 @@ extension Controller {
     /// Every setting that can be changed at run time.
     public var configuration: [SettingStatus] { runtime.list }
 
+    /// The setting `cluster.name`, or the start of the cluster id.
+    public var clusterName: String {
+        runtime[.clusterName] == 0 ? String(hex(cluster).prefix(8)) : runtime.text(.clusterName)
+    }
+
     /// How far back the backup of the data is to go.
     public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
 
@@ -28,7 +33,7 @@ extension Controller {
         let name = RuntimeSettingAliases.canonicalName(name)
         let setting = try RuntimeSettings.setting(named: name)
         let text = value == "default" ? nil : value
-        let before = setting.write(configured[setting])
+        let before = configured.text(setting)
         try configured.set(setting, to: text)
         var transaction = MetadataTransaction()
         if let text {
@@ -37,7 +42,7 @@ extension Controller {
         } else {
             transaction.changes.append(.delete(key: StoreKey.setting(name)))
         }
-        let after = setting.write(configured[setting])
+        let after = configured.text(setting)
         if after != before {
             decide(
                 .settingChanged(name: name, from: before, to: after, isDefault: text == nil),

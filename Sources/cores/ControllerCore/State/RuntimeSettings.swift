@@ -3,6 +3,7 @@
 // record has its default, which for some comes from the controller's configuration file.
 
 import KVBase
+import SecurityCore
 
 /// What the controller does without being asked.
 public enum RuleName: String, CaseIterable, Sendable {
@@ -62,6 +63,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         healthSustain, healthErrorsPercent, healthLatencyFactor, healthLatencyMin,
         healthClientPercent, healthClientRate, healthStuckAfter, healthCertificateBefore,
         healthLimitPercent
+    case clusterName, routersRemoveAfter
 
     enum Form: Sendable {
         case mode
@@ -70,6 +72,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case count(ClosedRange<UInt64>)
         case bytes(ClosedRange<UInt64>)
         case duration(ClosedRange<Nanoseconds>)
+        /// 0 for `auto`, 1 for a name, which `RuntimeSettings.text` returns.
+        case name
     }
 
     static let names = allCases.map(\.name).joined(separator: ", ")
@@ -110,6 +114,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .balanceBudget: "balance.budget"
         case .holdAfterCancel: "hold.cancel"
         case .holdAfterTransfer: "hold.transfer"
+        case .clusterName: "cluster.name"
+        case .routersRemoveAfter: "routers.remove.after"
         case .upgradeAfter: "upgrade.after"
         case .upgradeHold: "upgrade.hold"
         case .dataBackupKeep: "data-backup.keep"
@@ -132,6 +138,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         let day = Nanoseconds.seconds(86_400)
         switch self {
         case .repair, .splitHot, .splitLarge, .mergeCold, .rebalance: return .mode
+        case .clusterName: return .name
+        case .routersRemoveAfter: return .duration(.zero...day * 30)
         case .repairLostMax: return .count(1...100)
         case .replacementsMax: return .count(1...64)
         case .replicasMin: return .count(1...5)
@@ -175,6 +183,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitHot, .splitLarge, .rebalance: Self.ordinal(.auto)
         case .mergeCold: Self.ordinal(.propose)
         case .repairAfter: settings.repairAfter.count
+        case .clusterName, .routersRemoveAfter: 0
         case .repairLostMax: 35
         case .replacementsMax: UInt64(settings.replacementsMax)
         case .replicasMin: 5
@@ -227,6 +236,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             "split shards with more bytes than split.bytes; keep groups small enough to be replaced"
         case .mergeCold: "merge nearly idle shards that were created by a split"
         case .rebalance: "balance load and replicas across nodes, and data across groups"
+        case .clusterName: "the name that the console shows; auto is the start of the cluster id"
+        case .routersRemoveAfter:
+            "how long a router is down or stopped before it is removed automatically; 0s for never"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairLostMax:
             "repair pauses when more than this percentage of nodes, zones or disks is lost or "
@@ -307,6 +319,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         switch form {
         case .mode: "off, propose or auto"
         case .toggle: "on or off"
+        case .name: "auto, or up to \(Limits.daemonNameBytesMax) letters, digits and - _ . @ ~"
         case .count(let range): "a number from \(range.lowerBound) to \(range.upperBound)"
         case .bytes(let range):
             "bytes from \(write(range.lowerBound)) to \(write(range.upperBound)), such as 64GiB"
@@ -324,6 +337,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         switch form {
         case .mode: value = RuleMode(rawValue: text).map(Self.ordinal)
         case .toggle: value = text == "on" ? 1 : text == "off" ? 0 : nil
+        case .name: value = text == "auto" ? 0 : Identity.isValidName(text) ? 1 : nil
         case .count(let range): value = UInt64(text).flatMap { range.contains($0) ? $0 : nil }
         case .bytes(let range):
             value = Self.scaled(text, Self.byteUnits).flatMap { range.contains($0) ? $0 : nil }
@@ -349,6 +363,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         switch form {
         case .mode: Self.mode(value).rawValue
         case .toggle: value == 0 ? "off" : "on"
+        case .name: "auto"
         case .count: "\(value)"
         case .bytes: Self.written(value, Self.byteUnits)
         case .duration: Self.written(Nanoseconds(value))
@@ -414,6 +429,8 @@ struct RuntimeSettings: Sendable {
     private let defaults: [UInt64]
     /// In order of `RuntimeSetting.allCases`; nil for the default.
     private var values: [UInt64?]
+    /// For settings of the form `.name` that are set.
+    private var names: [RuntimeSetting: String] = [:]
 
     init(_ settings: ControllerSettings) {
         defaults = RuntimeSetting.allCases.map { $0.defaultValue(settings) }
@@ -436,6 +453,11 @@ struct RuntimeSettings: Sendable {
     /// Nil unless an operator has set it, be it to the default value.
     func explicit(_ setting: RuntimeSetting) -> UInt64? { values[setting.rawValue] }
 
+    /// The value as an operator would write it.
+    func text(_ setting: RuntimeSetting) -> String {
+        names[setting] ?? setting.write(self[setting])
+    }
+
     func mode(_ rule: RuleName) -> RuleMode { RuntimeSetting.mode(self[rule.setting]) }
     func time(_ setting: RuntimeSetting) -> Nanoseconds { Nanoseconds(self[setting]) }
 
@@ -446,6 +468,7 @@ struct RuntimeSettings: Sendable {
         next.values[setting.rawValue] = try text.map { (text) throws(DatabaseError) in
             try setting.parse(text)
         }
+        if case .name = setting.form { next.names[setting] = text }
         // What was just split must be far from being joined again.
         guard next[.mergeBytes] <= next[.splitBytes] / 2 else {
             let (merge, split) = (RuntimeSetting.mergeBytes, RuntimeSetting.splitBytes)
@@ -461,7 +484,7 @@ struct RuntimeSettings: Sendable {
     var list: [SettingStatus] {
         RuntimeSetting.allCases.map { setting in
             SettingStatus(
-                name: setting.name, value: setting.write(self[setting]),
+                name: setting.name, value: text(setting),
                 defaultValue: setting.write(defaults[setting.rawValue]),
                 isDefault: values[setting.rawValue] == nil,
                 meaning: setting.meaning, allowed: setting.allowed)

@@ -1,0 +1,150 @@
+// Which routers belong to the cluster, and which of them are missing.
+
+import KVBase
+
+public enum RouterEvent: Sendable {
+    /// All routers that are connected now. At least twice a second.
+    case connected([ConnectedRouter])
+    /// The router's connection closed after it announced a shutdown.
+    case stopped(RouterIdentity)
+}
+
+/// A router becomes a member by connecting, and stays one until it is removed or replaced.
+public struct RouterMembers: Sendable {
+    static let countMax = 1_000
+    /// A router that reconnects within this time, as after a certificate change, was never down.
+    static let reconnectGrace = Nanoseconds.seconds(2)
+    /// The same for a router that this controller has not seen yet, which may be backing off.
+    static let takeoverGrace = Nanoseconds.seconds(5)
+
+    private struct Entry {
+        /// Its key in the metadata; reused after a removal.
+        let slot: UInt32
+        var member: RouterMember
+        var wasSeen = false
+        /// When this controller first missed it; nil while it is connected.
+        var missingSince: Instant?
+
+        var isConnected: Bool { wasSeen && missingSince == nil }
+    }
+
+    /// Sorted by slot. Identities are unique.
+    private var entries: [Entry]
+    /// Slots whose record in the metadata is out of date.
+    private var unsaved: Set<UInt32> = []
+
+    init(_ stored: [(slot: UInt32, member: RouterMember)]) {
+        entries = stored.map { Entry(slot: $0.slot, member: $0.member) }
+        entries.sort { $0.slot < $1.slot }
+    }
+
+    /// Sorted by identity.
+    public var all: [RouterMember] { entries.map(\.member).sorted { $0.identity < $1.identity } }
+
+    public func count(_ state: RouterMember.State) -> Int {
+        entries.count { $0.member.state == state }
+    }
+
+    /// `wallClock` is in Unix milliseconds.
+    mutating func handle(_ event: RouterEvent, now: Instant, wallClock: UInt64) {
+        switch event {
+        case .connected(let routers): observe(routers, now: now, wallClock: wallClock)
+        case .stopped(let identity):
+            guard let index = entries.firstIndex(where: { $0.member.identity == identity })
+            else { return }
+            entries[index].missingSince = now
+            setState(.stopped, at: index, since: wallClock)
+        }
+    }
+
+    /// Removes the disconnected members of this name.
+    mutating func remove(named name: String) throws(DatabaseError) {
+        guard entries.contains(where: { $0.member.identity.name == name }) else {
+            throw DatabaseError(
+                .refused, "there is no router named \(name.prefix(140)); see: kvctl routers")
+        }
+        guard !remove(where: { $0.member.identity.name == name && !$0.isConnected }).isEmpty else {
+            throw DatabaseError(.refused, "router \(name) is running: stop it first")
+        }
+    }
+
+    /// Removes and returns members that this controller has missed for `time`. Zero means never.
+    /// Nothing expires while no router is connected, so that an outage stays visible.
+    mutating func expire(after time: Nanoseconds, now: Instant) -> [RouterMember] {
+        guard time > .zero, entries.contains(where: \.isConnected) else { return [] }
+        return remove { $0.member.state != .up && now - ($0.missingSince ?? now) >= time }
+    }
+
+    /// The changes that bring the metadata up to date. None below format version 6, whose
+    /// controllers reject these records; they are stored once the upgrade is finalized.
+    mutating func takeChanges(at level: FormatVersion) -> MetadataTransaction {
+        var transaction = MetadataTransaction()
+        guard level >= .sixth, !unsaved.isEmpty else { return transaction }
+        for entry in entries where unsaved.remove(entry.slot) != nil {
+            transaction.put(StoreKey.router(entry.slot)) { entry.member.encode(into: &$0) }
+        }
+        transaction.changes += unsaved.sorted().map { .delete(key: StoreKey.router($0)) }
+        unsaved = []
+        return transaction
+    }
+
+    private mutating func observe(_ routers: [ConnectedRouter], now: Instant, wallClock: UInt64) {
+        var versions = Dictionary(routers.map { ($0.identity, $0.version) }) { max($0, $1) }
+        for index in entries.indices {
+            let entry = entries[index]
+            if let version = versions.removeValue(forKey: entry.member.identity) {
+                entries[index].wasSeen = true
+                entries[index].missingSince = nil
+                entries[index].member.version = version
+                if version != entry.member.version { unsaved.insert(entry.slot) }
+                setState(.up, at: index, since: wallClock)
+            } else {
+                let since = entry.missingSince ?? now
+                entries[index].missingSince = since
+                let grace = entry.wasSeen ? Self.reconnectGrace : Self.takeoverGrace
+                guard entry.member.state == .up, now - since >= grace else { continue }
+                let millis = (now - since).count / 1_000_000
+                setState(.down, at: index, since: wallClock - min(millis, wallClock))
+            }
+        }
+        for (identity, version) in versions.sorted(by: { $0.key < $1.key }) {
+            admit(RouterMember(identity: identity, version: version, state: .up, since: wallClock))
+        }
+    }
+
+    private mutating func admit(_ member: RouterMember) {
+        if let slot = slot(replacedBy: member.identity) { _ = remove { $0.slot == slot } }
+        guard entries.count < Self.countMax else { return }
+        let free = entries.indices.first { entries[$0].slot != UInt32($0) } ?? entries.count
+        entries.insert(Entry(slot: UInt32(free), member: member, wasSeen: true), at: free)
+        unsaved.insert(UInt32(free))
+    }
+
+    /// The missing member that a new router replaces: itself before an address change or a
+    /// rename, or else any if the list is full. Stopped members go first, then the oldest.
+    private func slot(replacedBy identity: RouterIdentity) -> UInt32? {
+        func rank(_ entry: Entry) -> (Int, UInt64, UInt32) {
+            (entry.member.state == .stopped ? 0 : 1, entry.member.since, entry.slot)
+        }
+        func first(where matches: (RouterIdentity) -> Bool) -> UInt32? {
+            entries.lazy.filter { !$0.isConnected }.sorted { rank($0) < rank($1) }
+                .first { matches($0.member.identity) }?.slot
+        }
+        return first { $0.name == identity.name } ?? first(where: identity.hasAddresses)
+            ?? first { _ in entries.count >= Self.countMax }
+    }
+
+    private mutating func setState(_ state: RouterMember.State, at index: Int, since: UInt64) {
+        guard entries[index].member.state != state else { return }
+        entries[index].member.state = state
+        entries[index].member.since = since
+        unsaved.insert(entries[index].slot)
+    }
+
+    private mutating func remove(where matches: (Entry) -> Bool) -> [RouterMember] {
+        let removed = entries.filter(matches)
+        entries.removeAll(where: matches)
+        unsaved.formUnion(removed.map(\.slot))
+        return removed.map(\.member)
+    }
+}
