@@ -9,6 +9,7 @@ enum Aliases {
         "group revive": "group unsafe-recover",
         "groups": "group list",
         "nodes": "node list",
+        "routers": "router list",
         "security open": "security disable",
         "story": "events",
         "transfer": "group transfer-leader",

@@ -39,6 +39,7 @@ struct Positional {
         case table
         /// A daemon of a local playground.
         case daemon
+        case router
         case controller
         case node
         case group

@@ -47,6 +47,7 @@ enum Completion {
         case .table: return live(API.ListTables()) { $0.tables.map(\.name) }
         case .controller: return live(API.ListControllers()) { $0.controllers.map(\.name) }
         case .node: return live(API.ListNodes()) { $0.nodes.map(\.name) }
+        case .router: return live(API.Status()) { ($0.routerMembers ?? []).map(\.name) }
         case .group: return live(API.ListGroups()) { $0.groups.map { "\($0.id)" } }
         case .shard: return live(API.ListShards()) { $0.shards.map { "\($0.id)" } }
         case .operation: return live(API.ListOperations()) { $0.operations.map { "\($0.id)" } }

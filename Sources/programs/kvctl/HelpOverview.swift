@@ -25,7 +25,7 @@ extension HelpText {
           import, export, keys*    load or dump tables (CSV, JSON Lines); dump or restore Redis keys
 
         Cluster management:
-          node*                    describe, drain, decommission and remove nodes; maintenance
+          node*, router*           describe, drain, maintain and decommission nodes; remove routers
           move, merge, rebalance   move or merge shards; balance replicas and load
           group*, replica*         transfer leadership, add replicas, recover from quorum loss
           ops*, apply              watch, pause, cancel or undo operations; run a saved plan

@@ -1,4 +1,4 @@
-// `health`, `routers`, `node describe`: single parts of the cluster's status.
+// `health`, `node describe`: single parts of the cluster's status.
 
 import AdminAPI
 import OperatorClient
@@ -9,9 +9,6 @@ extension Command {
             path: ["health"], summary: "show cluster health in one line",
             details: "Exits 5 unless the cluster is healthy. For remedies, run: kvctl doctor",
             examples: ["health --dir /tmp/rk", "health --dir /tmp/rk -o json"], run: showHealth),
-        Command(
-            path: ["routers"], summary: "list routers with their client and admin addresses",
-            examples: ["routers --dir /tmp/rk"], run: listRouters),
         Command(
             path: ["node", "describe"],
             summary: "show a node's state, disks, replicas and running operations",
@@ -41,13 +38,6 @@ extension Command {
         let json = JSONValue.object(status.json.fields.filter { keys.contains($0.key) })
         print(json, invocation) { _, palette in [StatusReport(status.body).verdictLine(palette)] }
         return status.verdict == "healthy" ? .ok : .unhealthy
-    }
-
-    private static func listRouters(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call(API.Status())
-        let json: JSONValue = ["routers": status.json["routers"]]
-        print(json, invocation) { _, palette in StatusReport(status.body).routers(palette) }
-        return .ok
     }
 
     private static func describeNode(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -80,9 +80,21 @@ struct StatusReport {
     }
 
     func routers(_ palette: Palette) -> [String] {
-        var table = TextTable([.text("ROUTER"), .text("REDIS PROTOCOL"), .text("ADMIN")])
-        for router in status.routers {
-            table.add([router.name, router.resp, router.admin])
+        var table = TextTable([
+            .text("ROUTER"), .text("REDIS PROTOCOL"), .text("ADMIN"), .text("STATE"),
+            .text("SINCE"), .text("VERSION"),
+        ])
+        guard let members = status.routerMembers else {
+            for router in status.routers {
+                table.add([router.name, router.resp, router.admin, palette.state("up"), "-", "-"])
+            }
+            return table.lines(palette)
+        }
+        for router in members {
+            table.add([
+                router.name, router.resp, router.admin, palette.state(router.state),
+                OperationReport.time(router.since), router.version.isEmpty ? "-" : router.version,
+            ])
         }
         return table.lines(palette)
     }

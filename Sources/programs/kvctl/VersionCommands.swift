@@ -9,7 +9,8 @@ extension Command {
     static let all = declared.flatMap(Aliases.expand)
 
     private static let declared: [Command] = [
-        statusCommands, inspectionCommands, waitCommands, controllerCommands, backupCommands,
+        statusCommands, inspectionCommands, routerCommands, waitCommands, controllerCommands,
+        backupCommands,
         dataBackupCommands, restoreCommands, metadataCommands, upgradeCommands, loadCommands,
         whoCommands, heatCommands, shardCommands, operationCommands, storyCommands, whatIfCommands,
         [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,

@@ -23,6 +23,11 @@ struct DaemonVersions {
     /// How far a new cluster has come in this controller's copy, and since when.
     var founding = (rise: FormatUpgrade(), since: Instant.origin)
 
+    /// A router that is connected returns with the next `note`.
+    mutating func forget(router name: String) {
+        routers = routers.filter { $0.value.hello.name != name }
+    }
+
     /// `connected` routers are there now; the others are remembered for `wait`, or until one of their name is
     /// there: it took the place of one that was at another address.
     mutating func note(_ connected: [Hello], keeping wait: Nanoseconds, now: Instant) {

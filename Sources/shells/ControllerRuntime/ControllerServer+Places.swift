@@ -1,6 +1,7 @@
 // Where daemons are on the network, as this controller sees them, and what others are told of it.
 
 import ControllerCore
+import EventLoop
 import KVBase
 import RPC
 import ShardCore
@@ -51,12 +52,32 @@ extension ControllerServer {
     }
 
     /// The routers that are connected to this controller, with addresses for everybody.
-    var routers: [Hello] {
-        sessions.values.compactMap { session in
-            guard var router = session.connection.peer, router.role == .router else { return nil }
-            let host = sighting(of: session.connection).host ?? "127.0.0.1"
-            router.addresses = router.addresses.map { SocketAddress.text($0, reachedAt: host) }
-            return router
-        }
+    var routers: [Hello] { sessions.values.compactMap(router(on:)) }
+
+    /// Nil unless the peer is a router.
+    func router(on session: ControllerSession) -> Hello? {
+        guard var router = session.connection.peer, router.role == .router else { return nil }
+        let host = sighting(of: session.connection).host ?? "127.0.0.1"
+        router.addresses = router.addresses.map { SocketAddress.text($0, reachedAt: host) }
+        return router
+    }
+
+    /// Tells the core which routers are connected and responsive.
+    func observeRouters() {
+        guard controller?.isActing == true else { return }
+        let now = loop.now
+        let routers = sessions.values.filter { !$0.isSilent(now: now) }.compactMap(router(on:))
+        step(
+            .routers(
+                .connected(routers.map { ConnectedRouter(RouterIdentity($0), version: $0.version) })
+            ))
+    }
+}
+
+extension RouterIdentity {
+    init(_ hello: Hello) {
+        self.init(
+            name: hello.name, resp: hello.addresses.first ?? "",
+            admin: hello.addresses.dropFirst().first ?? "")
     }
 }

@@ -82,7 +82,6 @@ final class ControllerServer: LoopService {
     var look = ObservedSecurity()
     var quotaFeed = QuotaFeed()
     let health: HealthReporter
-    var routerTargets = TargetMemory()
     var controllerTargets = TargetMemory()
     var ownSeal = RootSecretKeys()
     let passwords: PasswordQueue
@@ -406,6 +405,7 @@ final class ControllerServer: LoopService {
             if let state = controller?.security.state, state.number > 0 { tell(state) }
             // Before routers that were waiting get their first map.
             sendQuotaShares()
+            observeRouters()
             startBackup()
             sayNotMoved()
         case .standBy(let holder):
@@ -473,6 +473,7 @@ final class ControllerServer: LoopService {
         metrics.connections.set(Int64(sessions.count))
         compareClocks()
         checkFormatVersions()
+        observeRouters()
         lookAtSecurity()
         sendQuotaShares()
         keepHeat()
@@ -530,5 +531,8 @@ final class ControllerServer: LoopService {
         dataBackup?.keyReads.end(session.id)
         quotaFeed.remove(session.id)
         step(.connectionClosed(session.id))
+        if session.isStopping, let router = router(on: session) {
+            step(.routers(.stopped(RouterIdentity(router))))
+        }
     }
 }

@@ -37,6 +37,10 @@ final class ControllerSession: RPCConnectionDelegate {
     private var member: ReplicaID?
     /// What the node on this connection said of itself last.
     private(set) var registration: NodeRegistration?
+    /// When telemetry last arrived; nil for a peer that sends none.
+    private var reportedAt: Instant?
+    /// The peer has announced a clean shutdown.
+    private(set) var isStopping = false
 
     init(id: ConnectionID, connection: RPCConnection, server: ControllerServer) {
         self.id = id
@@ -51,7 +55,10 @@ final class ControllerSession: RPCConnectionDelegate {
             tell(controller.security.state)
         }
         // Before the map, so that a new router enforces quotas from its first command.
-        if connection.peer?.role == .router { server.sendQuotaShares() }
+        if connection.peer?.role == .router {
+            server.sendQuotaShares()
+            server.observeRouters()
+        }
         server.noteStranger(on: self)
     }
 
@@ -63,6 +70,11 @@ final class ControllerSession: RPCConnectionDelegate {
         case .router: .router(peer.name)
         case .controller, .operatorTool, .joiner: nil
         }
+    }
+
+    /// A frozen process keeps its connection, but stops reporting.
+    func isSilent(now: Instant) -> Bool {
+        reportedAt.map { now - $0 > DaemonSample.staleAfter } ?? false
     }
 
     /// Programs of the first release would register again, and ask for the map once more.
@@ -110,6 +122,8 @@ final class ControllerSession: RPCConnectionDelegate {
                     .malformed, "protocol error: only nodes and routers send telemetry")
             }
             let message = try TelemetryMessage(from: &reader)
+            reportedAt = server.loop.now
+            if message.reports.last?.isStopping == true { isStopping = true }
             server.telemetry.receive(message, from: daemonName, now: server.loop.now)
         case .watchMap:
             let revision: Revision = try reader.read()

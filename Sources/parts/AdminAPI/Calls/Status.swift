@@ -24,6 +24,11 @@ extension API {
         public typealias Response = GroupsView
         public static let endpoint = Endpoint("groups", .viewer, .reads, "List replication groups")
 
+        /// Only groups with a replica on this node.
+        public var node: String?
+        /// Only groups with a shard of this table.
+        public var table: String?
+
         public init() {}
     }
 
@@ -49,7 +54,10 @@ public struct StatusView: Codable, Sendable {
     public var nodes: [NodeView]
     public var groups: [GroupView]
     public var tables: Int
+    /// The routers that are connected.
     public var routers: [RouterView]
+    /// Also those that are down or stopped. Absent in 0.3.
+    public var routerMembers: [RouterMemberView]?
     public var verdict: String
     /// As in `DoctorView`.
     public var isWhole: Bool?

@@ -7,6 +7,16 @@ extension API {
         public typealias Response = TablesView
         public static let endpoint = Endpoint("tables", .viewer, .reads, "List tables")
 
+        /// Only the table with this name.
+        public var name: String?
+        /// Only tables whose name contains this, ignoring case.
+        public var search: String?
+        /// `name`, or in descending order `bytes`, `requests` or `shards`. By default, oldest first.
+        public var sort: String?
+        /// Entries to skip, and the most to return; all by default.
+        public var offset: Int?
+        public var limit: Int?
+
         public init() {}
     }
 
@@ -16,6 +26,11 @@ extension API {
             "shards", .viewer, .reads, "List the shards of one table or of all tables")
 
         public var table: String?
+        /// `key` (the default), or in descending order `bytes` or `requests`.
+        public var sort: String?
+        /// Entries to skip, and the most to return; all by default.
+        public var offset: Int?
+        public var limit: Int?
 
         public init(table: String? = nil) {
             self.table = table
@@ -119,9 +134,12 @@ extension API {
 
 public struct TablesView: Codable, Sendable {
     public var tables: [TableView]
+    /// The number of matches before `offset` and `limit`. Absent in 0.3.
+    public var total: Int?
 
-    public init(tables: [TableView]) {
+    public init(tables: [TableView], total: Int? = nil) {
         self.tables = tables
+        self.total = total
     }
 }
 
@@ -232,9 +250,12 @@ public enum TableShards: Codable, Sendable {
 
 public struct ShardsView: Codable, Sendable {
     public var shards: [ShardView]
+    /// The number of matches before `offset` and `limit`. Absent in 0.3.
+    public var total: Int?
 
-    public init(shards: [ShardView]) {
+    public init(shards: [ShardView], total: Int? = nil) {
         self.shards = shards
+        self.total = total
     }
 }
 

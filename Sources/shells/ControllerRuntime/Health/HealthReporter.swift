@@ -49,6 +49,11 @@ final class HealthReporter {
         }
         var findings = server.ownFindings()
         findings += views.nodeFindings()
+        findings +=
+            RouterFindings(
+                members: controller.routers.all, hasConnection: !server.routers.isEmpty,
+                controllerAddress: server.ownAddress
+            ).findings
         findings += views.diskFindings()
         findings += views.partitionFindings(sessions: server.sessions)
         findings += detectors.findings

@@ -10,7 +10,7 @@ import Trust
 extension ControllerServer {
     func ownFindings() -> [Finding] {
         [
-            routerFinding(), backupFinding(), dataBackupFinding(), dataBackupGapFinding(),
+            backupFinding(), dataBackupFinding(), dataBackupGapFinding(),
             stalenessFinding(), clusterBindingFinding(),
         ].compactMap(\.self)
             + (controller.map { views(of: $0).securityFindings(canSign: signer != nil) } ?? [])
@@ -39,14 +39,5 @@ extension ControllerServer {
                 // A backup that only some daemons have is reported as RK064 or RK065.
                 hasDataBackup: dataBackup != nil || controller.hasDataBackup)
         }
-    }
-
-    private func routerFinding() -> Finding? {
-        guard routers.isEmpty else { return nil }
-        return Finding(
-            .noRouter, .critical,
-            text: "no router is connected: clients cannot reach the cluster",
-            advice: "start one: systemctl start kvrouter; if one runs, see whether its controllers "
-                + "setting names \(ownAddress)")
     }
 }

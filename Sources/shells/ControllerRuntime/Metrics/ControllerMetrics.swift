@@ -36,6 +36,7 @@ struct ControllerMetrics: Sendable {
     private let owners: OwnerMetrics
     private let balance: BalanceMetrics
     private let nodes: [Gauge]
+    private let routers: [Gauge]
     private let maintenances = Samples()
     private let probations = Samples()
     private let shards: [Gauge]
@@ -112,6 +113,11 @@ struct ControllerMetrics: Sendable {
             registry.gauge(
                 "kvcontroller_nodes", "Nodes by state.", MetricLabel("state", $0), shownBy: acting)
         }
+        routers = RouterMember.State.allCases.map {
+            registry.gauge(
+                "kvcontroller_router_members", "Registered routers by state.",
+                MetricLabel("state", "\($0)"), shownBy: acting)
+        }
         let probations = probations
         registry.collector(
             "kvcontroller_node_probation", .gauge, "1 for a node on probation, else 0."
@@ -157,6 +163,9 @@ struct ControllerMetrics: Sendable {
             if let index = Self.nodeStates.firstIndex(of: node.stateName) { nodeCounts[index] += 1 }
         }
         for (gauge, count) in zip(nodes, nodeCounts) { gauge.set(count) }
+        for (gauge, state) in zip(routers, RouterMember.State.allCases) {
+            gauge.set(Int64(controller.routers.count(state)))
+        }
         let maintained = controller.nodes.elements.map { node in
             MetricSample(
                 labels: [MetricLabel("node", node.record.name)], value: node.isInMaintenance ? 1 : 0

@@ -18,17 +18,16 @@ extension ControllerServer {
             mapRevision: views.controller.mapRevision.rawValue, nodes: views.nodes(),
             groups: views.groups(),
             tables: views.controller.tables.elements.count { $0.state == .active },
-            routers: routers.map { router in
-                RouterView(
-                    name: router.name, resp: router.addresses.first ?? "",
-                    admin: router.addresses.count > 1 ? router.addresses[1] : "")
-            }.sorted { ($0.name, $0.resp) < ($1.name, $1.resp) },
+            routers: routers.map(RouterIdentity.init).sorted().map {
+                RouterView(name: $0.name, resp: $0.resp, admin: $0.admin)
+            },
             verdict: doctor.statusVerdict,
             isWhole: views.isFullyReplicated,
             findings: findings.map(\.text),
             notices: doctor.findings.filter { !$0.severity.affectsStatus }.map(\.text),
             upgrade: Nullable(views.upgradeNews))
         (view.health, view.summary) = (doctor.state.name, doctor.summary)
+        view.routerMembers = views.routerMembers()
         call.succeed(view)
     }
 
@@ -50,19 +49,40 @@ extension ControllerServer {
         call.succeed(view)
     }
 
+    func showOverview(_ call: APICall<API.Overview>) throws(DatabaseError) {
+        let overview = ClusterOverview(
+            views: try views(), telemetry: telemetry, controllers: controllerViews(),
+            metadataBackup: backup?.service.status,
+            hasBackupHoles: dataBackup?.summary?.holes.contains { $0.known.time > 0 } ?? false)
+        call.succeed(overview.view)
+    }
+
+    func removeRouter(_ call: APICall<API.RemoveRouter>) throws(DatabaseError) {
+        observeRouters()
+        let name = call.request.name
+        // Otherwise it would hold back an upgrade, and stay a scrape target until that is finalized.
+        if try views().controller.routers.all.contains(where: { $0.identity.name == name }) {
+            levels.forget(router: name)
+        }
+        submit(.removeRouter(name), call)
+    }
+
     func listNodes(_ call: APICall<API.ListNodes>) throws(DatabaseError) {
         call.succeed(NodesView(nodes: try views().nodes()))
     }
 
     func listGroups(_ call: APICall<API.ListGroups>) throws(DatabaseError) {
-        call.succeed(GroupsView(groups: try views().groups()))
+        let views = try views()
+        var table: Table?
+        if let name = call.request.table { table = try find(name, views.controller) }
+        call.succeed(GroupsView(groups: try views.groups(on: call.request.node, of: table)))
     }
 
     func listShards(_ call: APICall<API.ListShards>) throws(DatabaseError) {
         let views = try views()
         var table: Table?
         if let name = call.request.table { table = try find(name, views.controller) }
-        call.succeed(ShardsView(shards: views.shards(of: table)))
+        call.succeed(try views.list(call.request, of: table))
     }
 
     func showLoad(_ call: APICall<API.Top>) throws(DatabaseError) {
@@ -72,7 +92,9 @@ extension ControllerServer {
     // MARK: Tables
 
     func listTables(_ call: APICall<API.ListTables>) throws(DatabaseError) {
-        call.succeed(TablesView(tables: try views().tables()))
+        let views = try views()
+        if let name = call.request.name { _ = try find(name, views.controller) }
+        call.succeed(try views.list(call.request))
     }
 
     func describeTable(_ call: APICall<API.DescribeTable>) throws(DatabaseError) {

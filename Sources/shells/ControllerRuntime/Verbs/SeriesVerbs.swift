@@ -57,7 +57,7 @@ extension ControllerServer {
         if telemetry.latest(of: daemon, now: loop.now) != nil { return true }
         return switch daemon.kind {
         case .node: controller?.nodes.elements.contains { $0.record.name == daemon.name } == true
-        case .router: sessions.values.contains { $0.daemonName == daemon }
+        case .router: controller?.routers.all.contains { $0.identity.name == daemon.name } == true
         }
     }
 }

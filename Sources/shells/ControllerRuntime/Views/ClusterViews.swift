@@ -97,14 +97,27 @@ struct ClusterViews {
         ]
     }
 
+    func routerMembers() -> [RouterMemberView] {
+        controller.routers.all.map {
+            RouterMemberView(
+                name: $0.identity.name, resp: $0.identity.resp, admin: $0.identity.admin,
+                state: "\($0.state)", version: $0.version, since: $0.since)
+        }
+    }
+
+    func shards(of table: Table? = nil) -> [ShardView] { views(of: orderedShards(of: table)) }
+
     /// In order of tables and keys.
-    func shards(of table: Table? = nil) -> [ShardView] {
+    func orderedShards(of table: Table?) -> [Shard] {
         let chosen = controller.shards.elements.filter { table == nil || $0.table == table?.id }
-        let ordered = chosen.sorted { left, right in
+        return chosen.sorted { left, right in
             left.table == right.table
                 ? compareBytes(left.range.start, right.range.start) < 0 : left.table < right.table
         }
-        return ordered.compactMap { shard in
+    }
+
+    func views(of shards: some Sequence<Shard>) -> [ShardView] {
+        shards.compactMap { shard in
             controller.tables[shard.table].map { view(shard, $0) }
         }
     }

@@ -26,6 +26,21 @@ struct ScrapeTarget: Hashable, Encodable {
     }
 }
 
+extension ScrapeTarget {
+    /// `seen` adds routers that no active controller has stored yet. Of those that share a name,
+    /// all but the first get their address appended, or their series would collide.
+    static func routers(stored: [RouterIdentity], seen: [RouterIdentity]) -> [ScrapeTarget] {
+        let known = Set(stored.map(\.name))
+        let all = Set(stored + seen.filter { !known.contains($0.name) })
+        var taken: Set<String> = []
+        return all.filter { !$0.admin.isEmpty }.sorted().map {
+            ScrapeTarget(
+                name: taken.insert($0.name).inserted ? $0.name : "\($0.name)@\($0.admin)",
+                address: $0.admin)
+        }
+    }
+}
+
 /// Daemons that are known while they are connected.
 struct TargetMemory {
     private static let length = Nanoseconds.seconds(86_400)
@@ -52,11 +67,12 @@ extension ControllerServer {
                 try Node(from: &reader)
             }
         }
-        routerTargets.note(
-            routers.map {
-                ScrapeTarget(
-                    name: $0.name, address: $0.addresses.count > 1 ? $0.addresses[1] : "")
-            }, now: loop.now)
+        // Below format version 6 nothing is stored, so each controller goes by what it remembers.
+        let seen = rise.level >= .sixth ? routers : levels.routers.values.map(\.hello)
+        let routerTargets = ScrapeTarget.routers(
+            stored: state.range(prefix: RouterMember.keyPrefix).compactMap {
+                try? RouterMember(decoding: $0.value).identity
+            }, seen: seen.map(RouterIdentity.init))
         let members = controllerViews()
         controllerTargets.note(
             members.map { ScrapeTarget(name: $0.name, address: $0.admin) }, now: loop.now)
@@ -65,7 +81,7 @@ extension ControllerServer {
             "kvnode": nodes.filter { !$0.name.contains("~") && !$0.adminAddress.isEmpty }.map {
                 ScrapeTarget(name: $0.name, address: $0.adminAddress, zone: $0.zone)
             },
-            "kvrouter": routerTargets.targets,
+            "kvrouter": routerTargets,
             "kvcontrollerd": controllerTargets.targets.filter { target in
                 members.contains { $0.name == target.name }
             },

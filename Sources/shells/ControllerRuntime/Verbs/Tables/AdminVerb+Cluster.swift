@@ -7,6 +7,7 @@ extension AdminVerb {
     static var cluster: [AdminVerb] {
         [
             AdminVerb(API.Status.self, ControllerServer.showStatus),
+            AdminVerb(API.Overview.self, ControllerServer.showOverview),
             AdminVerb(API.ListNodes.self, ControllerServer.listNodes),
             AdminVerb(API.CheckDecommission.self, ControllerServer.checkDecommission),
             AdminVerb(API.ListGroups.self, ControllerServer.listGroups),
@@ -49,6 +50,7 @@ extension AdminVerb {
             AdminVerb(API.EndMaintenance.self, ControllerServer.endMaintenance),
             AdminVerb(API.EndProbation.self, ControllerServer.endProbation),
             AdminVerb(API.RemoveNode.self, ControllerServer.removeNode),
+            AdminVerb(API.RemoveRouter.self, ControllerServer.removeRouter),
         ]
     }
 }

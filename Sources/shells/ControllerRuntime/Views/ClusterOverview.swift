@@ -1,0 +1,144 @@
+// The response to `overview`. It visits each node and group once, and no table or shard.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+import ShardCore
+import TelemetryCore
+
+struct ClusterOverview {
+    let views: ClusterViews
+    let telemetry: ClusterTelemetry
+    let controllers: [ControllerView]
+    /// Nil if the metadata is not backed up.
+    let metadataBackup: BackupService.Status?
+    /// Whether the last inspection of the data backup found a gap that has not closed.
+    let hasBackupHoles: Bool
+
+    private var controller: Controller { views.controller }
+
+    var view: OverviewView {
+        let nodes = views.currentNodes
+        let nodeRows = nodes.map(row)
+        let routers = controller.routers.all
+        var view = OverviewView(
+            name: controller.clusterName, cluster: hex(controller.cluster), now: views.wallClock,
+            nodes: .init(live: nodes.count(where: \.isLive), total: nodes.count),
+            routers: .init(live: controller.routers.count(.up), total: routers.count),
+            shards: shards, capacity: capacity(of: nodeRows), backup: backup,
+            members: nodeRows + rows(routers) + controllerRows)
+        view.clients = clients
+        return view
+    }
+
+    private var shards: OverviewView.Shards {
+        var shards = OverviewView.Shards(total: 0, unavailable: 0, underReplicated: 0)
+        for group in controller.groups.elements {
+            let count = controller.shards.count(in: group.record.id)
+            shards.total += count
+            switch group.health(in: controller) {
+            case .healthy: break
+            case .underReplicated: shards.underReplicated += count
+            case .unavailable: shards.unavailable += count
+            }
+        }
+        return shards
+    }
+
+    private func capacity(of nodes: [OverviewView.Member]) -> OverviewView.Capacity {
+        let used = Self.sum(nodes.compactMap(\.diskUsed))
+        let total = Self.sum(nodes.compactMap(\.diskTotal))
+        var capacity = OverviewView.Capacity(usedBytes: used, totalBytes: total)
+        if total > 0 { capacity.daysUntilFull = telemetry.daysUntilFull(freeBytes: total - used) }
+        return capacity
+    }
+
+    private var backup: OverviewView.Backup {
+        var backup = OverviewView.Backup(
+            metadataConfigured: metadataBackup != nil, dataConfigured: controller.hasDataBackup)
+        if let status = metadataBackup, status.isRunning, status.lastSuccess > 0 {
+            backup.metadataAgeMillis = status.lag(at: views.now)
+        }
+        if controller.hasDataBackup, !hasBackupHoles {
+            backup.dataAgeMillis = controller.dataBackup.elements
+                .map { $0.lag(now: views.now).count / 1_000_000 }.max()
+        }
+        return backup
+    }
+
+    private var clients: OverviewView.Clients? {
+        guard let window = telemetry.clientWindow(now: views.now) else { return nil }
+        var clients = OverviewView.Clients(
+            requests: Double(window.requestMilliRate) / 1_000,
+            errors: Double(window.errorMilliRate) / 1_000)
+        clients.p50 = window.traffic.latency.percentile(perMille: 500)
+        clients.p99 = window.traffic.latency.percentile(perMille: 990)
+        clients.p999 = window.traffic.latency.percentile(perMille: 999)
+        return clients
+    }
+
+    // MARK: Members
+
+    private func row(_ node: NodeStatus) -> OverviewView.Member {
+        var row = OverviewView.Member(name: node.record.name, kind: "node", state: node.stateName)
+        row.zone = Self.known(node.record.zone)
+        row.version = Self.known(node.version)
+        (row.replicas, row.leaders, row.spare) = (node.replicas, node.leaders, node.record.isSpare)
+        // From heartbeats, which nodes without telemetry send too. Directories may share a file system.
+        var seen: Set<UInt64> = []
+        let disks = node.disks.filter {
+            $0.totalBytes > 0 && ($0.fileSystem == 0 || seen.insert($0.fileSystem).inserted)
+        }
+        if !disks.isEmpty {
+            row.diskUsed = Self.sum(disks.map { $0.totalBytes - min($0.freeBytes, $0.totalBytes) })
+            row.diskTotal = Self.sum(disks.map(\.totalBytes))
+        }
+        if node.isLive { addTelemetry(of: .node(row.name), to: &row) }
+        return row
+    }
+
+    private func rows(_ routers: [RouterMember]) -> [OverviewView.Member] {
+        let running = Dictionary(grouping: routers.filter { $0.state == .up }, by: \.identity.name)
+        return routers.map { router in
+            var row = OverviewView.Member(
+                name: router.identity.name, kind: "router", state: "\(router.state)")
+            row.version = Self.known(router.version)
+            // Telemetry is kept by name, so it cannot be attributed to routers that share one.
+            if router.state == .up, running[row.name]?.count == 1 {
+                addTelemetry(of: .router(row.name), to: &row)
+            }
+            return row
+        }
+    }
+
+    private var controllerRows: [OverviewView.Member] {
+        let daemons = controller.daemons.filter { $0.kind == .controller }
+        return controllers.map { member in
+            var row = OverviewView.Member(
+                name: member.name, kind: "controller",
+                state: member.acting ? "active" : member.reachable ? "standby" : "down")
+            row.version = daemons.first { $0.name == member.name }.flatMap {
+                Self.known($0.version)
+            }
+            return row
+        }
+    }
+
+    private func addTelemetry(of daemon: DaemonName, to row: inout OverviewView.Member) {
+        guard let sample = telemetry.latest(of: daemon, now: views.now), !sample.isStale else {
+            return
+        }
+        row.uptimeMillis = sample.uptimeMillis
+        row.memory = sample.report.residentBytes
+        guard let window = telemetry.window(of: daemon, now: views.now) else { return }
+        row.requests = Double(window.requestMilliRate) / 1_000
+        row.cpu = window.cpu
+    }
+
+    private static func known(_ text: String) -> String? { text.isEmpty ? nil : text }
+
+    /// Saturates: some virtual file systems claim to hold exabytes.
+    private static func sum(_ values: [UInt64]) -> UInt64 {
+        values.reduce(0) { $0 + min($1, .max - $0) }
+    }
+}
