@@ -36,7 +36,8 @@ function subjectTarget({kind, name: id}, address) {
     }
 }
 
-const capped = (items, render) => [items.slice(0, MAX_LINKS).map(render), items.length > MAX_LINKS && h('span', {class: 'muted'}, `and ${items.length - MAX_LINKS} more`)];
+/** Findings list a limited number of subjects, so the rest cannot be counted. */
+const capped = (items, render) => [items.slice(0, MAX_LINKS).map(render), items.length > MAX_LINKS && h('span', {class: 'muted'}, 'and more')];
 
 /** @type {(finding: any, address: Address) => HTMLElement} */
 function findingRow(finding, address) {

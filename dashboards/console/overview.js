@@ -31,7 +31,7 @@ function capacityTile(capacity, href) {
     if (!capacity?.totalBytes) return tile('Capacity used', undefined, {href});
     const {usedBytes, totalBytes, daysUntilFull: days} = capacity;
     const share = usedBytes / totalBytes;
-    const forecast = days === undefined ? 'No growth trend' : days < 1 ? 'Full within a day' : days > 365 ? 'Full in over a year' : `Full in ${several(Math.round(days), 'day')}`;
+    const forecast = days === undefined ? 'No forecast' : days < 1 ? 'Full within a day' : days > 365 ? 'Full in over a year' : `Full in ${several(Math.round(days), 'day')}`;
     return tile('Capacity used', `${Math.floor(share * 100)} %`, {href, share, tone: diskTone(share), detail: [`${bytes(usedBytes)} of ${bytes(totalBytes)}`, h('br'), forecast]});
 }
 
