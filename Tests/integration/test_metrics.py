@@ -19,7 +19,8 @@ from conftest import BINARIES, REPOSITORY, Cluster, run, wait_for
 OPEN_METRICS = "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5"
 SECTIONS = {"kvnode": "kvnode", "kvrouter": "kvrouter", "kvcontrollerd": "kvcontrollerd"}
 #: Families that have no series on a cluster where nothing of the kind happened.
-MAY_BE_EMPTY = {"kvnode_shard_hottest_key_percent", "kvnode_shard_operations_per_second",
+MAY_BE_EMPTY = {"kvcontroller_findings", "kvcontroller_finding_info",
+                "kvnode_shard_hottest_key_percent", "kvnode_shard_operations_per_second",
                 "kvrouter_quota_limit", "kvrouter_quota_share_ratio", "kvrouter_quota_used_total", "kvrouter_quota_refusals_total",
                 "kvnode_group_operations_total"}
 

@@ -112,10 +112,10 @@ def test_maintenance_moves_leaders_and_ends(pool):
     pool.kvctl("playground", "stop", leader)
     wait_for(lambda: not pool.json("status")["isWhole"], what="the stop")
     status = do(pool, "status").stdout.splitlines()
-    assert status[0].startswith("healthy, with reduced redundancy: ")
+    assert status[0].startswith("at risk: ")
     [notice] = [line for line in status if f"{leader} is in maintenance, " in line]
     assert "can tolerate one failure fewer meanwhile" in notice
-    assert do(pool, "doctor").stdout.startswith("healthy, with reduced redundancy: ")
+    assert do(pool, "doctor").stdout.startswith("at risk: ")
     assert node(pool, leader)["state"] == "maintenance"
     waiting = pool.kvctl("wait", "--timeout", "1s")
     assert waiting.returncode == 6 and f"{leader} is in maintenance" in waiting.stderr

@@ -268,7 +268,7 @@ def test_refusals_say_what_would_work(fresh_cluster):
     assert "holds no replica of group 1" in refusal(cluster, "transfer", "1", "node-4")
     assert "kvctl ops list" in refusal(cluster, "ops", "cancel", "99")
     doctor = cluster.json("doctor")
-    assert doctor == {"verdict": "healthy", "findings": [], "isWhole": True, "hasDataBackup": False}
+    assert doctor.items() >= {"verdict": "healthy", "findings": [], "isWhole": True, "hasDataBackup": False}.items()
     cluster.kill("node-1", "node-2")
     message = wait_for(
         lambda: (text := cluster.kvctl("replace", "--group", 1, "--replica", "node-3").stderr)

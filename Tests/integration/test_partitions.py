@@ -337,6 +337,6 @@ def test_what_a_revived_group_lacks_is_kept_until_it_is_released(halved_network)
     wait_for(lambda: there.hget("t", "k") == b"here", what="the group's value at the other router")
     released = network.kvctl("group", "release", group["id"], "--yes")
     assert released.returncode == 0, released.stderr
-    wait_for(lambda: network.kvctl("doctor").stdout.startswith("healthy"), what="a healthy cluster")
+    wait_for(lambda: network.kvctl("doctor").returncode == 0, what="a healthy cluster")
     assert len(network.group_of("t")["replicas"]) == 3
     assert here.hget("t", "k") == b"here"
