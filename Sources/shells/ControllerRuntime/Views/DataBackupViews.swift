@@ -102,7 +102,6 @@ extension ClusterViews {
         return view
     }
 
-    /// The uploaders' lag counts only as far as the last inspection of the destination confirms it.
     private func recoveryPoint(_ keeper: DataBackupManager, lagMillis: UInt64) -> UInt64 {
         guard let summary = keeper.summary, summary.sharingProblem == nil,
             controller.dataBackupObstacle == nil
@@ -110,14 +109,13 @@ extension ClusterViews {
         let holes = summary.holes.filter {
             !$0.table.isStream && controller.tables[$0.table] != nil
         }
-        // Changes were lost, and no inspection has located the gap yet.
         let isTorn = controller.dataBackup.elements.contains {
             $0.isTorn && !$0.group.isStream && keeper.harmlessGaps[$0.group] != $0.gap
         }
-        guard !isTorn || !holes.isEmpty else { return 0 }
-        let clock = EventLoop.wallClockNanoseconds() / 1_000_000
-        let uploaded = min(clock - min(clock, lagMillis), keeper.problem == nil ? .max : summary.at)
-        return holes.reduce(uploaded) { min($0, $1.known.time / 1_000_000) }
+        return RecoveryPoint.latest(
+            now: EventLoop.wallClockNanoseconds() / 1_000_000, lagMillis: lagMillis,
+            lastGoodInspection: keeper.problem == nil ? nil : summary.at,
+            gapStarts: holes.map { $0.known.time / 1_000_000 }, hasLostChanges: isTorn)
     }
 
     /// `holes`: as the newest look at the backup found them.

@@ -1,0 +1,17 @@
+// The latest time to which the data backup can restore every table.
+
+/// Times are Unix milliseconds, and 0 means that there is no such time.
+public enum RecoveryPoint {
+    /// The uploaders' lag counts only as far as the last inspection of the destination confirms it.
+    /// - Parameters:
+    ///   - lastGoodInspection: set while inspections fail.
+    ///   - gapStarts: of the gaps that the inspection found.
+    ///   - hasLostChanges: an uploader reports a gap, which no inspection may have located yet.
+    public static func latest(
+        now: UInt64, lagMillis: UInt64, lastGoodInspection: UInt64?, gapStarts: [UInt64],
+        hasLostChanges: Bool
+    ) -> UInt64 {
+        guard !hasLostChanges || !gapStarts.isEmpty else { return 0 }
+        return min(now - min(now, lagMillis), lastGoodInspection ?? .max, gapStarts.min() ?? .max)
+    }
+}
