@@ -67,17 +67,18 @@ def total(cluster, kind, **arguments):
 
 
 @pytest.mark.timing
-def test_rates_and_percentiles_agree_with_kvbench(fresh_cluster):
-    cluster = fresh_cluster
+def test_rates_and_percentiles_agree_with_kvbench(stallable_cluster):
+    cluster = stallable_cluster
+    # Writes take tens of milliseconds. Otherwise the tail is kvbench's own wait for a processor, which no server sees.
+    cluster.slow_logs.touch()
     assert cluster.kvctl("table", "create", "t").returncode == 0
     # All of the load falls into one step, so that both sides describe the same requests.
     step = next_step()
     sleep_until(step + wire.INTERVAL)
     done = run("kvbench", "--port", cluster.resp_port, "--table", "t", "--workload", "put", "--connections", 4,
-               "--pipeline", 1, "--duration", "5s", "--json")
+               "--pipeline", 1, "--value-bytes", 20_000, "--duration", "5s", "--json")
     assert done.returncode == 0, done.stderr
     bench, seen = json.loads(done.stdout), point(cluster, step)
-    print(bench, seen)
     assert seen["requests"] == pytest.approx(bench["requests"] / STEP, rel=0.1)
     assert seen["errors"] == 0
     for ours, theirs in (("p50", "p50"), ("p99", "p99"), ("p999", "p99.9")):
@@ -149,7 +150,7 @@ def test_total_outage_is_all_errors(fresh_cluster, client_timeout):
 
 
 @pytest.mark.extended
-def test_client_mistakes_and_quotas_are_not_errors(fresh_cluster):
+def test_client_mistakes_and_quotas_are_not_counted(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_risen()
     assert cluster.kvctl("table", "create", "t").returncode == 0
@@ -158,9 +159,10 @@ def test_client_mistakes_and_quotas_are_not_errors(fresh_cluster):
     sleep_until(next_step() + wire.INTERVAL)
     batch = client.pipeline(transaction=False)
     for _ in range(100):
-        batch.hget("t", "k").execute_command("HGET")
-    assert sum(isinstance(reply, redis.RedisError) for reply in batch.execute(raise_on_error=False)) > 150
-    wait_for(lambda: total(cluster, "requests") >= 90, what="the requests")
+        batch.hget("t", "k").execute_command("HGET").set("free", "v")
+    served = sum(not isinstance(reply, redis.RedisError) for reply in batch.execute(raise_on_error=False))
+    assert 100 <= served < 150
+    wait_for(lambda: total(cluster, "requests") == pytest.approx(served, rel=0.05), what="the requests")
     assert total(cluster, "errors") == 0
 
 
@@ -206,7 +208,7 @@ def test_lag_and_copy_traffic(fresh_cluster):
     assert seen["cpu"] is None
     cluster.start(follower)
     cluster.wait_until_equal()
-    replaced = cluster.kvctl("replace", follower, "--yes")
+    replaced = cluster.kvctl("replace", follower)
     assert replaced.returncode == 0, replaced.stderr
     wait_for(lambda: total(cluster, "copy") >= 200 * 10_000, 60, "the copy")
 

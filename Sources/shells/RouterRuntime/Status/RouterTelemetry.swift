@@ -16,7 +16,11 @@ extension RouterLoop {
         }
         let counts = ResponseHistory.Counts(statistics, options.requestDurations)
         var totals = TelemetryTotals()
-        totals.requests = counts.commands + statistics.abandonedRequests
+        // Commands that the router rejects by itself would dilute the error ratio. Some client libraries send an
+        // unsupported one on every reconnect.
+        let rejected = statistics[.other, .invalid] + statistics.quotaRefusals
+        totals.requests =
+            counts.commands - min(counts.commands, rejected) + statistics.abandonedRequests
         totals.errors =
             counts.errors - min(counts.errors, statistics.quotaRefusals)
             + statistics.abandonedRequests
