@@ -39,6 +39,7 @@ def test_the_first_finding_names_the_cause(fresh_cluster):
     assert {one["causedBy"] for one in rest if one["code"] == "RK011"} == {"RK020"}
 
     cluster.kill("node-2")
+    wait_for(lambda: [one["code"] for one in cluster.json("doctor")["findings"]].count("RK010") == 2, what="both leaders to step down")
     doctor = report(cluster, "unavailable", "RK010")
     [lost] = [one for one in doctor["findings"] if one["code"] == "RK010" and names(one, "group") == {group}]
     assert names(lost, "node") == {"node-1", "node-2"} and "orders" in names(lost, "table")
