@@ -434,6 +434,7 @@ def test_tls_and_users(tmp_path):
                                   check=True, capture_output=True, text=True).stdout
             end = datetime.strptime(said.strip(), "notAfter=%b %d %H:%M:%S %Y GMT")
             assert value(controller, expiry, use=use) == end.replace(tzinfo=timezone.utc).timestamp()
+        wait_for(lambda: "RK076" in cluster.kvctl("doctor").stdout, what="a finding about these two-day certificates")
     finally:
         close(cluster)
         etcd.close()
