@@ -127,8 +127,8 @@ public struct RouterMembers: Sendable {
             (entry.member.state == .stopped ? 0 : 1, entry.member.since, entry.slot)
         }
         func first(where matches: (RouterIdentity) -> Bool) -> UInt32? {
-            entries.lazy.filter { !$0.isConnected }.sorted { rank($0) < rank($1) }
-                .first { matches($0.member.identity) }?.slot
+            entries.filter { !$0.isConnected && matches($0.member.identity) }
+                .min { rank($0) < rank($1) }?.slot
         }
         return first { $0.name == identity.name } ?? first(where: identity.hasAddresses)
             ?? first { _ in entries.count >= Self.countMax }
