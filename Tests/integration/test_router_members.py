@@ -5,6 +5,7 @@ import json
 import shutil
 import signal
 import subprocess
+import urllib.error
 import urllib.request
 
 import pytest
@@ -54,8 +55,13 @@ def findings(cluster, code):
 
 
 def get(controller, path):
-    with urllib.request.urlopen(f"http://{controller['admin']}{path}", timeout=30) as page:
-        return page.read().decode()
+    try:
+        with urllib.request.urlopen(f"http://{controller['admin']}{path}", timeout=30) as page:
+            return page.read().decode()
+    except urllib.error.HTTPError as error:
+        # `wait_for` retries this: a controller serves no targets in its first seconds.
+        assert error.code != 503
+        raise
 
 
 def wait_for_targets(cluster, names):
