@@ -119,13 +119,15 @@ function row(entry, data, view) {
     const request = entry.command;
     // An alert's name is followed by its labels.
     const code = fieldsOf(entry, 'finding')?.code ?? fieldsOf(entry, 'alert')?.name.match(/^\w+/)?.[0];
+    // An alert's labels may name an instance that is not a node of this cluster.
+    const subjects = entry.subjects?.filter((subject) => subject.kind !== 'node' || entry.nodes.includes(subject.name));
     return h('details', {'data-key': `${entry.at} ${entry.kind} ${entry.operation ?? request?.number ?? entry.text}`},
         h('summary', {}, h('time', {}, clock(entry.at)), kindBadge(entry), h('span', {class: 'text'}, request ? command(entry) : entry.text)),
         h('div', {class: 'more'},
             entry.until ? h('p', {}, `Duration: ${duration(entry.until - entry.at)}`) : [],
             request ? h('p', {}, `Request from ${request.address}: `, h('code', {}, request.arguments), request.text ? `; ${request.text}` : '') : [],
             h('p', {class: 'ways'},
-                code ? h('span', {}, 'Runbook ', runbook({code, text: entry.text})) : [],
+                code ? h('span', {}, 'Runbook ', runbook({code, text: entry.text, subjects})) : [],
                 entry.operation ? operationLink(address, entry.operation) : [],
                 entry.table ? h('a', {href: address.story({table: entry.table})}, 'Events of table ', name(entry.table)) : [],
                 entry.nodes.slice(0, 4).map((node) => h('a', {href: address.story({node})}, 'Events of ', name(node))),

@@ -14,7 +14,12 @@ import {count} from './words.js';
 const TEMPORARY_ROLES = ['substitute', 'learner'];
 
 /** @param {Group} group */
-export const isAvailable = (group) => group.leader !== null || group.served === true;
+export function isAvailable(group) {
+    if (group.leaderless) return group.served;
+    // A leader that has lost its majority is still listed until it steps down.
+    const voters = group.replicas.filter(({role}) => !TEMPORARY_ROLES.includes(role));
+    return group.leader !== null && voters.filter(({state}) => state !== 'unreachable').length * 2 > voters.length;
+}
 
 /** @param {Group} group */
 const healthyReplicas = (group) => group.replicas.filter(({role, state}) => state === 'active' && !TEMPORARY_ROLES.includes(role)).length;

@@ -12,8 +12,23 @@ import {brief, kvctl, several} from './words.js';
 const CODE = /^(RK\d+|KV[A-Za-z]+)\.md$/;
 const KINDS = {now: 'bad', perhaps: 'warn', later: 'warn', no: 'good'};
 
-/** A link to the runbook of a finding or alert. */
-export const runbook = ({code, text = ''}) => h('a', {href: `#runbook?${new URLSearchParams({code, ...text ? {about: brief(text)} : {}})}`}, code);
+/** URL parameters, by the kinds of subject that a runbook can be about. */
+const PARAMETERS = {node: 'node', group: 'group', shard: 'shard', operation: 'op', table: 'table'};
+/** Findings about nodes that may never have joined, which the controller refuses as subjects. */
+const NON_MEMBERS = ['RK028', 'RK071'];
+
+/**
+ * A link to the runbook of a finding or alert. Events stored by older releases have only a text.
+ * @param {{code: string, text?: string, subjects?: {kind: string, name: string}[]}} finding
+ */
+export function runbook({code, text, subjects}) {
+    const subject = NON_MEMBERS.includes(code) ? undefined : subjects?.find(({kind}) => kind in PARAMETERS);
+    const about = subject ? {[PARAMETERS[subject.kind]]: subject.name} : text && !subjects ? {about: brief(text)} : {};
+    return h('a', {href: `#runbook?${new URLSearchParams({code, ...about})}`}, code);
+}
+
+/** The kind of the main subject among the names that a runbook was filled in with. */
+const mainKind = ({names}) => Object.keys(PARAMETERS).find((kind) => names[kind] !== undefined);
 
 /** Alert rules append the runbook's file name to a base URL. */
 export const fromAlert = (hash) => hash.replace(/^#runbook\/(\w+)\.md$/, '#runbook?code=$1');
@@ -43,7 +58,7 @@ function ask({address}) {
 const show = (data, view) => [view.part(data.page, (page) => {
     const sections = [];
     for (const block of page.blocks) if (block.kind === 'heading' || !sections.length) sections.push([block]); else sections.at(-1).push(block);
-    const subject = ['node', 'group', 'shard', 'operation', 'table'].find((kind) => page.names[kind] !== undefined);
+    const subject = mainKind(page);
     return [
         pageHeader(page.title, {subtitle: 'Runbook'}),
         h('section', {class: `verdict ${KINDS[page.urgency]}`, 'data-key': 'verdict'},
@@ -53,7 +68,7 @@ const show = (data, view) => [view.part(data.page, (page) => {
                 page.omitted ? h('li', {}, `and ${page.omitted} more`) : []) : [],
             progress(page.blocks.filter((block) => block.step))),
         sections.map((blocks) => h('section', {class: 'card'}, blocks.map((block) => part(block, data, view)))),
-        h('code', {class: 'line'}, kvctl(['runbook', page.code, ...subject ? [subject === 'operation' ? 'op' : subject, page.names[subject]] : []])),
+        h('code', {class: 'line'}, kvctl(['runbook', page.code, ...subject ? [PARAMETERS[subject], page.names[subject]] : []])),
     ];
 })];
 
@@ -76,8 +91,8 @@ function stepOf({text, step}, page, view) {
     const change = described({verb: step.verb, given: step.arguments});
     const press = () => {
         // Pin the subject, or the page would move on to another node once this step resolves the finding.
-        const about = Object.entries(page.names).map(([noun, name]) => `${noun} ${name}`).join(', ');
-        if (!address.get('about') && !subjectOf(address)) view.keep({about});
+        const kind = mainKind(page);
+        if (kind && !address.get('about') && !subjectOf(address)) view.keep({[PARAMETERS[kind]]: page.names[kind]});
         offer(view, change);
     };
     const state = {
