@@ -246,3 +246,13 @@ def test_table_and_node_pages_show_an_outage(page, cluster):
     for name in (first, second):
         cluster.start(name)
     cluster.wait_until_healthy()
+
+
+def test_heat_map_of_a_new_cluster_starts_with_its_data(page, cluster):
+    client = cluster.redis()
+    wait_for(lambda: client.hget("orders", "a") and cluster.json("heat")["rows"], 60, "recorded load")
+    go(page, "heat?span=7d")
+    page.locator(".heatmap canvas").click(position={"x": 1, "y": 1})
+    # Without fitting, a column would cover most of an hour.
+    expect(card(page, "cell").get_by_role("link", name="Events")).to_be_visible()
+    expect(card(page, "cell").get_by_role("link", name="Zoom in")).to_have_count(0)

@@ -24,9 +24,14 @@ const measureOf = (address) => MEASURES[address.get('by')] ? address.get('by') :
 const takesNode = (address) => address.get('client') === undefined || measureOf(address) === 'slow';
 
 function ask({address}) {
-    const {since, until} = address.time;
-    const heat = call('heat', {since, until, table: address.get('table'), node: takesNode(address) ? address.get('node') : undefined,
+    const {since, until, isFixed} = address.time;
+    const request = (start) => call('heat', {since: start, until, table: address.get('table'), node: takesNode(address) ? address.get('node') : undefined,
         name: address.get('client'), by: measureOf(address), limit: ROWS, columns: COLUMNS});
+    const heat = request(since).then((response) => {
+        // A relative range that is mostly empty starts with the data instead, at a finer resolution.
+        const first = response.columns.findIndex((column) => column.seconds);
+        return !isFixed && first > response.columns.length / 2 ? request(response.columns[first].at) : response;
+    });
     // Sent afterwards, so that they do not delay the map.
     const later = (verb, given) => heat.catch(() => {}).then(() => call(verb, given));
     return {heat, top: later('top', {limit: 200}), nodes: later('nodes')};
@@ -72,7 +77,7 @@ const show = (data, view) => {
             return [
                 notes,
                 h('section', {class: 'card heatmap', 'data-key': 'map'},
-                    h('div', {class: 'axis'}, [0, 1 / 3, 2 / 3, 1].map((share) => h('span', {}, moment(heat.columns[0].at + share * heat.columns.length * heat.stepSeconds * 1_000, false)))),
+                    h('div', {class: 'axis'}, [0, 1 / 3, 2 / 3, 1].map((share) => h('span', {}, moment(heat.columns[0].at + share * heat.columns.length * heat.stepSeconds * 1_000, heat.columns.length < 10)))),
                     h('ol', {class: 'rows', 'aria-hidden': 'true'}, heat.rows.map((row, place) => h('li', {},
                         place && tableOf(heat.rows[place - 1], heat) === tableOf(row, heat) ? [] : h('strong', {}, name(tableOf(row, heat))),
                         h('span', {}, name(row.start || (row.end === null ? '(all keys)' : '(first)')))))),

@@ -48,5 +48,6 @@ export const nodeTable = (view, members, pageSize) => dataTable(view, [
 
 /** @type {(view: View, members: any[]) => HTMLElement} */
 export const serviceTable = (view, members) => dataTable(view, [
-    ...identityColumns(view.address), {title: 'Role', cell: (member) => capitalize(member.kind), sort: (member) => member.kind}, ...PROCESS_COLUMNS,
+    ...identityColumns(view.address), {title: 'Role', cell: (member) => capitalize(member.kind), sort: (member) => member.kind},
+    textColumn('Address', 'address'), ...PROCESS_COLUMNS,
 ], members.filter((member) => member.kind !== 'node').sort(problemsFirst), {...OPTIONS, caption: 'Routers and controllers'});

@@ -18,18 +18,29 @@ import {bytes, capitalize, cores, count, duration, moment, percent} from './word
 const DISK_TONES = {healthy: 'good', slow: 'warn', full: 'bad', failed: 'bad'};
 const MAINTENANCE_SECONDS = [['900', '15 minutes'], ['3600', '1 hour'], ['14400', '4 hours'], ['86400', '1 day']];
 
-const ask = ({address}) => ({overview: call('overview'), ...askCharts(address, address.get('node')), doctor: call('doctor'), status: call('status')});
+/** A node and a router on one machine may have the same name. */
+function memberOf({members}, address) {
+    const find = (kind) => members.find((member) => member.name === address.get('node') && member.kind === kind);
+    return address.get('kind') === 'router' ? find('router') : find('node') ?? find('router');
+}
+
+function ask({address}) {
+    const node = address.get('node');
+    const overview = call('overview');
+    // The full status lists every group, so a node's page requests only the parts that it shows.
+    const status = overview.then(async (response) => memberOf(response, address)?.kind === 'node'
+        ? Object.assign({}, ...await Promise.all([call('nodes'), call('groups', {node})])) : call('status'));
+    return {overview, ...askCharts(address, node), doctor: call('doctor'), status};
+}
 
 /**
  * @param {Object} data
  * @param {View} view
  */
-const render = (data, view) => view.part(data.overview, ({members}) => {
+const render = (data, view) => view.part(data.overview, (overview) => {
     const wanted = view.address.get('node') ?? '';
     const parent = ['Nodes', view.address.to('nodes')];
-    // A node and a router on one machine may have the same name.
-    const find = (kind) => members.find((candidate) => candidate.name === wanted && candidate.kind === kind);
-    const member = view.address.get('kind') === 'router' ? find('router') : find('node') ?? find('router');
+    const member = memberOf(overview, view.address);
     if (!member) {
         return [pageHeader(name(wanted || 'Node'), {parent}),
             empty(['The cluster has no node or router with this name. ', h('a', {href: view.address.story({node: wanted})}, 'Events')])];

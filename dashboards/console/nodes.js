@@ -20,13 +20,17 @@ const ask = () => ({overview: call('overview'), status: call('status')});
  * @param {View} view
  */
 function render({overview, status}, view) {
+    const withAddress = (member) => {
+        const record = status?.[member.kind === 'router' ? 'routerMembers' : 'controllers']?.find((candidate) => candidate.name === member.name);
+        return {...member, address: record?.resp ?? record?.rpc};
+    };
     return [
         pageHeader('Nodes', {subtitle: status?.nodes && [several(status.nodes.length, 'node'), several(status.groups.length, 'replication group')].join(' · ')}),
         status?.upgrade ? card('Upgrade', {key: 'upgrade'}, h('p', {}, status.upgrade)) : [],
         view.part(overview, ({members}) => [
             zoneMap(members.filter(({kind}) => kind === 'node'), view.address),
             card('Storage nodes', {key: 'nodes'}, nodeTable(view, members)),
-            card('Routers and controllers', {key: 'services'}, serviceTable(view, members)),
+            card('Routers and controllers', {key: 'services'}, serviceTable(view, members.map(withAddress))),
         ]),
         card('Replication groups', {key: 'groups'}, view.part(status, ({groups}) => dataTable(view, groupColumns(view.address), worstFirst(groups), {
             caption: 'Groups', key: ({id}) => `${id}`, emptyText: 'No groups have been formed yet.',

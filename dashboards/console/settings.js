@@ -4,6 +4,7 @@ import {call} from './api.js';
 import {changeButton} from './change.js';
 import {card, dataTable, pageHeader} from './components.js';
 import {h, name} from './dom.js';
+import {capitalize} from './words.js';
 
 /** @typedef {{name: string, value: string, default: string, description: string, allowed: string}} Setting */
 
@@ -26,7 +27,7 @@ const render = (data, view) => [
 ];
 
 const settingTable = (view, settings, options) => dataTable(view, [
-    {title: 'Setting', cell: (setting) => h('div', {class: 'described'}, h('code', {}, setting.name), h('small', {}, setting.description))},
+    {title: 'Setting', cell: (setting) => h('div', {class: 'described'}, h('code', {}, setting.name), h('small', {}, capitalize(setting.description)))},
     {title: 'Value', cell: (setting) => h(isModified(setting) ? 'strong' : 'span', {}, name(setting.value))},
     {title: 'Default', cell: (setting) => h('span', {class: 'muted'}, setting.default)},
     {title: 'Actions', cell: (setting) => actions(view, setting), numeric: true},
@@ -38,7 +39,7 @@ const actions = (view, setting) => h('span', {class: 'row-actions'},
     }) : [],
     changeButton(view, 'Edit', {
         verb: 'config.set', given: {name: setting.name, value: setting.value}, title: `Edit ${setting.name}`,
-        text: [setting.description, h('br'), `Allowed: ${setting.allowed}. Default: ${setting.default}.`], fields: [{name: 'value', label: 'Value'}],
+        text: [`${capitalize(setting.description)}.`, h('br'), `Allowed: ${setting.allowed}. Default: ${setting.default}.`], fields: [{name: 'value', label: 'Value'}],
     }));
 
 export default {title: 'Settings', uses: () => [], isAlwaysNow: true, every: 5_000, ask, view: render};

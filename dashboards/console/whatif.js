@@ -110,7 +110,7 @@ const show = (data, view) => {
         isAsked(address) ? [
             h('p', {}, h('code', {class: 'line'}, line(address))),
             data.forecast ? view.part(data.forecast, (forecast) => result(forecast, view)) : h('p', {class: 'waiting', role: 'status'}, 'Simulating. This can take up to a minute…'),
-        ] : h('p', {class: 'ways'}, 'Examples: ', examples.map(([text, changes]) => h('a', {href: address.to('whatif', {...clear, ...changes})}, text))),
+        ] : h('p', {class: 'ways'}, 'Examples: ', examples.map(([text, changes]) => h('a', {class: 'example', href: address.to('whatif', {...clear, ...changes})}, text))),
     ];
 };
 
