@@ -29,8 +29,8 @@ from playwright.sync_api import TimeoutError as BrowserTimeout
 from playwright.sync_api import sync_playwright
 
 NODES, GROUPS, SHARDS, ROUTERS = 200, 1_000, 100_000, 20
-PAGES = ["overview", "overview?span=30d", "metrics", "nodes", "node?node=node-1", "tables", "operations", "events?span=30d", "heat",
-         "heat?span=30d", "clients", "backups", "whatif", "settings"]
+PAGES = ["overview", "overview?span=30d", "metrics", "nodes", "node", "tables", "table", "operations", "operations?op=1",
+         "events?span=30d", "heat", "heat?span=30d", "clients", "backups", "whatif", "settings"]
 SIZES = {"desk": (1280, 800), "wall": (3840, 2160), "telephone": (390, 844)}
 BYTES_MAX = 1_000_000
 #: Commands that fill the audit log and the log of decisions; operations that are kept.
@@ -151,12 +151,14 @@ def large_cluster(directory):
 
 # The pages
 
-def visit(browser, address):
+def visit(browser, controller, place):
     """With nothing in the browser's cache."""
+    if place in ("node", "table"):
+        place += f"?{place}={controller.call(place + 's')[place + 's'][0]['name']}"
     context = browser.new_context(viewport={"width": 1280, "height": 800})
     page = context.new_page()
     page.add_init_script(WATCH)
-    page.goto(address)
+    page.goto(f"http://{controller.admin}/console/#{place}")
     page.wait_for_function("() => window.firstAt && window.wholeAt", polling=200, timeout=120_000)
     # A forecast has the lowest priority: on a busy machine it takes minutes.
     with contextlib.suppress(BrowserTimeout):
@@ -167,7 +169,7 @@ def visit(browser, address):
 def measure(browser, controller, place, times):
     seen = []
     for _ in range(times):
-        context, page = visit(browser, f"http://{controller.admin}/console/#{place}")
+        context, page = visit(browser, controller, place)
         seen.append(page.evaluate(FIGURES))
         context.close()
         time.sleep(2)
@@ -177,7 +179,7 @@ def measure(browser, controller, place, times):
 
 
 def take_pictures(browser, controller, place, directory):
-    context, page = visit(browser, f"http://{controller.admin}/console/#{place}")
+    context, page = visit(browser, controller, place)
     for screen, (width, height) in SIZES.items():
         page.set_viewport_size({"width": width, "height": height})
         for scheme in ("light", "dark"):

@@ -155,7 +155,7 @@ def test_graphs_share_a_cursor_and_show_gaps(page, canned):
     expect(legend(page, "Requests")).to_have_text("9")
 
     # Two minutes of data fill the graph, although the range is an hour.
-    area.hover(position={"x": 100, "y": 80})
+    area.hover(position={"x": 130, "y": 80})
     expect(legend(page, "Requests")).to_have_text("7")
     page.mouse.down()
     area.hover(position={"x": 400, "y": 80})
@@ -180,6 +180,19 @@ def test_a_marker_leads_to_the_reason_of_its_operation(page, canned, copies):
     page.locator(".marker a").first.click()
     expect(page).to_have_url(re.compile(f"#operations.*op={split['id']}"))
     expect(page.locator("main")).to_contain_text(split["reason"], ignore_case=True)
+
+
+@pytest.mark.extended
+def test_graphs_of_a_node_mark_only_its_operations(page, canned):
+    split = next(one for one in call(page, "ops.list")["operations"] if one["kind"] == "split")
+    elsewhere = split | {"group": None, "work": split["work"] | {"source": 999, "target": None}}
+    canned["groups"] = {"groups": [{"id": split["work"]["source"]}]}
+    canned["ops.list"] = {"operations": [split | {"id": 1}, elsewhere | {"id": 2}, elsewhere | {"id": 3},
+                                         elsewhere | {"id": 4, "parent": 3, "to": "node-1"}]}
+    go(page, "metrics?node=node-1")
+    links = page.locator("[data-graph=CPU] .marker a")
+    expect(links).to_have_count(2)
+    assert [link.get_attribute("href").rpartition("op=")[2] for link in links.all()] == ["1", "3"]
 
 
 @pytest.mark.extended

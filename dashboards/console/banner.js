@@ -25,7 +25,7 @@ const MAX_LINKS = 8;
 /** @type {(subject: {kind: string, name: string}, address: Address) => string | undefined} */
 function subjectTarget({kind, name: id}, address) {
     switch (kind) {
-    case 'node': return address.to('node', {node: id});
+    case 'node': return address.to('node', {node: id, kind: undefined});
     case 'router': return address.to('node', {node: id, kind});
     case 'zone': case 'host': case 'controller': return address.to('nodes', {node: undefined});
     case 'table': return address.to('table', {table: id});

@@ -46,20 +46,24 @@ export function askCharts(address, node) {
     const {since, until} = address.time;
     // A node and a router on one machine may have the same name.
     const kind = node && address.get('kind');
-    return {series: cachedCall(REFRESH, 'metrics.series', {node, kind, since, until}), operations: cachedCall(REFRESH, 'ops.list')};
+    return {
+        series: cachedCall(REFRESH, 'metrics.series', {node, kind, since, until}),
+        operations: cachedCall(REFRESH, 'ops.list'),
+        ...node && kind !== 'router' ? {nodeGroups: cachedCall(REFRESH, 'groups', {node})} : {},
+    };
 }
 
 /**
- * The time range to draw. A relative range starts with the data, so that a new cluster fills its graphs.
- * It always ends now, so that missing reports show as a gap.
+ * The time range to draw. It starts with the data, so that a new cluster fills its graphs.
+ * A relative range always ends now, so that missing reports show as a gap.
  * @param {Address} address
  * @param {number | undefined} dataStart
  * @param {number} now
  */
 export function fittedRange(address, dataStart, now) {
     const {since, until = now, isFixed} = address.time;
-    if (isFixed) return [since, Math.max(until, since + 1_000)];
-    return [Math.min(now - MIN_RANGE, Math.max(now - address.span[2] * 1_000, dataStart ?? now)), now];
+    const requested = isFixed ? Math.min(since, until - 1_000) : now - address.span[2] * 1_000;
+    return [Math.max(requested, Math.min(until - MIN_RANGE, dataStart ?? (isFixed ? since : now))), until];
 }
 
 /** @type {(address: Address) => (since: number, until: number) => void} */
@@ -69,17 +73,26 @@ export const zoom = (address) => (since, until) => {
 };
 
 /**
- * @param {Responses} data
- * @param {Address} address
- * @param {number} now
- * @returns {import('./graph.js').Marker[]}
+ * The operations that name a node or one of its groups, directly or through a sub-operation.
+ * @type {(operations: any[], node: string, groups: {id: number}[]) => any[]}
  */
-export const operationMarkers = (data, address, now) => (data.operations?.operations ?? [])
-    .filter((operation) => !operation.parent && operation.step !== 'proposed')
-    .map((operation) => ({
-        at: operation.startedAt, until: operation.endedAt ?? now, href: address.to('operations', {op: operation.id}),
-        text: `${moment(operation.startedAt)} ${operationTitle(operation)}: ${brief(operation.reason)}`,
-    })).sort((a, b) => a.at - b.at);
+function involving(operations, node, groups) {
+    const held = new Set(groups.map(({id}) => id));
+    const ids = new Set(operations.filter(({from, to, group, work}) => [from, to].includes(node) || [group, work?.source, work?.target].some((id) => held.has(id)))
+        .map(({id, parent}) => parent ?? id));
+    return operations.filter(({id}) => ids.has(id));
+}
+
+/** @type {(operations: any[], address: Address, now: number) => import('./graph.js').Marker[]} */
+export const operationMarkers = (operations, address, now) => operations.filter(({parent, step}) => !parent && step !== 'proposed').map((operation) => {
+    const {id, step, startedAt, endedAt, reason} = operation;
+    // A cancelled operation may be a proposal that never ran, so it gets no duration.
+    const isCancelled = step === 'cancelled';
+    return {
+        at: startedAt, until: isCancelled ? startedAt : endedAt ?? now, href: address.to('operations', {op: id}),
+        text: `${moment(startedAt)} ${operationTitle(operation)}${isCancelled ? ' (cancelled)' : ''}: ${brief(reason)}`,
+    };
+}).sort((a, b) => a.at - b.at);
 
 /**
  * @param {Responses} data With the responses to `askCharts`.
@@ -89,10 +102,12 @@ export const operationMarkers = (data, address, now) => (data.operations?.operat
 export const charts = (data, view, kind) => h('div', {class: `graphs graphs-${kind}`, 'data-key': 'graphs'}, view.part(data.series, ({start, stepMillis, now, series}) => {
     const {address} = view;
     const hasData = Object.values(series).some((values) => values.length);
+    const operations = data.operations?.operations ?? [];
+    const marked = kind === 'node' ? involving(operations, address.get('node'), data.nodeGroups?.groups ?? []) : operations;
     const shared = {
         // A value covers a whole step, and is drawn at its end: an effect never appears before its cause.
-        start: start + stepMillis, step: stepMillis, range: fittedRange(address, hasData ? start + stepMillis : undefined, now),
-        markers: operationMarkers(data, address, now), onZoom: zoom(address),
+        start: start + stepMillis, step: stepMillis, range: fittedRange(address, hasData ? start : undefined, now),
+        markers: operationMarkers(marked, address, now), onZoom: zoom(address),
     };
     return [
         exceedsRetention(address) && h('p', {class: 'legend'}, 'The controller keeps these graphs for one hour. Use Prometheus for a longer history.'),

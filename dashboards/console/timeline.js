@@ -36,7 +36,7 @@ export const loadHistory = (data, view) => data.heat && view.part(data.heat, ({c
         title: 'Load history', unit: `requests per second, in steps of ${duration(step)}`, format: count, minScale: 4,
         start: columns[0]?.at ?? now, step, range: fittedRange(address, columns.find((column) => column.seconds)?.at, now),
         lines: [{label: address.get('table') === undefined ? 'All tables' : 'Selected table', values, color: '--series-1'}],
-        markers: operationMarkers(data, address, now), onZoom: zoom(address),
+        markers: operationMarkers(data.operations?.operations ?? [], address, now), onZoom: zoom(address),
     });
 });
 
