@@ -50,14 +50,14 @@ def openssl(*arguments):
 class Authority:
     """Certificates of an authority of one's own, as files."""
 
-    def __init__(self, directory, above=None):
+    def __init__(self, directory, above=None, days=2):
         """`above`: the authority of which this is an intermediate one."""
         directory.mkdir(exist_ok=True)
         self.directory, self.above = directory, above
         self.certificate = directory / "ca.pem"
         signer = ("-CA", above.certificate, "-CAkey", above.directory / "ca.key") if above else ()
         openssl("req", "-x509", "-newkey", *P256, "-nodes", *signer,
-                "-days", "2", "-subj", f"/CN={directory.name}", "-keyout", directory / "ca.key", "-out", self.certificate)
+                "-days", days, "-subj", f"/CN={directory.name}", "-keyout", directory / "ca.key", "-out", self.certificate)
 
     def issue(self, identity, hosts="", serial=None, days=2, usage="serverAuth,clientAuth", kind=P256, subject="/O=x"):
         """Paths of the certificate and the key of `user/anna`."""

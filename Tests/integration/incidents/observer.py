@@ -1,0 +1,67 @@
+"""What an operator sees of a cluster in kvctl, Prometheus and the console."""
+
+import time
+
+#: No spare, no zones, no backups, no authentication, no `security.cluster`.
+STANDING_NOTICES = {"RK030", "RK033", "RK067", "RK068", "RK070", "RK075"}
+
+BANNER = """() => [document.querySelector('.banner')?.dataset.health ?? null,
+                   document.querySelector('.banner [data-code]')?.dataset.code ?? null]"""
+
+
+def poll(check, seconds, what):
+    """Repeats `check` until its assertions hold, slowly enough to leave the CPU to the daemons."""
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            return check()
+        except AssertionError as error:
+            if time.monotonic() > deadline:
+                raise AssertionError(f"{what} did not come within {seconds:.0f} s: {error}") from None
+        time.sleep(0.5)
+
+
+class Observer:
+    def __init__(self, cluster, monitoring, tab):
+        self.cluster, self.monitoring, self._tab = cluster, monitoring, tab
+
+    def assert_first_finding(self, code, subjects):
+        """Of each kind in `subjects`, exactly those are named: a healthy node must not be blamed."""
+        findings = self.cluster.json("doctor").get("findings")
+        assert findings and findings[0]["code"] == code, findings
+        for kind, names in subjects.items():
+            first, *others = ({one["name"] for one in finding["subjects"] if one["kind"] == kind}
+                              for finding in findings if finding["code"] == code)
+            assert first.union(*others) == set(names), (kind, names, findings)
+            # Each group has its own finding, with its own tables.
+            assert first == set(names) or (kind == "table" and first), (kind, names, findings)
+
+    def assert_agreement(self, health, code=None):
+        """Every view shows this state, and those with findings show `code`."""
+        doctor = self.cluster.json("doctor")
+        assert doctor.get("health") == health, doctor
+        banner, first = self._tab.evaluate(BANNER)
+        # Only an active controller exports the state, so no series means unknown.
+        states = self._labels("kvcontroller_health == 1", "state") or ["unknown"]
+        views = {"status": self.cluster.json("status").get("health"), "console": banner, "metrics": ",".join(states)}
+        assert set(views.values()) == {health}, views
+        if code == "RK007":
+            # Made by kvctl itself. The other views have no source, and must not show stale findings.
+            assert first is None and not self.exported_findings(), (first, self.exported_findings())
+        elif code:
+            assert first == code, f"the console's first finding is {first}"
+            assert code in self.exported_findings(), self.exported_findings()
+
+    def assert_no_incident(self):
+        """Nothing is reported but the standing notices of a test cluster."""
+        findings = [one for one in self.cluster.json("doctor").get("findings", []) if one["code"] not in STANDING_NOTICES]
+        assert not findings, findings
+        self.assert_agreement("healthy")
+        assert self.exported_findings() <= STANDING_NOTICES, self.exported_findings()
+        assert self._tab.evaluate(BANNER)[1] in {None, *STANDING_NOTICES}, self._tab.evaluate(BANNER)
+
+    def exported_findings(self):
+        return set(self._labels("kvcontroller_findings > 0", "code"))
+
+    def _labels(self, expression, label):
+        return [series["metric"][label] for series in self.monitoring.prometheus.query(expression)]
