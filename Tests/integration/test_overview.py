@@ -37,7 +37,7 @@ def test_the_overview_of_a_healthy_cluster(cluster):
     assert overview["shards"]["total"] == len(cluster.json("shards")["shards"])
     assert overview["backup"] == {"metadataConfigured": False, "dataConfigured": False}
     assert overview["clients"]["requests"] > 0
-    assert 0 < overview["capacity"]["usedBytes"] < overview["capacity"]["totalBytes"] == 4 * shutil.disk_usage(cluster.directory).total
+    assert 0 < overview["capacity"]["usedBytes"] < overview["capacity"]["totalBytes"] == shutil.disk_usage(cluster.directory).total
     assert {one["name"]: one["state"] for one in overview["members"]} == {
         "node-1": "up", "node-2": "up", "node-3": "up", "node-4": "spare", "router-1": "up", "controller-1": "active"}
     assert len({one["version"] for one in overview["members"]}) == 1

@@ -19,14 +19,13 @@ struct ClusterOverview {
 
     var view: OverviewView {
         let nodes = views.currentNodes
-        let nodeRows = nodes.map(row)
         let routers = controller.routers.all
         var view = OverviewView(
             name: controller.clusterName, cluster: hex(controller.cluster), now: views.wallClock,
             nodes: .init(live: nodes.count(where: \.isLive), total: nodes.count),
             routers: .init(live: controller.routers.count(.up), total: routers.count),
-            shards: shards, capacity: capacity(of: nodeRows), backup: backup,
-            members: nodeRows + rows(routers) + controllerRows)
+            shards: shards, capacity: capacity(of: nodes), backup: backup,
+            members: nodes.map(row) + rows(routers) + controllerRows)
         view.clients = clients
         return view
     }
@@ -45,11 +44,13 @@ struct ClusterOverview {
         return shards
     }
 
-    private func capacity(of nodes: [OverviewView.Member]) -> OverviewView.Capacity {
-        let used = Self.sum(nodes.compactMap(\.diskUsed))
-        let total = Self.sum(nodes.compactMap(\.diskTotal))
-        var capacity = OverviewView.Capacity(usedBytes: used, totalBytes: total)
-        if total > 0 { capacity.daysUntilFull = telemetry.daysUntilFull(freeBytes: total - used) }
+    private func capacity(of nodes: [NodeStatus]) -> OverviewView.Capacity {
+        let space = DiskSpace(nodes)
+        var capacity = OverviewView.Capacity(usedBytes: space.used, totalBytes: space.total)
+        guard space.total > 0 else { return capacity }
+        // Growth is summed over nodes, so here a shared file system must count for each of them.
+        let free = nodes.reduce(UInt64(0)) { saturatingSum($0, DiskSpace([$1]).free) }
+        capacity.daysUntilFull = telemetry.daysUntilFull(freeBytes: free)
         return capacity
     }
 
@@ -84,15 +85,8 @@ struct ClusterOverview {
         row.zone = Self.known(node.record.zone)
         row.version = Self.known(node.version)
         (row.replicas, row.leaders, row.spare) = (node.replicas, node.leaders, node.record.isSpare)
-        // From heartbeats, which nodes without telemetry send too. Directories may share a file system.
-        var seen: Set<UInt64> = []
-        let disks = node.disks.filter {
-            $0.totalBytes > 0 && ($0.fileSystem == 0 || seen.insert($0.fileSystem).inserted)
-        }
-        if !disks.isEmpty {
-            row.diskUsed = Self.sum(disks.map { $0.totalBytes - min($0.freeBytes, $0.totalBytes) })
-            row.diskTotal = Self.sum(disks.map(\.totalBytes))
-        }
+        let space = DiskSpace([node])
+        if space.total > 0 { (row.diskUsed, row.diskTotal) = (space.used, space.total) }
         if node.isLive { addTelemetry(of: .node(row.name), to: &row) }
         return row
     }
@@ -136,9 +130,36 @@ struct ClusterOverview {
     }
 
     private static func known(_ text: String) -> String? { text.isEmpty ? nil : text }
+}
 
-    /// Saturates: some virtual file systems claim to hold exabytes.
-    private static func sum(_ values: [UInt64]) -> UInt64 {
-        values.reduce(0) { $0 + min($1, .max - $0) }
+/// Bytes in the distinct file systems of some nodes. From heartbeats, which older nodes send too.
+private struct DiskSpace {
+    private struct FileSystem: Hashable {
+        var host: Substring
+        var device: UInt64
     }
+
+    private(set) var used: UInt64 = 0
+    private(set) var total: UInt64 = 0
+    var free: UInt64 { total - used }
+
+    init(_ nodes: [NodeStatus]) {
+        var seen: Set<FileSystem> = []
+        for node in nodes {
+            let address = node.record.rpcAddress
+            let host = address[..<(address.lastIndex(of: ":") ?? address.endIndex)]
+            for disk in node.disks where disk.totalBytes > 0 {
+                let system = FileSystem(host: host, device: disk.fileSystem)
+                // Device 0 means unknown.
+                guard system.device == 0 || seen.insert(system).inserted else { continue }
+                used = saturatingSum(used, disk.totalBytes - min(disk.freeBytes, disk.totalBytes))
+                total = saturatingSum(total, disk.totalBytes)
+            }
+        }
+    }
+}
+
+/// Some virtual file systems claim to hold exabytes.
+private func saturatingSum(_ left: UInt64, _ right: UInt64) -> UInt64 {
+    left + min(right, .max - left)
 }
