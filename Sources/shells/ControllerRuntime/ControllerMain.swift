@@ -104,6 +104,11 @@ public enum ControllerMain {
             help: "auto: a node that is much slower than its peers is marked "
                 + "degraded, and one that keeps failing is put on probation."),
         Setting(
+            "disk.notice.percent", .integer(1...95),
+            help:
+                "How full a node's file system may get before a notice; health.limit.percent if not set."
+        ),
+        Setting(
             "traffic.detection", .choice(["off", "auto"]), default: "auto",
             help: "auto: client errors, unusual latency and noisy clients are reported as findings."
         ),
@@ -206,6 +211,7 @@ struct ControllerServerSettings: Sendable {
     var dataDirectory: String
     var redactsKeys = false
     var checksTraffic = true
+    var diskNoticePercent: UInt64?
     var core: ControllerSettings
     var quorum: MetadataRaftNode.Settings
     /// Nil when the metadata is not in etcd.
@@ -259,6 +265,9 @@ extension ControllerServerSettings {
         core.illAfter = settings.duration("ill.after")
         core.detectsGrayFailures = settings.string("gray.detection") == "auto"
         checksTraffic = settings.string("traffic.detection") == "auto"
+        if settings.isSet("disk.notice.percent") {
+            diskNoticePercent = UInt64(settings.integer("disk.notice.percent"))
+        }
         guard core.nodeSuspectAfter < core.nodeDownAfter else {
             throw DatabaseError(
                 .invalidRequest, "node.suspect.after must be shorter than node.down.after")

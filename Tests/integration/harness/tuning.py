@@ -20,6 +20,8 @@ RULES = ("repair", "split.hot", "rebalance")
 NO_GRAY_DETECTION = {"KVCONTROLLERD_GRAY_DETECTION": "off"}
 #: Latency depends on the tests that run alongside, and findings about errors outlast a fault by seconds.
 NO_TRAFFIC_DETECTION = {"KVCONTROLLERD_TRAFFIC_DETECTION": "off"}
+#: A cluster's health must not depend on how full this machine's disk is.
+NO_DISK_NOTICE = {"KVCONTROLLERD_DISK_NOTICE_PERCENT": "95"}
 NO_SYNC = next(Path("/usr/lib").glob(f"{platform.machine()}-*/libeatmydata.so"), None)
 
 
@@ -36,7 +38,7 @@ class Tuning:
     @property
     def environment(self) -> dict[str, str]:
         """Settings of the daemons."""
-        settings = {}
+        settings = dict(NO_DISK_NOTICE)
         if not self.real_timers:
             # Below the routers' request timeout of 5 s. A killed node is still noticed at once, by its connection.
             settings["KVCONTROLLERD_NODE_SUSPECT_AFTER"] = "3s"

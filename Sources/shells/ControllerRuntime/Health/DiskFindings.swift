@@ -6,8 +6,9 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    func diskFindings() -> [Finding] {
-        let limits = LimitCheck(percent: HealthThresholds(of: controller).limitPercent)
+    func diskFindings(noticePercent: UInt64?) -> [Finding] {
+        let limits = LimitCheck(
+            percent: noticePercent ?? HealthThresholds(of: controller).limitPercent)
         var findings: [Finding] = []
         for node in currentNodes {
             var replace: String {

@@ -54,7 +54,7 @@ final class HealthReporter {
                 members: controller.routers.all, hasConnection: !server.routers.isEmpty,
                 controllerAddress: server.ownAddress
             ).findings
-        findings += views.diskFindings()
+        findings += views.diskFindings(noticePercent: server.settings.diskNoticePercent)
         findings += views.partitionFindings(sessions: server.sessions)
         findings += detectors.findings
         findings += views.groupFindings(tables: layout.tables)
