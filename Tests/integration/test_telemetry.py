@@ -208,8 +208,10 @@ def test_lag_and_copy_traffic(fresh_cluster):
     assert seen["cpu"] is None
     cluster.start(follower)
     cluster.wait_until_equal()
-    replaced = cluster.kvctl("replace", follower)
-    assert replaced.returncode == 0, replaced.stderr
+    shard = next(one for one in cluster.json("shards")["shards"] if one["table"] == "t")
+    target = next(one for one in cluster.groups() if one["id"] != group["id"])
+    moved = cluster.kvctl("move", shard["id"], "--to", target["id"], "--wait")
+    assert moved.returncode == 0, moved.stderr
     wait_for(lambda: total(cluster, "copy") >= 200 * 10_000, 60, "the copy")
 
 
@@ -226,7 +228,7 @@ def test_wall_clock_step_moves_the_history(tmp_path):
 
 @pytest.mark.extended
 def test_older_daemons_neither_send_nor_receive(tmp_path, released):
-    with running(MixedCluster(tmp_path / "cluster", released)) as cluster:
+    with running(MixedCluster(tmp_path / "cluster", released / "programs")) as cluster:
         cluster.exchange(BINARIES, "node-1", "router-1")
         time.sleep(3 * wire.INTERVAL)
         for name in ("node-1", "router-1"):
