@@ -92,6 +92,7 @@ def test_rates_and_percentiles_agree_with_kvbench(stallable_cluster):
     nodes = [point(cluster, step, node=view["name"]) for view in views]
     assert sum(node["requests"] for node in nodes) == pytest.approx(seen["requests"], rel=0.1)
     assert [node["diskTotal"] for node in nodes] == [view["disks"][0]["totalBytes"] for view in views]
+    assert seen["diskTotal"] == nodes[0]["diskTotal"], "the nodes share one file system"
     for kind in ("cpu", "memory"):
         assert 0 < seen[kind] == pytest.approx(sum(daemon[kind] for daemon in [router, *nodes]), rel=0.1)
 

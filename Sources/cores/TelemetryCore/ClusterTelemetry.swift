@@ -32,60 +32,54 @@ public struct ClusterTelemetry: Sendable {
 
     // MARK: Recording
 
-    /// Returns the reports that are new, oldest first. Those from a backlog may already be stale.
-    @discardableResult
-    public mutating func receive(_ message: TelemetryMessage, from name: DaemonName, now: Instant)
-        -> [DaemonSample]
-    {
+    /// Reports that were received before are ignored.
+    public mutating func receive(_ message: TelemetryMessage, from name: DaemonName, now: Instant) {
         let time = time(now)
         expire(at: time)
         guard name.name.utf8.count <= DaemonName.bytesMax,
             daemons.count < Self.daemonsMax || daemons[name] != nil
-        else { return [] }
+        else { return }
         // Taken out of the dictionary so that its history is not copied.
         var daemon = daemons.removeValue(forKey: name) ?? DaemonTelemetry()
-        let diskBefore = daemon.newest?.latest.disk
+        let diskBefore = daemon.newest?.latest.fileSystems.total
         var stream = daemon.stream(message.incarnation) ?? ReportStream(message, arrival: time)
         stream.synchronize(sentAt: message.sentAt, arrival: time)
-        var accepted: [DaemonSample] = []
         for report in message.reports where report.uptime <= message.sentAt {
             guard let (interval, start) = stream.append(report) else { continue }
-            accepted.append(stream.sample(of: name, at: time))
             let first = max(start / Self.step, firstOpenStep)
             for step in stride(from: first, through: interval.upperBound / Self.step, by: 1) {
                 let limits = max(start, step * Self.step)..<(step + 1) * Self.step
                 guard let portion = Portion(of: interval, in: limits) else { continue }
-                record(report, portion, by: name.kind, at: step, in: &daemon.history[open: step])
+                record(report, portion, by: name, at: step, in: &daemon.history[open: step])
             }
         }
         if !stream.isEmpty { daemon.store(stream, at: time) }
-        guard let latest = daemon.newest?.latest else { return [] }
+        guard let latest = daemon.newest?.latest else { return }
         daemons[name] = daemon
-        if name.kind == .node, let diskBefore, let disk = latest.disk {
+        if name.kind == .node, let diskBefore, let disk = latest.fileSystems.total {
             growth.record(from: diskBefore, to: disk, at: time)
         }
-        return accepted
     }
 
     private mutating func record(
-        _ report: TelemetryReport, _ portion: Portion, by kind: DaemonName.Kind, at step: Int,
+        _ report: TelemetryReport, _ portion: Portion, by name: DaemonName, at step: Int,
         in own: inout OpenStep
     ) {
-        var total = cluster[open: step]
-        func set(_ gauge: SeriesKind, _ value: UInt64?) {
-            guard let value else { return }
-            total.replace(own.gauges[gauge], with: value, in: gauge)
-            own.gauges[gauge] = value
-        }
+        var total = cluster.take(step)
         own.addTraffic(of: report, portion)
-        own.addWork(of: report, portion, by: kind)
-        total.addWork(of: report, portion, by: kind)
-        set(.memory, report.residentBytes)
-        switch kind {
+        own.addWork(of: report, portion, by: name.kind)
+        total.addWork(of: report, portion, by: name.kind)
+        if let bytes = report.residentBytes {
+            total.replace(own.gauges[.memory], with: bytes, in: .memory)
+            own.gauges[.memory] = bytes
+        }
+        switch name.kind {
         case .router: total.addTraffic(of: report, portion)
         case .node:
-            set(.diskUsed, report.disk?.used)
-            set(.diskTotal, report.disk?.limit)
+            if !report.fileSystems.isEmpty {
+                own.fileSystems[name] = report.fileSystems
+                total.fileSystems[name] = report.fileSystems
+            }
             for follower in report.followers {
                 total.raiseLag(to: follower.entries)
                 daemons[.node(follower.node)]?.history[open: step].raiseLag(to: follower.entries)
@@ -110,11 +104,6 @@ public struct ClusterTelemetry: Sendable {
     /// Nil if the daemon has not reported for an hour.
     public func latest(of name: DaemonName, now: Instant) -> DaemonSample? {
         daemons[name]?.newest?.sample(of: name, at: time(now))
-    }
-
-    /// Sorted by kind and name. Includes stale samples, also of daemons that have left the cluster.
-    public func latest(now: Instant) -> [DaemonSample] {
-        daemons.keys.sorted().compactMap { latest(of: $0, now: now) }
     }
 
     // MARK: Recent windows

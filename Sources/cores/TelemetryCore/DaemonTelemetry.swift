@@ -3,8 +3,8 @@
 import KVBase
 
 /// A node and a router may have the same name.
-public struct DaemonName: Hashable, Comparable, Sendable {
-    public enum Kind: Hashable, Comparable, Sendable { case node, router }
+public struct DaemonName: Hashable, Sendable {
+    public enum Kind: Hashable, Sendable { case node, router }
 
     static let bytesMax = 256
 
@@ -13,10 +13,6 @@ public struct DaemonName: Hashable, Comparable, Sendable {
 
     public static func node(_ name: String) -> Self { Self(kind: .node, name: name) }
     public static func router(_ name: String) -> Self { Self(kind: .router, name: name) }
-
-    public static func < (left: Self, right: Self) -> Bool {
-        (left.kind, left.name) < (right.kind, right.name)
-    }
 }
 
 /// A daemon's latest report.

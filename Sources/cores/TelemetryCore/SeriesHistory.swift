@@ -52,8 +52,10 @@ struct OpenStep: Sendable {
         }
     }
 
-    /// Memory, disk and lag.
+    /// Memory and lag.
     var gauges = SeriesPoint()
+    /// As each node last reported them.
+    var fileSystems: [DaemonName: [FileSystemUsage]] = [:]
     private var traffic = Traffic()
     private var trafficCoverage = Coverage()
     private var cpuTime: UInt64 = 0
@@ -88,6 +90,9 @@ struct OpenStep: Sendable {
 
     var point: SeriesPoint {
         var point = gauges
+        let disk = fileSystems.values.joined().total
+        point[.diskUsed] = disk?.used
+        point[.diskTotal] = disk?.limit
         if let duration = trafficCoverage.duration {
             let window = TelemetryWindow(duration: duration, traffic: traffic)
             point[.requests] = window.requestMilliRate
@@ -118,6 +123,9 @@ struct SeriesHistory: Sendable {
         get { open[step] ?? OpenStep() }
         set { open[step] = newValue }
     }
+
+    /// Removes an open step, so that it can be changed and put back without being copied.
+    mutating func take(_ step: Int) -> OpenStep { open.removeValue(forKey: step) ?? OpenStep() }
 
     mutating func close(before end: Int) {
         guard end > closedEnd else { return }

@@ -68,7 +68,13 @@ extension TelemetryReport {
         if isStopping { field(.stopping) { _ in } }
         if overdueRequests > 0 { field(.overdueRequests) { $0.write(overdueRequests) } }
         if let connections { field(.connections) { $0.write(connections) } }
-        if let disk { field(.disk) { $0.write(disk) } }
+        field(.disk) {
+            $0.write(list: Array(fileSystems.prefix(Self.fileSystemsMax))) {
+                $0.write($1.identity.host)
+                $0.write($1.identity.device)
+                $0.write($1.bytes)
+            }
+        }
         if copiedBytes > 0 { field(.copiedBytes) { $0.write(copiedBytes) } }
         field(.followers) {
             $0.write(list: Array(followers.prefix(Self.followersMax))) {
@@ -107,7 +113,13 @@ extension TelemetryReport {
         case .stopping: isStopping = true
         case .overdueRequests: overdueRequests = try reader.readCount()
         case .connections: connections = try reader.readUsage()
-        case .disk: disk = try reader.readUsage()
+        case .disk:
+            fileSystems = try reader.readFirst(Self.fileSystemsMax) {
+                (reader) throws(DatabaseError) in
+                FileSystemUsage(
+                    identity: .init(host: try reader.readName(), device: try reader.readUInt64()),
+                    bytes: try reader.readUsage())
+            }
         case .copiedBytes: copiedBytes = try reader.readAmount()
         case .followers:
             followers = try reader.readFirst(Self.followersMax) { (reader) throws(DatabaseError) in

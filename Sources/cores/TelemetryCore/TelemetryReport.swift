@@ -7,8 +7,9 @@ public struct TelemetryReport: Hashable, Sendable {
     public static let interval = Nanoseconds.seconds(2)
     /// A read or write that has been in flight for longer is overdue.
     public static let overdueAfter = Nanoseconds.seconds(1)
-    /// A longer list is truncated on the wire.
+    /// Longer lists are truncated on the wire.
     public static let followersMax = 32
+    public static let fileSystemsMax = 256
 
     /// The end of the interval, on the daemon's monotonic clock.
     public var uptime: Nanoseconds
@@ -29,8 +30,8 @@ public struct TelemetryReport: Hashable, Sendable {
 
     // MARK: Nodes
 
-    /// Bytes of the file systems that hold data directories.
-    public var disk: ResourceUsage?
+    /// One per working data directory.
+    public var fileSystems: [FileSystemUsage] = []
     /// Copied for repairs and shard moves.
     public var copiedBytes: UInt64 = 0
     /// Nodes that are behind in groups that this node leads, worst first.

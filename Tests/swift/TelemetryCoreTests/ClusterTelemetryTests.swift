@@ -69,8 +69,8 @@ import Testing
         router.cursor = TelemetryOutbox.Cursor()
         let backlog = router.message(at: 30)
         #expect(backlog.reports.count == 7)
-        let new = telemetry.receive(backlog, from: router.name, now: at(30))
-        #expect(new.map(\.isStale) == [true, false])
+        telemetry.receive(backlog, from: router.name, now: at(30))
+        #expect(telemetry.latest(of: router.name, now: at(30))?.report == backlog.reports.last)
         #expect(telemetry.rates(second: 33) == [100, 300, 300])
     }
 
@@ -137,7 +137,8 @@ import Testing
             telemetry.run(&router, step * 10...step * 10)
         }
         #expect(telemetry.rates(second: 4_003) == Array(41...400))
-        #expect(telemetry.latest(now: at(4_003)).map(\.daemon) == [router.name])
+        #expect(telemetry.latest(of: router.name, now: at(4_003)) != nil)
+        #expect(telemetry.latest(of: node.name, now: at(4_003)) == nil)
         #expect(telemetry.rates(second: 8_000).isEmpty)
         #expect(MemoryLayout<SeriesPoint>.stride == 8 * SeriesKind.allCases.count)
     }
@@ -147,14 +148,33 @@ import Testing
         for number in 0...ClusterTelemetry.daemonsMax {
             telemetry.receive(message, from: .router("\(number)"), now: at(2))
         }
-        #expect(telemetry.latest(now: at(2)).count == ClusterTelemetry.daemonsMax)
+        let limit = ClusterTelemetry.daemonsMax
+        #expect(telemetry.latest(of: .router("\(limit - 1)"), now: at(2)) != nil)
+        #expect(telemetry.latest(of: .router("\(limit)"), now: at(2)) == nil)
+    }
+
+    @Test mutating func sharedFileSystemCountsOnce() {
+        var (neighbor, remote) = (Sender(.node("b")), Sender(.node("c")))
+        node.report.fileSystems = [disk(used: 10, of: 100), disk(used: 10, of: 100)]
+        neighbor.report.fileSystems = [
+            disk(at: "h:2", used: 11, of: 100), disk(at: "h:2", device: 2, used: 20, of: 200),
+        ]
+        remote.report.fileSystems = [disk(at: "other:1", used: 40, of: 400)]
+        telemetry.run(&node, 2...24)
+        telemetry.run(&neighbor, 2...10)
+        telemetry.run(&remote, 2...24)
+        #expect(telemetry.values(.diskTotal, second: 24) == [700, 500])
+        #expect(telemetry.values(.diskUsed, second: 24) == [71, 50])
+        #expect(telemetry.values(.diskTotal, of: node.name, second: 24) == [100, 100])
+        let unidentified = disk(device: 0, used: 1, of: .max)
+        #expect([unidentified, unidentified].total == ResourceUsage(used: 2, limit: .max))
     }
 
     @Test(arguments: [0, 1_000, -1_000])
     mutating func forecastIgnoresOneJump(bytesPerMinute: Int) {
         for minute in 1...120 {
             let used = 1_000_000 + minute * bytesPerMinute + (minute > 60 ? 900_000_000 : 0)
-            node.report.disk = ResourceUsage(used: UInt64(used), limit: 1 << 40)
+            node.report.fileSystems = [disk(used: UInt64(used), of: 1 << 40)]
             let second = UInt64(minute * 60)
             telemetry.run(&node, second...second)
             if minute < 30 { #expect(telemetry.daysUntilFull(freeBytes: 1) == nil) }

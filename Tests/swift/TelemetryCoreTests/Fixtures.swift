@@ -6,6 +6,13 @@ let epoch: UInt64 = 1_800_000_000_000
 
 func at(_ seconds: UInt64) -> Instant { Instant.origin + .seconds(seconds) }
 
+func disk(at address: String = "h:1", device: UInt64 = 1, used: UInt64, of total: UInt64)
+    -> FileSystemUsage
+{
+    FileSystemUsage(
+        nodeAddress: address, device: device, freeBytes: total - used, totalBytes: total)
+}
+
 /// A daemon with a steady load.
 struct Sender {
     let name: DaemonName

@@ -15,7 +15,7 @@ import Testing
         report.isStopping = true
         report.overdueRequests = 7
         report.connections = ResourceUsage(used: 8, limit: 9)
-        report.disk = ResourceUsage(used: 10, limit: 11)
+        report.fileSystems = [disk(used: 10, of: 11)]
         report.copiedBytes = 12
         report.followers = [FollowerLag(node: "b", entries: 13)]
         return TelemetryMessage(incarnation: 1, sentAt: .seconds(5), reports: [report])
@@ -79,8 +79,11 @@ import Testing
             for index in start...start + pick(8) { bytes[index] = 0xFF }
             guard let damaged = decode(bytes) else { continue }
             let name: DaemonName = pick(2) == 0 ? .node("a") : .router("a")
-            accepted += telemetry.receive(damaged, from: name, now: at(second)).count
-            _ = telemetry.latest(now: at(second)).map(\.uptimeMillis)
+            let before = telemetry.latest(of: name, now: at(second))
+            telemetry.receive(damaged, from: name, now: at(second))
+            let after = telemetry.latest(of: name, now: at(second))
+            if after != before { accepted += 1 }
+            _ = after?.uptimeMillis
             _ = telemetry.daysUntilFull(freeBytes: .max)
             if let window = telemetry.window(of: name, now: at(second)) {
                 #expect(window.errorMilliRate <= window.requestMilliRate)

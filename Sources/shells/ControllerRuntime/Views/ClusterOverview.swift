@@ -45,11 +45,14 @@ struct ClusterOverview {
     }
 
     private func capacity(of nodes: [NodeStatus]) -> OverviewView.Capacity {
-        let space = DiskSpace(nodes)
-        var capacity = OverviewView.Capacity(usedBytes: space.used, totalBytes: space.total)
-        guard space.total > 0 else { return capacity }
+        guard let space = nodes.flatMap(\.fileSystems).total else {
+            return OverviewView.Capacity(usedBytes: 0, totalBytes: 0)
+        }
+        var capacity = OverviewView.Capacity(usedBytes: space.used, totalBytes: space.limit)
         // Growth is summed over nodes, so here a shared file system must count for each of them.
-        let free = nodes.reduce(UInt64(0)) { saturatingSum($0, DiskSpace([$1]).free) }
+        let free = nodes.compactMap(\.fileSystems.total).reduce(UInt64(0)) {
+            saturatingSum($0, $1.limit - $1.used)
+        }
         capacity.daysUntilFull = telemetry.daysUntilFull(freeBytes: free)
         return capacity
     }
@@ -85,8 +88,8 @@ struct ClusterOverview {
         row.zone = Self.known(node.record.zone)
         row.version = Self.known(node.version)
         (row.replicas, row.leaders, row.spare) = (node.replicas, node.leaders, node.record.isSpare)
-        let space = DiskSpace([node])
-        if space.total > 0 { (row.diskUsed, row.diskTotal) = (space.used, space.total) }
+        let space = node.fileSystems.total
+        (row.diskUsed, row.diskTotal) = (space?.used, space?.limit)
         if node.isLive { addTelemetry(of: .node(row.name), to: &row) }
         return row
     }
@@ -132,29 +135,13 @@ struct ClusterOverview {
     private static func known(_ text: String) -> String? { text.isEmpty ? nil : text }
 }
 
-/// Bytes in the distinct file systems of some nodes. From heartbeats, which older nodes send too.
-private struct DiskSpace {
-    private struct FileSystem: Hashable {
-        var host: Substring
-        var device: UInt64
-    }
-
-    private(set) var used: UInt64 = 0
-    private(set) var total: UInt64 = 0
-    var free: UInt64 { total - used }
-
-    init(_ nodes: [NodeStatus]) {
-        var seen: Set<FileSystem> = []
-        for node in nodes {
-            let address = node.record.rpcAddress
-            let host = address[..<(address.lastIndex(of: ":") ?? address.endIndex)]
-            for disk in node.disks where disk.totalBytes > 0 {
-                let system = FileSystem(host: host, device: disk.fileSystem)
-                // Device 0 means unknown.
-                guard system.device == 0 || seen.insert(system).inserted else { continue }
-                used = saturatingSum(used, disk.totalBytes - min(disk.freeBytes, disk.totalBytes))
-                total = saturatingSum(total, disk.totalBytes)
-            }
+extension NodeStatus {
+    /// From heartbeats, which older nodes send too.
+    fileprivate var fileSystems: [FileSystemUsage] {
+        disks.map {
+            FileSystemUsage(
+                nodeAddress: record.rpcAddress, device: $0.fileSystem, freeBytes: $0.freeBytes,
+                totalBytes: $0.totalBytes)
         }
     }
 }

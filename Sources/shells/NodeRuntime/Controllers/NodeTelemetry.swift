@@ -11,7 +11,7 @@ extension NodeServer {
     func reportTelemetry(isLast: Bool = false) {
         var report = TelemetryReport()
         report.isStopping = isLast
-        report.disk = diskUsage
+        report.fileSystems = fileSystems
         report.followers = laggingFollowers
         var totals = metrics.requestTotals
         totals.copiedBytes = disks.reduce(0) { $0 &+ $1.scheduler.copiedBytes }
@@ -20,17 +20,14 @@ extension NodeServer {
         if cluster.node != .none, controllers.refusal == nil { controllers.sendTelemetry() }
     }
 
-    /// Directories on the same file system count once.
-    private var diskUsage: ResourceUsage? {
-        var usage = ResourceUsage(used: 0, limit: 0)
-        var counted: Set<UInt64> = []
-        for disk in disks where disk.failure == nil {
-            let size = disk.size
-            guard size.fileSystem == 0 || counted.insert(size.fileSystem).inserted else { continue }
-            usage.used &+= size.totalBytes - min(size.totalBytes, size.freeBytes)
-            usage.limit &+= size.totalBytes
+    /// Empty until the cluster map has this node's address.
+    private var fileSystems: [FileSystemUsage] {
+        guard let address = cluster.map.nodes[cluster.node]?.rpcAddress else { return [] }
+        return disks.filter { $0.failure == nil }.map {
+            FileSystemUsage(
+                nodeAddress: address, device: $0.size.fileSystem, freeBytes: $0.size.freeBytes,
+                totalBytes: $0.size.totalBytes)
         }
-        return usage.limit > 0 ? usage : nil
     }
 
     private var laggingFollowers: [FollowerLag] {
