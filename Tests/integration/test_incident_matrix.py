@@ -104,16 +104,16 @@ def each_of(rows):
 
 @pytest.fixture
 def observer(row, request, tmp_path):
-    """A healthy, monitored cluster with traffic. Its console stays open, and is never reloaded."""
+    """A healthy, monitored cluster with traffic and an open console."""
     with contextlib.ExitStack() as stack:
         cluster = row.cluster(tmp_path / "cluster")
         stack.callback(cluster.down)
         cluster.up()
         cluster.wait_until_risen()
         row.prepare(cluster, request)
-        controllers = {name: cluster.daemons[name]["admin"] for name in faults.named(cluster, "controller")}
+        controllers = [cluster.daemons[name]["admin"] for name in faults.named(cluster, "controller")]
         monitoring = stack.enter_context(Monitoring(tmp_path / "monitoring", cluster.directory / "logs"))
-        monitoring.start_prometheus(controllers.values())
+        monitoring.start_prometheus(controllers)
 
         # The test machine's own disk may be over 80 % full.
         succeed(cluster, "config", "set", "health.limit.percent", "95")
@@ -125,8 +125,7 @@ def observer(row, request, tmp_path):
 
         # As an argument, this module fixture would put all rows on one worker.
         tab = stack.enter_context(request.getfixturevalue("chromium").new_page())
-        # A standby, if there is one, outlives the active controller.
-        tab.goto(f"http://{controllers[min(controllers, key=faults.active_controller(cluster).__eq__)]}/console/")
+        tab.goto(f"http://{controllers[0]}/console/")
 
         monitoring.start_alertmanager(targets=len(cluster.daemons))
         time.sleep(max(0, learned - time.monotonic()))

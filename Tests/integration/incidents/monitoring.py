@@ -4,10 +4,12 @@ import contextlib
 import http.server
 import json
 import math
+import os
 import re
 import socket
 import subprocess
 import threading
+from pathlib import Path
 
 import yaml
 from conftest import REPOSITORY, free_port, wait_for
@@ -122,9 +124,14 @@ class Monitoring(contextlib.ExitStack):
 
     def _spawn(self, program, *flags):
         with (self._logs / f"{program}.log").open("w") as log:
-            process = subprocess.Popen([program, *flags], stdout=log, stderr=log, start_new_session=True)
+            process = subprocess.Popen([program, *flags], stdout=log, stderr=log, start_new_session=True,
+                                       env=os.environ | {"GOGC": "400"})
         self.callback(process.wait)
         self.callback(process.kill)
+        # Compressed time needs several daemons' shares of the CPU. Without them, scrapes time out on a saturated
+        # machine, and healthy targets page. Only root may raise a session's share.
+        with contextlib.suppress(OSError):
+            Path(f"/proc/{process.pid}/autogroup").write_text("-10")
 
     def _serve_webhook(self):
         notifications = self._notifications

@@ -2,6 +2,8 @@
 
 import time
 
+from playwright.sync_api import Error as BrowserError
+
 #: No spare, no zones, no backups, no authentication, no `security.cluster`.
 STANDING_NOTICES = {"RK030", "RK033", "RK067", "RK068", "RK070", "RK075"}
 
@@ -40,10 +42,11 @@ class Observer:
         """Every view shows this state, and those with findings show `code`."""
         doctor = self.cluster.json("doctor")
         assert doctor.get("health") == health, doctor
-        banner, first = self._tab.evaluate(BANNER)
+        status = self.cluster.json("status")
+        banner, first = self._read_console(status)
         # Only an active controller exports the state, so no series means unknown.
         states = self._labels("kvcontroller_health == 1", "state") or ["unknown"]
-        views = {"status": self.cluster.json("status").get("health"), "console": banner, "metrics": ",".join(states)}
+        views = {"status": status.get("health"), "console": banner, "metrics": ",".join(states)}
         assert set(views.values()) == {health}, views
         if code == "RK007":
             # Made by kvctl itself. The other views have no source, and must not show stale findings.
@@ -51,17 +54,29 @@ class Observer:
         elif code:
             assert first == code, f"the console's first finding is {first}"
             assert code in self.exported_findings(), self.exported_findings()
+        else:
+            assert first is None or first in STANDING_NOTICES, f"the console's first finding is {first}"
+            assert self.exported_findings() <= STANDING_NOTICES, self.exported_findings()
 
     def assert_no_incident(self):
         """Nothing is reported but the standing notices of a test cluster."""
         findings = [one for one in self.cluster.json("doctor").get("findings", []) if one["code"] not in STANDING_NOTICES]
         assert not findings, findings
         self.assert_agreement("healthy")
-        assert self.exported_findings() <= STANDING_NOTICES, self.exported_findings()
-        assert self._tab.evaluate(BANNER)[1] in {None, *STANDING_NOTICES}, self._tab.evaluate(BANNER)
 
     def exported_findings(self):
         return set(self._labels("kvcontroller_findings > 0", "code"))
+
+    def _read_console(self, status):
+        """The tab must update itself. Only a failover moves it, because the active controller serves the console."""
+        active = next((one["name"] for one in status.get("controllers", []) if one["acting"]), None)
+        try:
+            if active and not self._tab.url.startswith(url := f"http://{self.cluster.daemons[active]['admin']}/console/"):
+                self._tab.goto(url)
+            return self._tab.evaluate(BANNER)
+        except BrowserError as error:
+            # The page also follows a failover by itself, and cannot be read while it does.
+            raise AssertionError(error.message) from None
 
     def _labels(self, expression, label):
         return [series["metric"][label] for series in self.monitoring.prometheus.query(expression)]
