@@ -42,6 +42,7 @@ def metrics(state):
         yield active, "kvcontroller_metadata_members", {}, 3
         yield active, "kvcontroller_metadata_members_reachable", {}, len(live)
         findings = {"RK002": len(live) < 3, "RK006": set(ROUTERS) & state, "RK020": dead, "RK090": errors}
+        findings["RK092"] = "no telemetry" in state
         for code, present in findings.items():
             if present and "release 0.3" not in state:
                 yield active, "kvcontroller_findings", {"code": code, "severity": "warning"}, 1
@@ -120,6 +121,7 @@ INCIDENTS = {
         "KVControllerNotServing KVShardsUnavailable",
         "",
     ),
+    "frozen router": (down(["router-1", "no telemetry"]), "", "KVRouterDown"),
     "routers": (down(ROUTERS), "KVNoRouter", ""),
     "routers that 0.3 forgets": (
         [*down(ROUTERS, 5, 40), ("routers forgotten", 10, 40), ("release 0.3", 0, LENGTH)],

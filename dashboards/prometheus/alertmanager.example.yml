@@ -133,6 +133,10 @@ inhibit_rules:
   - source_matchers: ['alertname =~ "KVControllerDown|KVControllerQuorumAtRisk"']
     target_matchers: ['alertname = "KVFinding"', 'code = "RK002"']
     equal: [cluster]
+  # A frozen daemon stays connected but sends no telemetry.
+  - source_matchers: ['alertname =~ "KVNodeDown|KVRouterDown"']
+    target_matchers: ['alertname = "KVHealthUnknown"']
+    equal: [cluster]
   # A failed disk is slow and holds its followers up, too.
   - source_matchers: ['alertname = "KVDiskFailed"']
     target_matchers: ['alertname =~ "KVChecksumFailure|KVWalFsyncSlow|KVWriteStall|KVCompactionDebt"']

@@ -34,7 +34,8 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of requests failed in the last hour. At this rate, the
             monthly error budget lasts at most two days.
-            {{- range printf `kvcontroller_finding_info{cluster=%q, severity!="notice"}` $labels.cluster | query | sortByLabel "code" }}
+            {{- range printf `kvcontroller_finding_info{cluster=%q, severity!="notice"}
+            or kvcontroller_finding_info{cluster=%[1]q, code=~"RK050|RK055|RK057"}` $labels.cluster | query | sortByLabel "code" }}
             {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
             {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVErrorBudgetFast.md"
@@ -62,7 +63,8 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of requests failed in the last day. At this rate, the
             monthly error budget lasts at most ten days.
-            {{- range printf `kvcontroller_finding_info{cluster=%q, severity!="notice"}` $labels.cluster | query | sortByLabel "code" }}
+            {{- range printf `kvcontroller_finding_info{cluster=%q, severity!="notice"}
+            or kvcontroller_finding_info{cluster=%[1]q, code=~"RK050|RK055|RK057"}` $labels.cluster | query | sortByLabel "code" }}
             {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
             {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVErrorBudgetSlow.md"
@@ -97,7 +99,8 @@ groups:
           summary: "High request latency"
           description: >-
             {{ $value | humanizePercentage }} of requests in the last hour took longer than 102.4 ms.
-            {{- range printf `kvcontroller_finding_info{cluster=%q, severity!="notice"}` $labels.cluster | query | sortByLabel "code" }}
+            {{- range printf `kvcontroller_finding_info{cluster=%q, severity!="notice"}
+            or kvcontroller_finding_info{cluster=%[1]q, code=~"RK050|RK055|RK057"}` $labels.cluster | query | sortByLabel "code" }}
             {{ .Labels.code }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
             {{- with .Labels.tables }}, tables: {{ . }}{{ end }}.{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVLatencyBudget.md"

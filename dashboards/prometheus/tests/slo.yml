@@ -86,3 +86,26 @@ tests:
       - expr: 'ALERTS{alertname="KVLatencyBudget", alertstate="firing"}'
         eval_time: 90m
         exp_samples: []
+  - name: KVErrorBudgetFast names possible causes, but no other notices
+    interval: 1m
+    input_series:
+      - series: 'kvrouter_requests_total{job="kvrouter", instance="router-1", op="put", result="failed"}'
+        values: '0+1000x9'
+      - series: 'kvcontroller_finding_info{job="kvcontrollerd", instance="controller-1", code="RK024", severity="warning", nodes="node-1"}'
+        values: '1x9'
+      - series: 'kvcontroller_finding_info{job="kvcontrollerd", instance="controller-1", code="RK050", severity="notice", tables="stocks"}'
+        values: '1x9'
+      - series: 'kvcontroller_finding_info{job="kvcontrollerd", instance="controller-1", code="RK033", severity="notice"}'
+        values: '1x9'
+    alert_rule_test:
+      - alertname: KVErrorBudgetFast
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvrouter}
+            exp_annotations:
+              summary: Fast error budget burn
+              description: >-
+                100% of requests failed in the last hour. At this rate, the monthly error budget lasts
+                at most two days. RK024 on node-1. RK050, tables: stocks.
+              runbook_url: /KVErrorBudgetFast.md
+              dashboard_url: ""
