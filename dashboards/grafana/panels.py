@@ -157,7 +157,8 @@ def _variables(presence):
         values("cluster", "Cluster", f'label_values(up{{job=~"{JOBS}"}}, cluster)')
         | {"multi": False, "includeAll": False, "current": {}},
         # Other products export process_* too.
-        values("job", "Job", f"label_values({presence}{{{OURS}}}, job)") | {"allValue": JOBS},
+        values("job", "Job", f"label_values({presence}{{{CLUSTER}}}, job)")
+        | {"allValue": JOBS, "regex": f"/^({JOBS})$/"},
         values("instance", "Instance", f'label_values({presence}{{{CLUSTER}, job=~"$job"}}, instance)'),
         {"type": "textbox", "name": "runbooks", "label": "Runbooks at", "hide": 2,
          "query": RUNBOOKS_EXAMPLE, "current": example, "options": [example],
