@@ -22,6 +22,8 @@ final class HealthReporter {
     /// Keeps metrics and start times current while nobody asks for a report.
     func refresh(_ server: ControllerServer) {
         guard server.isActing, let views = try? server.views() else {
+            // Also while a lease has lapsed: `doctor` is refused then, and the last report may be outdated.
+            metrics.publish(nil)
             return detectors.standBy(server)
         }
         detectors.observe(server, views)
