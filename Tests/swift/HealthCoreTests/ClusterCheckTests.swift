@@ -81,6 +81,11 @@ import Testing
 @Suite struct LimitCheckTests {
     private let check = LimitCheck(percent: 80)
 
+    @Test func percentagesOfExabytesDoNotOverflow() {
+        #expect(UInt64(1 << 60).percent(of: 1 << 63) == 12)
+        #expect(check.disk(freeBytes: 1 << 60, totalBytes: 1 << 63, isFull: false) == .caution)
+    }
+
     @Test func disks() {
         let free: [UInt64] = [.max, 201, 200, 50, 49]
         let found = free.map { check.disk(freeBytes: $0, totalBytes: 1_000, isFull: false) }

@@ -2,7 +2,7 @@
 
 extension UInt64 {
     /// Rounded down and at most 100. 0 if `whole` is 0.
-    func percent(of whole: UInt64) -> UInt64 {
+    public func percent(of whole: UInt64) -> UInt64 {
         whole == 0 ? 0 : UInt64(UInt128(Swift.min(self, whole)) * 100 / UInt128(whole))
     }
 }

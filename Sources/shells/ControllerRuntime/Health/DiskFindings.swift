@@ -43,7 +43,7 @@ extension ClusterViews {
                         text: "disk \(disk.path) of \(node.record.name) is "
                             + (disk.state == .full
                                 ? "full: only deletes are accepted"
-                                : "\(100 - disk.freeBytes * 100 / disk.totalBytes) % full"),
+                                : "\(100 - disk.freeBytes.percent(of: disk.totalBytes)) % full"),
                         advice: node.replicas == 0
                             ? "free space there: it holds no replicas"
                             : node.groups.contains(where: controller.canReplace)
