@@ -28,11 +28,27 @@ public struct StuckOperationCheck: Sendable {
             self.activity = activity
             self.progress = progress
         }
+    }
 
-        fileprivate func waits(for other: Operation) -> Bool {
-            if other.parent == id { return true }
-            guard case .waiting = activity, case .working = other.activity else { return false }
-            return groups.isEmpty || other.groups.contains(where: groups.contains)
+    /// What operations can wait for. Indexed, because thousands may be open.
+    private struct Blockers {
+        private var parents: Set<UInt32> = []
+        private var busyGroups: Set<GroupID> = []
+        private var isAnyWorking = false
+
+        init(_ operations: [Operation]) {
+            for operation in operations {
+                parents.insert(operation.parent)
+                guard case .working = operation.activity else { continue }
+                isAnyWorking = true
+                busyGroups.formUnion(operation.groups)
+            }
+        }
+
+        func block(_ operation: Operation) -> Bool {
+            if parents.contains(operation.id) { return true }
+            guard case .waiting = operation.activity, isAnyWorking else { return false }
+            return operation.groups.isEmpty || operation.groups.contains(where: busyGroups.contains)
         }
     }
 
@@ -49,11 +65,12 @@ public struct StuckOperationCheck: Sendable {
         _ operations: [Operation], after limit: Nanoseconds, now: Instant
     ) -> [(id: UInt32, idle: Nanoseconds)] {
         let previous = exchange(&lastProgress, with: [:])
+        let blockers = Blockers(operations)
         var stuck: [(id: UInt32, idle: Nanoseconds)] = []
         for operation in operations {
             var since = now
             if let last = previous[operation.id], last.progress == operation.progress,
-                !operations.contains(where: operation.waits)
+                !blockers.block(operation)
             {
                 since = last.at
             }

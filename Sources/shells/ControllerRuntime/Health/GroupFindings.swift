@@ -18,19 +18,22 @@ extension ClusterViews {
                     advice: "start \(controller.settings.replicasDefault) nodes that are not spares"
                 ))
         }
+        let busy = Set(openOperations.map(\.record.group))
         var unavailable: [GroupStatus] = []
         for group in controller.groups.elements {
             switch group.health(in: controller) {
             case .healthy: break
             case .unavailable: unavailable.append(group)
             case .underReplicated:
-                if let finding = underReplication(of: group, tables: tables(group.record.id)) {
+                if let finding = underReplication(
+                    of: group, tables: tables(group.record.id), busy: busy)
+                {
                     findings.append(finding)
                 }
             }
         }
         findings += outages(of: unavailable, tables: tables)
-        findings += lagFindings(tables: tables) + redundancyFindings(tables: tables)
+        findings += lagFindings(tables: tables, busy: busy) + redundancyFindings(tables: tables)
         return findings
     }
 
@@ -86,7 +89,7 @@ extension ClusterViews {
         ]
     }
 
-    private func lagFindings(tables: (GroupID) -> [Subject]) -> [Finding] {
+    private func lagFindings(tables: (GroupID) -> [Subject], busy: Set<GroupID>) -> [Finding] {
         var findings: [Finding] = []
         for lag in controller.lagging where !controller.burdenedGroups.contains(lag.group) {
             findings.append(
@@ -95,7 +98,7 @@ extension ClusterViews {
                     related: tables(lag.group),
                     text: "the replica of group \(lag.group) on \(nodeName(lag.node)) lags: it is "
                         + "\(lag.reason), and \(lag.entries) entries behind now",
-                    advice: repairAdvice(for: [lag.replica], of: lag.group)
+                    advice: repairAdvice(for: [lag.replica], of: lag.group, busy: busy)
                         ?? "check the disk and network of \(nodeName(lag.node)), or: kvctl replace "
                         + "--group \(lag.group) --replica \(Shell.quote(nodeName(lag.node)))"))
         }
@@ -157,7 +160,9 @@ extension ClusterViews {
     }
 
     /// Nil if the only missing replicas are in maintenance, or are reported as lagging.
-    private func underReplication(of group: GroupStatus, tables: [Subject]) -> Finding? {
+    private func underReplication(of group: GroupStatus, tables: [Subject], busy: Set<GroupID>)
+        -> Finding?
+    {
         let id = group.record.id
         var inactive: [String] = []
         var failed: [String] = []
@@ -205,12 +210,15 @@ extension ClusterViews {
             .underReplicated, .warning, about: [.group(id)],
             related: (inactive + behind).map(Subject.node) + tables,
             text: "group \(id) lacks a replica: " + parts.joined(separator: "; "),
-            advice: repairAdvice(for: lost, of: id) ?? remedy)
+            advice: repairAdvice(for: lost, of: id, busy: busy) ?? remedy)
     }
 
     /// The advice where an operation that repairs it is under way, or only waits to be applied.
-    private func repairAdvice(for lost: [ReplicaID], of id: GroupID) -> String? {
-        controller.operation(replacing: lost, of: id).map { record in
+    /// `busy`: the groups with an open operation. The search visits all stored operations, so others skip it.
+    private func repairAdvice(for lost: [ReplicaID], of id: GroupID, busy: Set<GroupID>) -> String?
+    {
+        guard busy.contains(id) else { return nil }
+        return controller.operation(replacing: lost, of: id).map { record in
             record.step == .proposed
                 ? "operation \(record.id) is proposed to repair it: kvctl apply \(record.id)"
                 : "operation \(record.id) is repairing it: kvctl ops show \(record.id)"

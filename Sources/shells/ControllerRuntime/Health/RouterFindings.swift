@@ -53,7 +53,6 @@ struct RouterFindings {
     }
 
     private static func list(_ names: [String]) -> String {
-        names.prefix(namesMax).joined(separator: ", ")
-            + (names.count > namesMax ? " and \(names.count - namesMax) more" : "")
+        names.abbreviated(to: namesMax)
     }
 }

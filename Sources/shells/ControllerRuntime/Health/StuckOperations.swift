@@ -10,14 +10,16 @@ extension ClusterViews {
     var runningOperations: [StuckOperationCheck.Operation] {
         let open = openOperations
         let paused = open.map(\.record).filter(\.isPaused)
+        let pausedIDs = Set(paused.map(\.id))
         // A pause holds the parts of an operation, and the operation that waits for a part.
-        let held = Set(paused.map(\.id) + paused.map(\.parent))
+        let held = pausedIDs.union(paused.map(\.parent))
+        let fullestDisk = controller.nodes.elements.lazy.flatMap(\.disks).map(\.dataBytes).max()
         return open.compactMap { status in
             let record = status.record
             guard record.step != .proposed, !held.contains(record.id),
-                !paused.contains(where: { $0.id == record.parent }), let view = operation(record.id)
+                !pausedIDs.contains(record.parent), let view = operation(record.id)
             else { return nil }
-            let (activity, groups) = activity(of: record)
+            let (activity, groups) = activity(of: record, fullestDiskBytes: fullestDisk ?? 0)
             var progress = [UInt64(record.step.rawValue), record.changedAt]
             // The figures of a waiting operation change with its groups' sizes.
             if case .working = activity {
@@ -33,7 +35,7 @@ extension ClusterViews {
     }
 
     private func activity(
-        of record: OperationRecord
+        of record: OperationRecord, fullestDiskBytes: UInt64
     ) -> (StuckOperationCheck.Operation.Activity, [GroupID]) {
         switch record.kind {
         case .drain, .replaceNode:
@@ -50,8 +52,7 @@ extension ClusterViews {
                 ? (.waiting, []) : (.working(unreportedBytes: 0), [record.group])
         case .backupData, .verifyData, .restoreTable, .drill:
             // Disks digest and upload in parallel, so the fullest one bounds the time.
-            let bytes = controller.nodes.elements.flatMap(\.disks).map(\.dataBytes).max()
-            return (.working(unreportedBytes: bytes ?? 0), [])
+            return (.working(unreportedBytes: fullestDiskBytes), [])
         case .transfer, .backup, .verifyBackup, .restore, .revive, .reconcile, .swapTables:
             return (.working(unreportedBytes: 0), [record.group])
         }

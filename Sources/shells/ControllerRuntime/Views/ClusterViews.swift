@@ -42,7 +42,8 @@ struct ClusterViews {
     }
 
     func groups() -> [GroupView] {
-        controller.groups.elements.map { group in
+        let arriving = openOperations.map(\.record).filter { $0.new.replica != .none }
+        return controller.groups.elements.map { group in
             let leaderIndex = group.record.placements.firstIndex { $0.node == group.leader.node }
             let head = leaderIndex.flatMap { group.reports[$0]?.lastIndex.rawValue } ?? 0
             let replicas = group.record.placements.enumerated().map { index, placement in
@@ -63,14 +64,16 @@ struct ClusterViews {
                 served: group.record.isLed
                     ? nil : controller.serves(group) && controller.canBeRead(group),
                 reads: load?.reads, writes: load?.writes, replicasWanted: group.wanted,
-                replicas: replicas + incoming(group, head: head) + substitutes(of: group))
+                replicas: replicas + incoming(group, head: head, arriving)
+                    + substitutes(of: group, arriving))
         }
     }
 
     /// What they hold is not theirs, so they are no replicas that the group wants.
-    private func substitutes(of group: GroupStatus) -> [ReplicaView] {
+    private func substitutes(of group: GroupStatus, _ arriving: [OperationRecord]) -> [ReplicaView]
+    {
         group.substitutes.filter { place in
-            !openOperations.contains { $0.record.new.replica == place.replica }
+            !arriving.contains { $0.new.replica == place.replica }
         }.map { place in
             ReplicaView(
                 node: nodeName(place.node), replica: place.replica.rawValue, role: "substitute",
@@ -80,12 +83,13 @@ struct ClusterViews {
     }
 
     /// The replica that an operation brings into a group.
-    private func incoming(_ group: GroupStatus, head: UInt64) -> [ReplicaView] {
+    private func incoming(_ group: GroupStatus, head: UInt64, _ arriving: [OperationRecord])
+        -> [ReplicaView]
+    {
         guard
-            let record = openOperations.last(where: {
-                $0.record.group == group.record.id
-                    && controller.groups.newcomers[$0.record.new.replica] != nil
-            })?.record, let report = controller.groups.newcomers[record.new.replica]
+            let record = arriving.last(where: {
+                $0.group == group.record.id && controller.groups.newcomers[$0.new.replica] != nil
+            }), let report = controller.groups.newcomers[record.new.replica]
         else { return [] }
         let last = report.lastIndex.rawValue
         return [
@@ -122,11 +126,14 @@ struct ClusterViews {
         }
     }
 
-    func tables() -> [TableView] {
+    /// All tables if `name` is nil.
+    func tables(named name: String? = nil) -> [TableView] {
+        let tables = controller.tables.elements.filter { name == nil || $0.name == name }
+        let only = tables.count == 1 ? tables[0].id : nil
         // One walk over all shards, however many tables there are.
         var totals: [TableID: (shards: Int, bytes: UInt64, records: UInt64, groups: Set<GroupID>)] =
             [:]
-        for shard in controller.shards.elements {
+        for shard in controller.shards.elements where only == nil || shard.table == only {
             let report = controller.shards.reports[shard.id]
             var total = totals[shard.table] ?? (0, 0, 0, [])
             total.shards += 1
@@ -136,7 +143,7 @@ struct ClusterViews {
             totals[shard.table] = total
         }
         let loads = loadsOfTables()
-        return controller.tables.elements.map { table in
+        return tables.map { table in
             let total = totals[table.id] ?? (0, 0, 0, [])
             var ranges: UInt16?
             if case .hash(let count) = table.partitioning { ranges = count }

@@ -8,8 +8,7 @@ import ShardCore
 extension ClusterViews {
     func list(_ request: API.ListTables) throws(DatabaseError) -> TablesView {
         let page = try ListPage(offset: request.offset, limit: request.limit)
-        var rows = tables()
-        if let name = request.name { rows.removeAll { $0.name != name } }
+        var rows = tables(named: request.name)
         if let text = request.search?.lowercased(), !text.isEmpty {
             rows.removeAll { !$0.name.lowercased().contains(text) }
         }
