@@ -496,6 +496,11 @@ enum PlaygroundHints {
         ]
         if let controller = playground.daemons.first(where: { $0.kind == .controller }) {
             lines.append("console:  http://\(controller.admin)/console")
+            if playground.identityDirectory != nil {
+                lines.append(
+                    "          to log in, first: kvctl user add NAME --role operator --dir \(directory)"
+                )
+            }
         }
         if let prometheus = playground.daemons.first(where: { $0.kind == .prometheus }) {
             lines.append("metrics:  \(prometheus.url)")
