@@ -120,3 +120,22 @@ def test_events_are_linked_by_subject_and_not_by_text(fresh_cluster):
     cluster.start("node-1")
     [resolved] = wait_for(lambda: logged("table", "heartbeat", kind="relief"), 40, "the resolution")
     assert names(resolved, "node") == {"node-1"}
+
+
+@pytest.mark.extended
+def test_stopping_a_decommissioned_node_is_a_notice(fresh_cluster):
+    cluster = fresh_cluster
+    cluster.wait_until_caught_up()
+    assert cluster.kvctl("node", "decommission", "node-2", "--yes").returncode == 0
+    cluster.kill("node-2")
+    [finding] = wait_for(lambda: [one for one in cluster.json("doctor")["findings"]
+                                  if one["code"] == "RK020" and names(one, "node") == {"node-2"}], what="the finding")
+    assert finding["severity"] == "notice"
+    cluster.wait_until_healthy()
+
+
+@pytest.mark.extended
+def test_a_secure_playground_says_how_to_log_in(tmp_path):
+    with running(tmp_path / "cluster", "--secure", "--nodes", "1", "--replicas", "1") as cluster:
+        assert cluster.kvctl("playground", "down").returncode == 0
+        assert "kvctl user add" in cluster.kvctl("playground", "up", "--detach").stdout

@@ -139,6 +139,8 @@ extension Finding {
     /// The subjects whose problems it can explain. A limit that is only near explains nothing.
     fileprivate var explainedSubjects: [Subject?] {
         guard severity != .caution else { return [] }
+        // Nor does a decommissioned node.
+        if code == .nodeDown, severity == .notice { return [] }
         // The nodes and tables of an unavailable group have other groups too.
         let explained: [Subject?] = code == .groupUnavailable ? identity.subjects : subjects
         return explained + [nil]

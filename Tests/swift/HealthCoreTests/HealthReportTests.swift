@@ -36,6 +36,14 @@ import Testing
         #expect(found.map(\.causedBy) == [nil, .nodeDown, .nodeDown, nil])
     }
 
+    @Test func aDecommissionedNodeExplainsNothing() {
+        let found = report([
+            finding(.nodeDown, .notice, .node("a")), finding(.highLatency, .impaired),
+        ]).findings
+        #expect(found.map(\.code) == [.highLatency, .nodeDown])
+        #expect(found.map(\.causedBy) == [nil, nil])
+    }
+
     @Test func aLostQuorumComesFirst() {
         var lost = finding(.groupUnavailable, .critical, group, related: [.node("a")])
         (lost.isRootCause, lost.headline) = (true, "headline")

@@ -31,6 +31,14 @@ extension ClusterViews {
                 ))
         }
         for node in currentNodes where node.health != .up && !node.isInMaintenance {
+            if isDecommissioned(node) {
+                findings.append(
+                    Finding(
+                        .nodeDown, .notice, about: [.node(node.record.name)],
+                        text: "\(node.record.name) is decommissioned and sends no heartbeats",
+                        advice: "to remove it from the cluster: \(removal(of: node))"))
+                continue
+            }
             let silence = (now - node.lastHeard).count / 1_000_000_000
             let isShutOut = controller.security.isShutOut(Identity(.node, node.configuredName))
             findings.append(
@@ -46,6 +54,11 @@ extension ClusterViews {
                     since: wallClock - (now - node.lastHeard).count / 1_000_000))
         }
         return findings
+    }
+
+    /// It holds no data and can receive none, so the cluster loses nothing when it stops.
+    private func isDecommissioned(_ node: NodeStatus) -> Bool {
+        node.weight == 0 && node.replicas == 0 && !controller.hasSubstitute(node.record.id)
     }
 
     private func degradationFindings() -> [Finding] {
@@ -133,7 +146,7 @@ extension ClusterViews {
         let zones = Dictionary(grouping: nodes, by: \.record.zone)
         guard zones.count > 1 else { return [] }
         return zones.filter { zone, nodes in
-            !zone.isEmpty && nodes.count > 1
+            !zone.isEmpty && nodes.count > 1 && !nodes.allSatisfy(isDecommissioned)
                 && nodes.allSatisfy { $0.health != .up && !$0.isInMaintenance }
         }.sorted { $0.key < $1.key }.map { zone, nodes in
             (zone, nodes.map(\.record.name))
