@@ -97,6 +97,8 @@ def test_each_page_fits_each_screen(page):
             page.set_viewport_size({"width": width, "height": height})
             for scheme in ("light", "dark"):
                 page.emulate_media(color_scheme=scheme)
+                # Graphs adapt to a new size in the next frame.
+                page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))")
                 assert page.evaluate("document.documentElement.scrollWidth") <= width, (place, width)
 
 

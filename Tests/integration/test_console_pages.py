@@ -93,6 +93,7 @@ def test_node_page_lists_disks_and_replicas_and_starts_maintenance(page, cluster
     cluster.wait_until_healthy()
 
 
+@pytest.mark.extended
 def test_dead_router_can_be_removed(page, cluster):
     go(page, "node?node=router-2")
     expect(card(page, "details")).to_contain_text(cluster.daemons["router-2"]["admin"])
@@ -135,6 +136,7 @@ def test_table_names_and_keys_stay_text(page):
     assert page.locator("main img").count() == 0
 
 
+@pytest.mark.extended
 def test_unknown_objects_show_no_figures(page):
     for place in (f"node?node={quote(MARKUP)}", f"table?table={quote(MARKUP)}", "operations?op=99999", "node", "table", "operations?op=x"):
         go(page, place)
@@ -178,6 +180,7 @@ def test_progress_updates_without_a_reload(page):
     expect(page.locator("dialog code.line")).to_have_text("kvctl ops resume 7")
 
 
+@pytest.mark.extended
 def test_invalid_setting_is_refused_and_reset_restores_the_default(page, cluster):
     default = setting(cluster, "split.rate")
     go(page, "settings")
@@ -248,6 +251,7 @@ def test_table_and_node_pages_show_an_outage(page, cluster):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.extended
 def test_heat_map_of_a_new_cluster_starts_with_its_data(page, cluster):
     client = cluster.redis()
     wait_for(lambda: client.hget("orders", "a") and cluster.json("heat")["rows"], 60, "recorded load")

@@ -6,7 +6,7 @@ import {badge, card, dataTable, empty, nodeLink, pageHeader, properties, tableLi
 import {h, name} from './dom.js';
 import {findingsCard} from './findings.js';
 import {operationLink, operationTable} from './operation.js';
-import {bytes, duration, list, moment, present, several} from './words.js';
+import {bytes, duration, list, moment, several} from './words.js';
 
 const OPERATION_KINDS = ['backup', 'verifyBackup', 'restore', 'backupData', 'verifyData', 'restoreTable', 'drill'];
 /** Findings that say that a backup is not current. The controller owns their thresholds. */
@@ -17,7 +17,7 @@ const JOB_POLL_MILLIS = 500;
 
 function ask() {
     const overview = call('overview');
-    const statusOf = (flag, verb) => overview.then(({backup}) => backup[flag] ? call(verb) : NOT_CONFIGURED);
+    const statusOf = (flag, verb) => overview.then(async ({backup, now}) => backup[flag] ? {...await call(verb), now} : NOT_CONFIGURED);
     return {
         records: statusOf('dataConfigured', 'data-backup.status'), metadata: statusOf('metadataConfigured', 'backup.status'),
         doctor: call('doctor'), operations: call('ops.list'),
@@ -37,7 +37,7 @@ function render({records, metadata, doctor, operations}, view) {
         findingsCard(doctor, ({code}) => FINDINGS.includes(code), view),
         tiles(
             statusTile('Data backup', records, doctor, DATA_BEHIND, ({recoveryPoint}) => recoveryPoint),
-            statusTile('Metadata backup', metadata, doctor, METADATA_BEHIND, ({revision, lagSeconds}) => revision && present() - lagSeconds * 1_000),
+            statusTile('Metadata backup', metadata, doctor, METADATA_BEHIND, ({revision, lagSeconds, now}) => revision && now - lagSeconds * 1_000),
             records?.destination ? [trialTile('Last data verification', records.lastVerify, view), trialTile('Last restore drill', records.lastDrill, view)] : []),
         h('div', {class: 'columns', 'data-key': 'parts'},
             part('Data', 'data', records, dataDetails,

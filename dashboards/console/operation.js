@@ -2,7 +2,7 @@
 
 import {changeButton, revertButton} from './change.js';
 import {badge, dataTable} from './components.js';
-import {h} from './dom.js';
+import {h, name} from './dom.js';
 import {brief, bytes, capitalize, duration, moment, present} from './words.js';
 
 /**
@@ -117,7 +117,7 @@ export const operationTable = (view, operations, options) => dataTable(view, [
         operation.origin === 'operator' ? [] : h('small', {}, brief(operation.reason, 160)))},
     {title: 'Status', sort: (operation) => statusOf(operation)[0],
         cell: (operation) => [statusBadge(operation), operation.finished || isProposal(operation) ? '' : ` ${operation.percent} %`]},
-    {title: 'Started by', cell: initiator, sort: initiator},
+    {title: 'Started by', cell: (operation) => name(initiator(operation)), sort: initiator},
     {title: 'Started', cell: ({startedAt}) => moment(startedAt), sort: ({startedAt}) => startedAt, numeric: true},
     {title: 'Duration', cell: (operation) => duration(elapsed(operation)), sort: elapsed, numeric: true},
     {title: 'Actions', cell: (operation) => h('span', {class: 'row-actions'}, operationActions(view, operation)), numeric: true},
