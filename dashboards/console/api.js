@@ -38,7 +38,11 @@ export async function call(verb, given = {}) {
     // Addresses are typed by hand too, and what is no number would be sent as none.
     const wrong = ['group', 'shard', 'operation'].find((thing) => typeof given[thing] === 'number' && (given[thing] >>> 0 !== given[thing] || !given[thing]));
     if (wrong) throw new Failure({code: 'invalidRequest', message: `${wrong} must be a positive integer`});
-    return post('call', {verb, arguments: given});
+    const askedAt = Date.now();
+    const result = await post('call', {verb, arguments: given});
+    // A delayed session response leaves the clock ahead by its delay. A prompt response corrects that.
+    if (verb === 'overview' && Date.now() - askedAt < 1_000) setClock(result.now - askedAt);
+    return result;
 }
 
 /** @type {Map<string, {response: Promise<any>, expiresAt: number}>} */
