@@ -273,6 +273,14 @@ def test_a_real_outage(page, fresh_cluster):
         expect(page.locator("[data-figure=errors]")).to_have_text("100 %")
         expect(tile(page, "Unavailable shards")).to_have_class(re.compile("bad"))
 
+        def dead_nodes(**arguments):
+            return [one for one in call(page, "doctor", **arguments)["findings"] if one["code"] == "RK020"]
+
+        wait_for(lambda: len(dead_nodes()) >= 2, what="a finding for each node")
+        assert len(dead_nodes(limit=1)) == 1 and call(page, "doctor", limit=1)["omitted"] >= 1
+        assert call(page, "doctor", subject="bench")["findings"]
+        assert not call(page, "doctor", subject="no such name")["findings"]
+
 
 @pytest.mark.extended
 @pytest.mark.timing

@@ -1,7 +1,7 @@
 // The panels of the Overview page: load, slow requests, operations, changes and failure tolerance.
 
 import {UNSELECTED} from './address.js';
-import {askOnce, cachedCall, call} from './api.js';
+import {askOnce, cachedCall, call, Failure} from './api.js';
 import {clientOf, DROPPED, heldBy, without} from './clients.js';
 import {badge, card, empty, meter, nodeLink} from './components.js';
 import {h, name} from './dom.js';
@@ -29,7 +29,9 @@ let pendingForecast;
 
 /** A forecast takes seconds of CPU. It is repeated when nodes or their replicas change, or after ten minutes, and never piles up. */
 async function askTolerance(overview) {
-    const nodes = (await overview).members.filter((member) => member.kind === 'node');
+    const {members, shards} = await overview;
+    if (shards.unavailable) return {};
+    const nodes = members.filter((member) => member.kind === 'node');
     const key = JSON.stringify([Math.floor(performance.now() / 600_000), nodes.map((node) => [node.name, node.state, node.replicas])]);
     const question = {nodes: [], controllers: [], full: [], added: 0, load: [], data: [], settings: [], seconds: 1};
     return pendingForecast ??= forecastOnce(key, () => call('forecast', {question, lose: [], fill: []})).finally(() => { pendingForecast = undefined; });
@@ -120,7 +122,7 @@ function sinceLastVisit({entries, omitted}, address) {
 /** @type {(data: Responses, view: View) => Content} */
 function tolerance(data, view) {
     if (data.overview?.shards?.unavailable) return empty('Not evaluated while shards are unavailable');
-    if (!data.tolerance) return empty('Simulating failures…');
+    if (!data.tolerance?.dangers && !(data.tolerance instanceof Failure)) return empty('Simulating failures…');
     return view.part(data.tolerance, ({dangers, outages, lack}) => {
         const isFragile = dangers.some((danger) => !danger.zone && danger.nodes.length === 1);
         const hasOutage = outages.some((outage) => outage.lasts === undefined);

@@ -1,7 +1,7 @@
 // The health banner: the state and findings of `kvctl doctor`, in its order. It makes no judgement of its own, except
 // that a missing or stale report is unknown.
 
-import {Failure, resultOf} from './api.js';
+import {call, Failure, resultOf} from './api.js';
 import {badge, icon, tableLink} from './components.js';
 import {h, name} from './dom.js';
 import {runbook} from './runbook.js';
@@ -19,8 +19,14 @@ const SEVERITY_TONES = {critical: 'bad', warning: 'warn'};
 
 /** A lost zone has a finding per node and group. The first ones name the cause. */
 const EXPANDED_FINDINGS = 3;
-const MAX_FINDINGS = 200;
+const FINDINGS_PER_CODE = 10;
 const MAX_LINKS = 8;
+
+/**
+ * The health report. In a large outage the full one has megabytes, which is too much to poll.
+ * @param {string} [subject] Only findings about this name.
+ */
+export const askHealth = (subject) => call('doctor', {subject, limit: FINDINGS_PER_CODE});
 
 /** @type {(subject: {kind: string, name: string}, address: Address) => string | undefined} */
 function subjectTarget({kind, name: id}, address) {
@@ -52,24 +58,24 @@ function findingRow(finding, address) {
         runbook(finding));
 }
 
-/** @type {(findings: any[], address: Address) => Content} */
-export function findingList(findings, address) {
+/** @type {(findings: any[], address: Address, omitted?: number) => Content} */
+export function findingList(findings, address, omitted = 0) {
     const problems = findings.filter((finding) => finding.severity !== 'notice').length;
     const expanded = Math.max(1, Math.min(EXPANDED_FINDINGS, problems));
     const rows = (from, to) => h('ul', {}, findings.slice(from, to).map((finding) => findingRow(finding, address)));
     return [
         rows(0, expanded),
         findings.length > expanded && h('details', {'data-key': 'more'},
-            h('summary', {}, several(findings.length - expanded, problems > expanded ? 'more finding' : 'more notice')), rows(expanded, MAX_FINDINGS),
-            findings.length > MAX_FINDINGS && h('p', {class: 'empty'}, h('code', {}, 'kvctl doctor'), ` lists all ${findings.length}`)),
+            h('summary', {}, several(findings.length + omitted - expanded, problems > expanded ? 'more finding' : 'more notice')), rows(expanded),
+            omitted > 0 && h('p', {class: 'empty'}, h('code', {}, 'kvctl doctor'), ` lists ${omitted} more`)),
     ];
 }
 
-/** @type {(findings: any[], address: Address) => Content} */
-function affectedTables(findings, address) {
+/** @type {(findings: any[], address: Address, omitted?: number) => Content} */
+function affectedTables(findings, address, omitted) {
     const tables = new Set(findings.filter((finding) => finding.severity === 'critical').flatMap((finding) => finding.subjects ?? [])
         .filter((subject) => subject.kind === 'table').map((subject) => subject.name));
-    return tables.size > 0 && h('p', {class: 'tags affected'}, 'Affected tables:', capped([...tables], (table) => tableLink(address, table)));
+    return tables.size > 0 && h('p', {class: 'tags affected'}, omitted ? 'Affected tables include:' : 'Affected tables:', capped([...tables], (table) => tableLink(address, table)));
 }
 
 /** @param {{requests: number, errors: number, p99?: number}} [clients] */
@@ -97,7 +103,7 @@ export function banner(data, view) {
         h('div', {class: 'headline'}, icon(tone ?? 'question'),
             h('div', {},
                 h('h1', {}, label, health !== 'healthy' && [report?.since ? ` since ${moment(report.since)}` : '', reason && `: ${brief(reason, 160)}`]),
-                affectedTables(findings, view.address)),
+                affectedTables(findings, view.address, report?.omitted)),
             data.overview && clientFigures(view.isStale ? undefined : data.overview.clients)),
-        findingList(findings, view.address));
+        findingList(findings, view.address, report?.omitted));
 }

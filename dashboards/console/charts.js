@@ -4,7 +4,7 @@ import {cachedCall} from './api.js';
 import {h} from './dom.js';
 import {graph} from './graph.js';
 import {operationTitle} from './operation.js';
-import {brief, bytes, cores, count, latency, moment, present} from './words.js';
+import {brief, bytes, count, latency, moment, present} from './words.js';
 
 /** Times in this file are in milliseconds. */
 const REFRESH = 4_000;
@@ -24,7 +24,7 @@ const CHARTS = {
         title: 'Latency', unit: 'per request', format: latency, minScale: 1_000,
         lines: [line('p50', 'p50'), line('p99', 'p99', '--series-2'), line('p999', 'p99.9', '--series-3')],
     },
-    cpu: {title: 'CPU', unit: '% of one core', format: cores, minScale: 100, lines: [line('cpu', 'CPU')]},
+    cpu: {title: 'CPU', unit: 'cores', format: (thousandths) => count(thousandths / 1_000), minScale: 100, lines: [line('cpu', 'CPU')]},
     memory: {title: 'Memory', unit: 'bytes', format: bytes, isBytes: true, minScale: 1 << 20, lines: [line('memory', 'Resident')]},
     disk: {
         title: 'Disk', unit: 'bytes', format: bytes, isBytes: true, minScale: 1 << 20,

@@ -18,5 +18,5 @@ export function findingsCard(report, matches, view) {
     const has = (severity) => findings.some((finding) => finding.severity === severity);
     return findings.length ? h('section', {
         class: 'banner findings', 'aria-label': 'Findings', 'data-key': 'findings', 'data-tone': has('critical') ? 'bad' : has('warning') ? 'warn' : undefined,
-    }, findingList(findings, view.address)) : [];
+    }, findingList(findings, view.address, findings.length === report.findings.length ? report.omitted : 0)) : [];
 }

@@ -1,6 +1,7 @@
 // The page of one node or router: its state, graphs, disks, replicas and actions.
 
 import {call} from './api.js';
+import {askHealth} from './banner.js';
 import {changeButton} from './change.js';
 import {askCharts, charts} from './charts.js';
 import {badge, card, dataTable, empty, meter, pageHeader, properties, stateBadge, tile, tiles} from './components.js';
@@ -30,7 +31,7 @@ function ask({address}) {
     // The full status lists every group, so a node's page requests only the parts that it shows.
     const status = overview.then(async (response) => memberOf(response, address)?.kind === 'node'
         ? Object.assign({}, ...await Promise.all([call('nodes'), call('groups', {node})])) : call('status'));
-    return {overview, ...askCharts(address, node), doctor: call('doctor'), status};
+    return {overview, ...askCharts(address, node), doctor: askHealth(node), status};
 }
 
 /**

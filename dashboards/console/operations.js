@@ -2,6 +2,7 @@
 
 import {UNSELECTED} from './address.js';
 import {call} from './api.js';
+import {askHealth} from './banner.js';
 import {changeButton} from './change.js';
 import {card, empty, nodeLink, pageHeader, properties, tableLink, tile, tiles} from './components.js';
 import {h, name} from './dom.js';
@@ -19,7 +20,7 @@ const MARGIN = 300_000;
 function ask({address}) {
     const operations = call('ops.list');
     if (address.get('op') === undefined) return {operations};
-    return {operations, steps: call('story', {operation: Number(address.get('op')), limit: STEPS_MAX}), doctor: call('doctor')};
+    return {operations, steps: call('story', {operation: Number(address.get('op')), limit: STEPS_MAX}), doctor: askHealth(address.get('op'))};
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import {activity, askActivity} from './activity.js';
 import {call, resultOf} from './api.js';
-import {banner} from './banner.js';
+import {askHealth, banner} from './banner.js';
 import {askCharts, charts} from './charts.js';
 import {card, tile, tiles} from './components.js';
 import {h} from './dom.js';
@@ -60,7 +60,7 @@ const page = {
     // These wait for other daemons or take long to compute, and must not delay the health banner.
     patient: ['who', 'slow', 'tolerance'],
     ask({address}) {
-        const [doctor, overview] = [call('doctor'), call('overview')];
+        const [doctor, overview] = [askHealth(), call('overview')];
         return {doctor, overview, ...askCharts(address), ...askActivity(address, overview), ...askLoadHistory(address)};
     },
     view: (data, view) => [

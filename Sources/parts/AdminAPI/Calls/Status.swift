@@ -17,6 +17,11 @@ extension API {
         public static let endpoint = Endpoint(
             "doctor", .viewer, .reads, "List problems and their remedies")
 
+        /// Only findings with a subject of this name.
+        public var subject: String?
+        /// At most this many findings of each code. A large outage has one per group and node.
+        public var limit: Int?
+
         public init() {}
     }
 
@@ -247,6 +252,8 @@ public struct DoctorView: Codable, Sendable {
     public var findings: [Finding]
     /// Whether any node backs up records. Absent in 0.3.
     public var hasDataBackup: Bool?
+    /// The number of findings beyond the request's `limit`, if it has one.
+    public var omitted: Int?
     /// `healthy`, `at_risk`, `degraded`, `unavailable` or `unknown`. Absent in 0.3, like the next two.
     public var health: String?
     /// When that state began, in Unix milliseconds.

@@ -32,9 +32,20 @@ extension ControllerServer {
     }
 
     func examine(_ call: APICall<API.Doctor>) throws(DatabaseError) {
+        let subject = call.request.subject
+        let limit = call.request.limit ?? Int.max
+        guard limit > 0 else { throw DatabaseError(.invalidRequest, "limit must be at least 1") }
         let views = try views()
         let report = health.report(self, views)
-        let findings = report.findings.map { finding in
+        let matching = report.findings.filter { finding in
+            subject == nil || finding.subjects.contains { $0.name == subject }
+        }
+        var counts: [String: Int] = [:]
+        let listed = matching.filter { finding in
+            counts[finding.code.rawValue, default: 0] += 1
+            return counts[finding.code.rawValue, default: 0] <= limit
+        }
+        let findings = listed.map { finding in
             DoctorView.Finding(
                 code: finding.code.rawValue, severity: finding.severity.name, text: finding.text,
                 advice: finding.advice, runbook: finding.code.runbook,
@@ -46,6 +57,7 @@ extension ControllerServer {
             verdict: report.doctorVerdict, isWhole: views.isFullyReplicated, findings: findings)
         (view.health, view.since, view.summary) = (report.state.name, report.since, report.summary)
         view.hasDataBackup = controller?.hasDataBackup
+        if call.request.limit != nil { view.omitted = matching.count - listed.count }
         call.succeed(view)
     }
 
