@@ -170,8 +170,8 @@ def assert_everything_clears(row, observer, standing_alerts):
 def test_incident(row, observer):
     monitoring = observer.monitoring
     standing_alerts = monitoring.alerts(severity="warning") | {"KVWatchdog"}
-    began = time.monotonic()
     with row.action(observer.cluster) as subjects:
+        began = time.monotonic()
         assert ", ".join(sorted(subjects)) == row.names
         poll(lambda: observer.assert_first_finding(row.code, subjects), row.threshold + GRACE, row.code)
         seconds = time.monotonic() - began
