@@ -54,6 +54,15 @@ const headlineTiles = ({nodes, routers, shards, capacity, backup}, address) => t
     capacityTile(capacity, address.to('metrics')),
     backupTile(backup, address.to('backups')));
 
+/** @type {(data: Responses, view: View) => any} */
+function knownFigures(data, view) {
+    const overview = resultOf(data.overview);
+    if (view.isStale || !overview) return {};
+    // A controller that has just taken over counts everything as down until it has heard from the nodes.
+    const isProvisional = data.doctor?.health === 'unknown' && overview.shards.unavailable > 0;
+    return isProvisional ? {backup: overview.backup} : overview;
+}
+
 /** @type {Page} */
 const page = {
     title: 'Overview', uses: () => ['table'], every: 2_000,
@@ -65,7 +74,7 @@ const page = {
     },
     view: (data, view) => [
         banner(data, view),
-        headlineTiles((view.isStale ? undefined : resultOf(data.overview)) ?? {}, view.address),
+        headlineTiles(knownFigures(data, view), view.address),
         view.address.get('table') !== undefined && h('p', {class: 'legend'}, 'The table filter applies to the load history, slow requests, changes and timeline.'),
         charts(data, view, 'summary'),
         loadHistory(data, view),
