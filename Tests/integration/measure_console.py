@@ -202,6 +202,8 @@ def main():
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=["--no-sandbox"])
         print("| page | first view | all of it | fetched |\n|---|---|---|---|")
         large = [place for place in options.pages if measure(browser, controller, place, options.times) > BYTES_MAX]
+        # Fake nodes do not register again after a starved controller has lost its lease.
+        assert controller.call("doctor")["isWhole"], "the cluster failed during the measurement; use an idle machine"
         for place in options.pages if options.pictures else []:
             take_pictures(browser, controller, place, options.pictures)
     assert not large, f"above {BYTES_MAX} bytes: {large}"
