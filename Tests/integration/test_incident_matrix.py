@@ -49,7 +49,8 @@ class Row:
         return f"| {' | '.join([self.title, *finding, link(self.page), link(self.ticket) if self.ticket else '-'])} |"
 
 
-GATE = ()
+#: Rules run so fast that a few seconds without CPU would page.
+GATE = ("timing",)
 TRAFFIC = ("extended", "traffic_detection")
 GRAY = (*TRAFFIC, "gray_detection")
 TWO_ROUTERS = playground("--routers", "2")
