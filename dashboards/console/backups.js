@@ -84,7 +84,7 @@ const describe = (status, problems, facts) => [
 const dataDetails = (status) => describe(status,
     [status.problem, status.retentionProblem, status.gap && `No current recovery point for ${list(status.gap.tables)}.`], [
         ['Upload lag', status.groups.length ? duration(status.lagMillis) : 'Unknown'],
-        ['Oldest recovery point', timeOrNone(status.oldest)],
+        ['Oldest recovery point', status.oldest ? moment(status.oldest) : 'None at last inspection'],
         ['Last inspection', timeOrNone(status.catalogueAt)],
         ['Size at inspection', status.catalogueAt ? `${bytes(status.bytes)}, ${several(status.objects, 'object')}` : 'Unknown'],
     ]);

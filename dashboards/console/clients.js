@@ -42,7 +42,7 @@ function loadTables(who, view) {
     const share = (title, field) => ({title, cell: (row) => meter(row[field] / 100, percent(row[field]), 'info'), sort: (row) => row[field]});
     const figures = [share('Router time', 'routersPercent'), figure('Requests/s', 'operations', count), figure('Records/s', 'records', count),
         figure('In/s', 'receivedBytes', bytes), figure('Out/s', 'sentBytes', bytes)];
-    const section = (title, columns, rows, key) => card(title, {key: title, actions: h('span', {class: 'muted'}, `Last ${duration(Math.round(who.seconds) * 1_000)}`)},
+    const section = (title, columns, rows, key) => card(title, {key: title, actions: h('span', {class: 'muted'}, `Average over the last ${duration(Math.round(who.seconds) * 1_000)}`)},
         dataTable(view, columns, rows, {caption: title, key, pageSize: 10, emptyText: 'No recent requests.'}));
     const matches = (parameter, value) => !address.get(parameter) || address.get(parameter) === value;
     return [
@@ -96,7 +96,7 @@ function slowRequest(request, longest, address) {
     return h('details', {class: 'request', 'data-key': `${request.router} ${at} ${millis} ${key}`},
         h('summary', {}, h('time', {}, moment(at)), h('strong', {}, duration(millis)), bar(millis / longest, 'slow'),
             h('code', {class: 'text'}, `${request.command} `, name(table), ' ', name(key)),
-            h('span', {class: 'muted'}, name(clientOf({...request, name: request.client}))), badge(request.result)),
+            h('span', {class: 'muted'}, name(clientOf({...request, name: request.client}))), badge(request.result, request.result === 'ok' ? undefined : 'warn')),
         h('div', {class: 'more'},
             properties([['Router', name(request.router)], ['User', name(request.user || '-')], ['Client address', name(request.address)], ['Size', bytes(request.bytes)]]),
             stages(request),

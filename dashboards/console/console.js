@@ -1,7 +1,7 @@
 // The application: navigation, the session, and polling for the current page.
 
 import {Address} from './address.js';
-import {call, clearCache, Failure, session} from './api.js';
+import {cachedCall, call, clearCache, Failure, session} from './api.js';
 import {drawCanvases, h, name, patchChildren} from './dom.js';
 import {connectionAlert, hasTimeRange, installShortcuts, menu, topBar} from './frame.js';
 import {pageOf} from './routes.js';
@@ -127,7 +127,7 @@ async function ask(mine) {
     if (!controllers.length) call('controller.list').then((answer) => { ({controllers} = answer); }, () => {});
     const isPatient = (part) => page.patient?.includes(part);
     const requests = page.ask(view);
-    const overview = requests.overview ?? (clusterName ? undefined : call('overview'));
+    const overview = requests.overview ?? cachedCall(60_000, 'overview', {}, 'name');
     overview?.then((answer) => {
         clusterName = answer.name;
         view.redraw();

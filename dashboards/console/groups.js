@@ -55,10 +55,17 @@ export function replicationBadge(groups) {
 export const groupsById = (response) => new Map(response?.groups?.map((group) => [group.id, group]));
 
 /**
- * @param {{reads?: number, writes?: number}} load
- * @returns {number|undefined} Requests per second, if reported.
+ * The controller keeps the last load report of an unavailable group, which must not pass for its current load.
+ * @param {Group} [group]
  */
-export const requestRate = ({reads, writes}) => reads === undefined ? undefined : reads + writes;
+export const hasCurrentLoad = (group) => group !== undefined && isAvailable(group);
+
+/**
+ * @param {{reads?: number, writes?: number}} load Of a group or one of its shards.
+ * @param {Group} [group]
+ * @returns {number|undefined} Requests per second, if known.
+ */
+export const requestRate = ({reads, writes}, group) => reads !== undefined && hasCurrentLoad(group) ? reads + writes : undefined;
 
 /**
  * @param {Address} address
@@ -86,5 +93,5 @@ export const groupColumns = (address) => [
     {title: 'Leader', cell: (group) => leaderLink(address, group), sort: (group) => group.leader ?? ''},
     {title: 'Replicas', cell: (group) => replicaLinks(address, group)},
     {title: 'Up to date', cell: (group) => `${healthyReplicas(group)} of ${group.replicasWanted}`, numeric: true},
-    {title: 'Requests/s', cell: (group) => count(requestRate(group)), sort: requestRate, numeric: true},
+    {title: 'Requests/s', cell: (group) => count(requestRate(group, group)), sort: (group) => requestRate(group, group), numeric: true},
 ];

@@ -9,7 +9,7 @@ import {findingsCard, isAbout} from './findings.js';
 import {groupsById, leaderLink, replicationBadge, requestRate} from './groups.js';
 import {operationTable, tablesOf} from './operation.js';
 import {pager, pageRequest, sortTabs} from './paging.js';
-import {engineName, tableBadge} from './tables.js';
+import {engineName, tableBadge, tableRate} from './tables.js';
 import {bytes, capitalize, count, several} from './words.js';
 
 const ORDERS = {key: 'Key', bytes: 'Size', requests: 'Requests'};
@@ -48,8 +48,8 @@ function render(data, view) {
                 tile('Size', bytes(entry.bytes), {detail: 'Before replication'}),
                 tile('Records', count(entry.records)),
                 tile('Shards', entry.shards.toLocaleString('en'), {detail: `In ${several(entry.groups.length, 'group')}`}),
-                tile('Reads/s', count(entry.reads)),
-                tile('Writes/s', count(entry.writes))),
+                tile('Reads/s', tableRate(entry, 'reads', groups)),
+                tile('Writes/s', tableRate(entry, 'writes', groups))),
             card('Details', {key: 'details', actions: links}, options(entry)),
             card('Shards', {key: 'shards', actions: sortTabs(address, ORDERS)}, view.part(data.shards, ({shards, total}) => [
                 shards.length ? shardTable(shards, groups, entry, view) : empty('No shards on this page.'), pager(address, total)])),
@@ -75,7 +75,8 @@ function options(entry) {
 
 function shardTable(shards, groups, entry, view) {
     const {address} = view;
-    const busiest = Math.max(1, ...shards.map((shard) => requestRate(shard) ?? 0));
+    const rate = (shard) => requestRate(shard, groups.get(shard.group));
+    const busiest = Math.max(1, ...shards.map((shard) => rate(shard) ?? 0));
     const bound = (key, open) => key ? h('code', {class: 'key'}, name(key)) : h('span', {class: 'muted'}, open);
     return table([
         ['Shard', ({id}) => h('a', {href: address.story({shard: id}), title: `Events of shard ${id}`}, id)],
@@ -84,7 +85,7 @@ function shardTable(shards, groups, entry, view) {
         ['Status', (shard) => [replicationBadge([groups.get(shard.group)]), shard.state === 'active' ? [] : [' ', badge(capitalize(shard.state), 'info')]]],
         ['Group', ({group}) => h('a', {href: address.story({group}), title: `Events of group ${group}`}, group)],
         ['Leader', ({group}) => groups.has(group) ? leaderLink(address, groups.get(group)) : '-'],
-        ['Requests/s', (shard) => requestRate(shard) === undefined ? '-' : meter(requestRate(shard) / busiest, count(requestRate(shard)), 'info')],
+        ['Requests/s', (shard) => rate(shard) === undefined ? '-' : meter(rate(shard) / busiest, count(rate(shard)), 'info')],
         ['Records', (shard) => count(shard.records), true],
         ['Size', (shard) => bytes(shard.bytes), true],
         // The shards of a quorum table are fixed.

@@ -3,13 +3,13 @@
 import {call} from './api.js';
 import {badge, card, empty, pageHeader, tableLink} from './components.js';
 import {h, table} from './dom.js';
-import {groupsById, isAvailable, replicationBadge} from './groups.js';
+import {groupsById, hasCurrentLoad, isAvailable, replicationBadge} from './groups.js';
 import {pager, pageRequest, searchBox, sortTabs} from './paging.js';
 import {bytes, capitalize, count, several} from './words.js';
 
 /**
  * @typedef {{name: string, state: string, engine: string, groups: number[], replicas: number, acks: string, virtualRanges?: number,
- *     quorum?: {write: number, read: number, conflicts: string, sloppy: boolean, weak: boolean}}} Table An entry of the `tables` call.
+ *     reads: number, writes: number, quorum?: {write: number, read: number, conflicts: string, sloppy: boolean, weak: boolean}}} Table An entry of the `tables` call.
  */
 
 const ORDERS = {name: 'Name', bytes: 'Size', requests: 'Requests', shards: 'Shards'};
@@ -24,6 +24,9 @@ export function tableBadge(entry, groups) {
     const lost = own.filter((group) => group?.state === 'active' && !isAvailable(group)).length;
     return lost && lost < own.length ? badge('Partly unavailable', 'bad') : replicationBadge(own);
 }
+
+/** @type {(entry: Table, kind: 'reads' | 'writes', groups: Map<number, Object>) => string | undefined} */
+export const tableRate = (entry, kind, groups) => entry.groups.every((id) => hasCurrentLoad(groups.get(id))) ? count(entry[kind]) : undefined;
 
 /** @param {Table} entry */
 export const engineName = ({engine}) => engine.toUpperCase() === 'BTREE' ? 'B+ tree' : engine.toUpperCase();
@@ -46,8 +49,8 @@ function render(data, view) {
         ['Shards', (entry) => entry.shards.toLocaleString('en'), true],
         ['Records', (entry) => count(entry.records), true],
         ['Size', (entry) => bytes(entry.bytes), true],
-        ['Reads/s', (entry) => count(entry.reads), true],
-        ['Writes/s', (entry) => count(entry.writes), true],
+        ['Reads/s', (entry) => tableRate(entry, 'reads', groups) ?? '-', true],
+        ['Writes/s', (entry) => tableRate(entry, 'writes', groups) ?? '-', true],
     ];
     const isFiltered = address.get('search') || address.get('offset');
     const total = data.tables?.total;

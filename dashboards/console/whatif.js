@@ -109,7 +109,7 @@ const show = (data, view) => {
             h('p', {class: 'answers'}, h('button', {}, 'Simulate'), h('span', {class: 'muted'}, 'A simulation does not change the cluster.'))),
         isAsked(address) ? [
             h('p', {}, h('code', {class: 'line'}, line(address))),
-            data.forecast ? view.part(data.forecast, (forecast) => result(forecast, view)) : h('p', {class: 'waiting', role: 'status'}, 'Simulating. This can take up to a minute…'),
+            data.forecast ? view.part(data.forecast, (forecast) => result(forecast, data.nodes?.nodes ?? [], view)) : h('p', {class: 'waiting', role: 'status'}, 'Simulating. This can take up to a minute…'),
         ] : h('p', {class: 'ways'}, 'Examples: ', examples.map(([text, changes]) => h('a', {class: 'example', href: address.to('whatif', {...clear, ...changes})}, text))),
     ];
 };
@@ -120,15 +120,16 @@ const groupsOf = (groups) => `${groups.length === 1 ? 'group' : 'groups'} ${list
 
 /**
  * @param {Object} forecast The response of the `forecast` call.
+ * @param {{name: string, replicas: number}[]} currentNodes
  * @param {View} view
  */
-function result(forecast, view) {
+function result(forecast, currentNodes, view) {
     const {outages, dangers, events, advice, omitted} = forecast;
-    const notes = [forecast.lack && brief(forecast.lack), forecast.limit, ...forecast.notes].filter(Boolean);
+    const notes = [forecast.lack && `after one more failure, ${brief(forecast.lack)}`, forecast.limit, ...forecast.notes].filter(Boolean);
     const section = (title, columns, rows) => rows.length ? card(title, {key: title}, dataTable(view, columns, rows, {caption: title, pageSize: 10})) : [];
     return [
-        summary(forecast),
-        notes.length ? card('Notes', {key: 'notes'}, notes.map((note) => h('p', {}, note))) : [],
+        summary(forecast, currentNodes),
+        notes.length ? card('Notes', {key: 'notes'}, h('ul', {}, notes.map((note) => h('li', {}, note)))) : [],
         section('Outages', [
             {title: 'Unavailable', cell: ({groups}) => groupsOf(groups)},
             {title: 'Tables', cell: ({tables}) => list(tables) || '-'},
@@ -152,9 +153,11 @@ function result(forecast, view) {
 /** The call arguments of a recommended step. Only a split takes the table. */
 const argumentsOf = (step) => ({...step, verb: undefined, reason: undefined, table: step.verb === 'split' ? step.table : undefined});
 
-function summary({course, outages, nodes, dangers, question, copiedBytes, madeAt, until}) {
+function summary({course, outages, nodes, dangers, question, copiedBytes, madeAt, until}, currentNodes) {
     const isDown = outages.some(({lasts}) => lasts === undefined);
     const isShort = course.wholeAfter === undefined && course.left > 0 && nodes.some((node) => !node.after);
+    // A forecast does not report on nodes that were already down.
+    const hasDeadReplicas = currentNodes.some((node) => node.replicas && !nodes.some((simulated) => simulated.name === node.name));
     const isFragile = dangers.some((danger) => !danger.zone && danger.nodes.length === 1);
     const longest = Math.max(0, ...outages.map(({lasts}) => lasts ?? 0));
     const hint = question.seconds ? '' : '. If repair.after is longer, set a period.';
@@ -162,6 +165,8 @@ function summary({course, outages, nodes, dangers, question, copiedBytes, madeAt
         isDown ? tile('Clients', 'Outage', {tone: 'bad', detail: 'No recovery'})
             : outages.length ? tile('Clients', 'Interrupted', {tone: 'warn', detail: `For up to ${duration(longest)}`}) : tile('Clients', 'No outage', {tone: 'good'}),
         isShort ? tile('Replicas', `${course.left} missing`, {tone: 'warn', detail: `Not replaced in the simulated period${hint}`})
+            : isDown ? tile('Replicas', 'Incomplete', {tone: 'warn'})
+            : hasDeadReplicas ? tile('Replicas', undefined, {detail: 'Some nodes are already down'})
             : tile('Replicas', 'Complete', {tone: 'good', detail: course.wholeAfter !== undefined && `Fully replicated after ${duration(course.wholeAfter)}`}),
         tile('One more node failure', isFragile ? 'Outage' : isDown ? 'No worse' : 'Tolerated', {tone: isFragile ? 'warn' : isDown ? undefined : 'good'}),
         tile('Data copied', bytes(copiedBytes ?? 0)), tile('Simulated period', duration(until - madeAt)));
