@@ -1,6 +1,7 @@
 // The Backups page: the state of the data and metadata backups, recovery windows and related operations.
 
 import {call, Failure} from './api.js';
+import {askHealth} from './banner.js';
 import {changeButton} from './change.js';
 import {badge, card, dataTable, empty, nodeLink, pageHeader, properties, tableLink, tile, tiles} from './components.js';
 import {h, name} from './dom.js';
@@ -20,7 +21,7 @@ function ask() {
     const statusOf = (flag, verb) => overview.then(async ({backup, now}) => backup[flag] ? {...await call(verb), now} : NOT_CONFIGURED);
     return {
         records: statusOf('dataConfigured', 'data-backup.status'), metadata: statusOf('metadataConfigured', 'backup.status'),
-        doctor: call('doctor'), operations: call('ops.list'),
+        doctor: askHealth(), operations: call('ops.list'),
     };
 }
 

@@ -7,7 +7,7 @@ import {groupColumns, groupState, worstFirst} from './groups.js';
 import {nodeTable, serviceTable} from './members.js';
 import {several} from './words.js';
 
-/** Above this many nodes, the zone map omits the names of healthy ones. */
+/** The zone map names at most this many nodes: all, or else those that are not simply up, or else none. */
 const NAMED_MAX = 40;
 const TONES = ['bad', 'warn', 'muted', 'good', 'info'];
 
@@ -45,10 +45,11 @@ function render({overview, status}, view) {
  */
 function zoneMap(nodes, address) {
     const zones = [...Map.groupBy(nodes, (node) => node.zone ?? '')].sort(([a], [b]) => compareNames(a, b));
+    const notable = nodes.filter((node) => toneOf(node) !== 'good').length;
     const cell = (node) => {
         const state = node.state === 'ill' ? 'slow' : node.state;
         const label = `${node.name}: ${state}`;
-        const isNamed = nodes.length <= NAMED_MAX || toneOf(node) !== 'good';
+        const isNamed = nodes.length <= NAMED_MAX || notable <= NAMED_MAX && toneOf(node) !== 'good';
         // Keyboard users reach the unnamed ones through the node table.
         return h('a', {class: `zone-node ${toneOf(node)}`, href: address.to('node', {node: node.name}), title: label, 'aria-label': label,
             tabindex: isNamed ? undefined : -1, 'data-key': node.name},

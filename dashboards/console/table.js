@@ -2,6 +2,7 @@
 
 import {UNSELECTED} from './address.js';
 import {call} from './api.js';
+import {askHealth} from './banner.js';
 import {changeButton, splitChange} from './change.js';
 import {badge, card, empty, meter, pageHeader, properties, tile, tiles} from './components.js';
 import {h, name, table} from './dom.js';
@@ -9,7 +10,7 @@ import {findingsCard, isAbout} from './findings.js';
 import {groupsById, leaderLink, replicationBadge, requestRate} from './groups.js';
 import {operationTable, tablesOf} from './operation.js';
 import {pager, pageRequest, sortTabs} from './paging.js';
-import {engineName, tableBadge, tableRate} from './tables.js';
+import {engineName, tableBadge, tableRate, tableSize} from './tables.js';
 import {bytes, capitalize, count, several} from './words.js';
 
 const ORDERS = {key: 'Key', bytes: 'Size', requests: 'Requests'};
@@ -20,7 +21,7 @@ function ask({address}) {
         tables: call('tables', {name: wanted}),
         shards: call('shards', {table: wanted, ...pageRequest(address, ORDERS)}),
         groups: call('groups', {table: wanted}),
-        doctor: call('doctor'),
+        doctor: askHealth(wanted),
         operations: call('ops.list'),
     };
 }
@@ -45,8 +46,8 @@ function render(data, view) {
         findingsCard(data.doctor, isAbout('table', wanted), view),
         view.part(data.tables, () => [
             tiles(
-                tile('Size', bytes(entry.bytes), {detail: 'Before replication'}),
-                tile('Records', count(entry.records)),
+                tile('Size', tableSize(entry, 'bytes', groups), {detail: 'Before replication'}),
+                tile('Records', tableSize(entry, 'records', groups)),
                 tile('Shards', entry.shards.toLocaleString('en'), {detail: `In ${several(entry.groups.length, 'group')}`}),
                 tile('Reads/s', tableRate(entry, 'reads', groups)),
                 tile('Writes/s', tableRate(entry, 'writes', groups))),

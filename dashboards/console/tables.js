@@ -9,7 +9,8 @@ import {bytes, capitalize, count, several} from './words.js';
 
 /**
  * @typedef {{name: string, state: string, engine: string, groups: number[], replicas: number, acks: string, virtualRanges?: number,
- *     reads: number, writes: number, quorum?: {write: number, read: number, conflicts: string, sloppy: boolean, weak: boolean}}} Table An entry of the `tables` call.
+ *     reads: number, writes: number, bytes: number, records: number,
+ *     quorum?: {write: number, read: number, conflicts: string, sloppy: boolean, weak: boolean}}} Table An entry of the `tables` call.
  */
 
 const ORDERS = {name: 'Name', bytes: 'Size', requests: 'Requests', shards: 'Shards'};
@@ -25,8 +26,16 @@ export function tableBadge(entry, groups) {
     return lost && lost < own.length ? badge('Partly unavailable', 'bad') : replicationBadge(own);
 }
 
+const isReporting = (entry, groups) => entry.groups.every((id) => hasCurrentLoad(groups.get(id)));
+
 /** @type {(entry: Table, kind: 'reads' | 'writes', groups: Map<number, Object>) => string | undefined} */
-export const tableRate = (entry, kind, groups) => entry.groups.every((id) => hasCurrentLoad(groups.get(id))) ? count(entry[kind]) : undefined;
+export const tableRate = (entry, kind, groups) => isReporting(entry, groups) ? count(entry[kind]) : undefined;
+
+/**
+ * A controller that has not heard from a table's groups reports its size as zero, which would look like data loss.
+ * @type {(entry: Table, kind: 'bytes' | 'records', groups: Map<number, Object>) => string | undefined}
+ */
+export const tableSize = (entry, kind, groups) => entry[kind] || isReporting(entry, groups) ? (kind === 'bytes' ? bytes : count)(entry[kind]) : undefined;
 
 /** @param {Table} entry */
 export const engineName = ({engine}) => engine.toUpperCase() === 'BTREE' ? 'B+ tree' : engine.toUpperCase();
@@ -47,8 +56,8 @@ function render(data, view) {
         ['Engine', engineName],
         ['Replication', (entry) => `${entry.quorum ? 'Quorum' : 'Raft'} × ${entry.replicas}`],
         ['Shards', (entry) => entry.shards.toLocaleString('en'), true],
-        ['Records', (entry) => count(entry.records), true],
-        ['Size', (entry) => bytes(entry.bytes), true],
+        ['Records', (entry) => tableSize(entry, 'records', groups) ?? '-', true],
+        ['Size', (entry) => tableSize(entry, 'bytes', groups) ?? '-', true],
         ['Reads/s', (entry) => tableRate(entry, 'reads', groups) ?? '-', true],
         ['Writes/s', (entry) => tableRate(entry, 'writes', groups) ?? '-', true],
     ];
