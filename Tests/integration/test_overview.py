@@ -101,9 +101,11 @@ def test_the_overview_of_a_failing_cluster(tmp_path):
         overview_when(cluster, lambda now: all(now["backup"].get(age, 10**9) < 5_000 for age in ("metadataAgeMillis", "dataAgeMillis")))
         cluster.kill("node-1")
         overview_when(cluster, lambda now: now["shards"] == {"total": 2, "unavailable": 0, "underReplicated": 2})
+        assert {group["health"] for group in call(cluster, "groups")["groups"]} == {"under_replicated"}
         cluster.kill("node-2", "node-3", "router-1")
         overview = overview_when(cluster, lambda now: "clients" not in now and now["backup"]["dataAgeMillis"] > 5_000)
         assert overview["shards"] == {"total": 2, "unavailable": 2, "underReplicated": 0}
+        assert {group["health"] for group in call(cluster, "groups")["groups"]} == {"unavailable"}
         assert (overview["nodes"], overview["routers"]) == ({"live": 1, "total": 4}, {"live": 0, "total": 1})
         assert [one["name"] for one in overview["members"] if "uptimeMillis" in one] == ["node-4"]
     finally:

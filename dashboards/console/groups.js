@@ -6,7 +6,7 @@ import {count} from './words.js';
 
 /**
  * @typedef {{node: string, role: string, state: string, lag: number}} Replica
- * @typedef {{id: number, state: string, leader: ?string, leaderless?: boolean, served?: boolean,
+ * @typedef {{id: number, state: string, leader: ?string, leaderless?: boolean, health: string,
  *     reads?: number, writes?: number, replicasWanted: number, replicas: Replica[]}} Group
  */
 
@@ -14,12 +14,7 @@ import {count} from './words.js';
 const TEMPORARY_ROLES = ['substitute', 'learner'];
 
 /** @param {Group} group */
-export function isAvailable(group) {
-    if (group.leaderless) return group.served;
-    // A leader that has lost its majority is still listed until it steps down.
-    const voters = group.replicas.filter(({role}) => !TEMPORARY_ROLES.includes(role));
-    return group.leader !== null && voters.filter(({state}) => state !== 'unreachable').length * 2 > voters.length;
-}
+export const isAvailable = (group) => group.health !== 'unavailable';
 
 /** @param {Group} group */
 const healthyReplicas = (group) => group.replicas.filter(({role, state}) => state === 'active' && !TEMPORARY_ROLES.includes(role)).length;
@@ -31,7 +26,7 @@ const healthyReplicas = (group) => group.replicas.filter(({role, state}) => stat
 export function groupState(group) {
     if (group.state === 'creating') return {label: 'Creating', tone: 'info', rank: 2};
     if (!isAvailable(group)) return {label: 'Unavailable', tone: 'bad', rank: 0};
-    if (healthyReplicas(group) < group.replicasWanted) return {label: 'Under-replicated', tone: 'warn', rank: 1};
+    if (group.health === 'under_replicated') return {label: 'Under-replicated', tone: 'warn', rank: 1};
     return {label: 'Available', tone: 'good', rank: 3};
 }
 

@@ -166,11 +166,13 @@ public struct GroupView: Codable, Sendable {
     /// The replication factor.
     public var replicasWanted: Int
     public var replicas: [ReplicaView]
+    /// `healthy`, `under_replicated` or `unavailable`. Absent in 0.3.
+    public var health: String?
 
     public init(
         id: UInt32, engine: String, state: String, term: UInt64, leader: Nullable<String>,
         leaderless: Bool? = nil, served: Bool? = nil, reads: UInt32? = nil, writes: UInt32? = nil,
-        replicasWanted: Int, replicas: [ReplicaView]
+        replicasWanted: Int, replicas: [ReplicaView], health: String? = nil
     ) {
         self.id = id
         self.engine = engine
@@ -183,6 +185,7 @@ public struct GroupView: Codable, Sendable {
         self.writes = writes
         self.replicasWanted = replicasWanted
         self.replicas = replicas
+        self.health = health
     }
 }
 

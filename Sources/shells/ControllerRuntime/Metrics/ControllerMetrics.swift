@@ -240,6 +240,14 @@ enum GroupHealth: Int {
     case healthy = 0
     case underReplicated = 1
     case unavailable = 2
+
+    var name: String {
+        switch self {
+        case .healthy: "healthy"
+        case .underReplicated: "under_replicated"
+        case .unavailable: "unavailable"
+        }
+    }
 }
 
 extension GroupStatus {

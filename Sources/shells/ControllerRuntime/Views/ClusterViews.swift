@@ -65,7 +65,8 @@ struct ClusterViews {
                     ? nil : controller.serves(group) && controller.canBeRead(group),
                 reads: load?.reads, writes: load?.writes, replicasWanted: group.wanted,
                 replicas: replicas + incoming(group, head: head, arriving)
-                    + substitutes(of: group, arriving))
+                    + substitutes(of: group, arriving),
+                health: group.health(in: controller).name)
         }
     }
 
