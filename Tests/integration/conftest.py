@@ -4,6 +4,7 @@ The binaries are those of RANGEKEEPER_BIN, or else of .build/release or .build/d
 kvctl is newer.
 """
 
+import contextlib
 import errno
 import itertools
 import json
@@ -308,6 +309,15 @@ def packages(tmp_path_factory):
                               capture_output=True, text=True, env=os.environ | quickly)
         assert made.returncode == 0, made.stderr
     return made_once("packages", tmp_path_factory, build)
+
+
+@contextlib.contextmanager
+def running(cluster):
+    try:
+        cluster.up()
+        yield cluster
+    finally:
+        cluster.kvctl("playground", "down")
 
 
 def _running(directory, *flags, environment=None, released=None):

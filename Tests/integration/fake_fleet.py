@@ -186,7 +186,8 @@ class FakeFleet:
                   telemetry.DESCRIPTORS: telemetry.numbers(900, 65_536)}
         if role == ROUTER:
             return fields | {telemetry.CONNECTIONS: telemetry.numbers(500, 10_000)}
-        return fields | {telemetry.DISK: telemetry.numbers(324 << 30, 1 << 40), telemetry.COPIED: telemetry.numbers(max(0, load - 1) * 4e6),
+        file_system = blob("") + telemetry.numbers(0, 324 << 30, 1 << 40)
+        return fields | {telemetry.DISK: sequence([file_system]), telemetry.COPIED: telemetry.numbers(max(0, load - 1) * 4e6),
                          telemetry.FOLLOWERS: sequence([blob(random.choice(list(self.nodes))) + telemetry.numbers(load * 20)])}
 
     async def send_telemetry(self, role, writer):

@@ -9,20 +9,11 @@ import urllib.error
 import urllib.request
 
 import pytest
-from conftest import BINARIES, Cluster, free_port, wait_for
+from conftest import BINARIES, Cluster, free_port, running, wait_for
 from mixed_cluster import MixedCluster
 
 pytestmark = pytest.mark.fault
 BOTH = ["router-1", "router-2"]
-
-
-@contextlib.contextmanager
-def running(cluster):
-    try:
-        cluster.up()
-        yield cluster
-    finally:
-        cluster.kvctl("playground", "down")
 
 
 @pytest.fixture

@@ -11,21 +11,12 @@ import fake_telemetry as wire
 import pytest
 import redis
 from admin_client import AdminClient
-from conftest import BINARIES, Clock, Cluster, preloadable, run, wait_for
+from conftest import BINARIES, Clock, Cluster, preloadable, run, running, wait_for
 from fake_cluster import HELLO, HIGHEST, blob, frame, sequence
 from mixed_cluster import MixedCluster
 
 STEP = 10
 KINDS = {"requests", "errors", "p50", "p99", "p999", "cpu", "memory", "diskUsed", "diskTotal", "lag", "copy"}
-
-
-@contextlib.contextmanager
-def running(cluster):
-    try:
-        cluster.up()
-        yield cluster
-    finally:
-        cluster.kvctl("playground", "down")
 
 
 def call(cluster, **arguments):
