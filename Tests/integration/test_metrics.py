@@ -445,6 +445,8 @@ def test_only_the_acting_controller_tells_of_the_cluster(tmp_path):
     stopped = set()
     try:
         cluster.up()
+        # The metrics of findings have no series without one.
+        assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
         first, others = wait_for(acting, what="one controller that tells of the cluster")
         assert all(value(each, "kvcontroller_has_leader") == 1 for each in others)
         # A step-down without an end: the standby that hears nothing elects another.

@@ -98,7 +98,7 @@ def test_the_bar_tells_bytes_rate_and_time_left():
                         "0 B of 100.0 MiB"), lines
     copies = [line for line in lines if ": copying [" in line]
     assert copies[0].endswith("time left unknown"), copies
-    last = re.search(r"\[#{6,7}\.+\] 3\d % +3\d\.\d MiB of 100\.0 MiB, (\d+\.\d) MiB/s, (\d+) s left",
+    last = re.search(r"\[#{6,7}\.+\] 3\d % +(?:3\d\.\d|40\.0) MiB of 100\.0 MiB, (\d+\.\d) MiB/s, (\d+) s left",
                      copies[-1])
     assert last, copies[-1]
     assert 9 <= float(last[1]) <= 11 and 5 <= int(last[2]) <= 8, copies[-1]

@@ -93,7 +93,7 @@ def test_dead_routers_are_remembered_across_a_controller_restart(pair):
     wait_for(lambda: 'kvcontroller_router_members{state="down"} 1\n' in get(pair.daemons["controller-1"], "/metrics"))
 
     for name in ("router-1", "unknown"):
-        assert pair.kvctl("router", "remove", name).returncode == 1
+        assert pair.kvctl("router", "remove", name).returncode == 7
     assert pair.json("router", "remove", "router-2") == {"name": "router-2", "removed": True}
     assert findings(pair, "RK006") == []
     wait_for_targets(pair, ["router-1"])
@@ -165,7 +165,7 @@ def test_restored_metadata_has_only_the_routers_that_reconnect(tmp_path):
         cluster.kill("router-2")
         wait_for_states(cluster, "up", "down")
         succeed(cluster, "config", "set", "cluster.name", "prod")
-        succeed(cluster, "backup", "now", "--wait")
+        succeed(cluster, "backup", "now")
         cluster.kill("controller-1")
         shutil.rmtree(cluster.directory / "controller-1/data")
         succeed(cluster, "restore", "--from", tmp_path / "backup")
@@ -178,6 +178,8 @@ def test_restored_metadata_has_only_the_routers_that_reconnect(tmp_path):
 def test_members_do_not_prevent_a_rollback(tmp_path, released):
     controllers = [f"controller-{number}" for number in (1, 2, 3)]
     with running(MixedCluster(tmp_path / "cluster", released / "programs")) as cluster:
+        # Release 0.3 dials its peers repeatedly while it forms a new cluster.
+        cluster.connects.write_text("")
         cluster.exchange(BINARIES, *controllers)
         wait_for_states(cluster, "up", "up")
         succeed(cluster, "config", "set", "cluster.name", "prod")
