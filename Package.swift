@@ -19,6 +19,7 @@ let settings: [SwiftSetting] = [
 /// Large targets that mostly format text. Their loops over records and shards are in other targets.
 let optimizationOfColdCode = [
     "kvctl": "-Onone", "AdminAPI": "-Onone", "ControllerRuntime": "-Osize",
+    "DeployCore": "-Onone", "TopologyFile": "-Onone", "Deployment": "-Onone",
 ]
 
 func optimization(of target: String) -> [SwiftSetting] {
@@ -100,6 +101,7 @@ package.targets += [
     system("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev"),
     system("CExpat", pkgConfig: "expat", apt: "libexpat1-dev"),
     system("CJansson", pkgConfig: "jansson", apt: "libjansson-dev"),
+    system("CYAML", pkgConfig: "yaml-0.1", apt: "libyaml-dev"),
     .systemLibrary(name: "CGlibcExtras", path: "Sources/C/CGlibcExtras"),
 ]
 
@@ -129,6 +131,7 @@ package.targets += libraries(
         ],
         "RouterCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore"],
         "BalanceCore": ["KVBase"],
+        "DeployCore": ["KVBase"],
         "TelemetryCore": ["KVBase"],
         "HealthCore": ["KVBase", "TelemetryCore"],
         "ControllerCore": [
@@ -168,6 +171,7 @@ package.targets += libraries(
         "EtcdMetadata": ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"],
         "XMLReader": ["KVBase", "CExpat"],
         "JSONReader": ["KVBase", "CJansson"],
+        "TopologyFile": ["KVBase", "DeployCore", "CYAML"],
         "ChildProcess": ["KVBase", "CGlibcExtras"],
         "ObjectStore": [
             "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "XMLReader",
@@ -228,6 +232,10 @@ package.targets += libraries(
             "CConsole", "BalanceCore", "AdminAPI", "RecordFiles", "ValueCore", "TelemetryCore",
             "HealthCore",
         ],
+        "Deployment": [
+            "KVBase", "Threads", "DeployCore", "TopologyFile", "ChildProcess", "Cryptography",
+            "AdminAPI", "OperatorClient",
+        ],
         "OperatorClient": [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
             "WireProtocol", "RESP", "HTTPClient", "AdminAPI",
@@ -244,7 +252,7 @@ package.targets += programs([
         "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
         "OperatorClient",
         "SecurityCore", "SecurityFiles", "Compression", "Deflate", "RecordFiles", "AdminAPI",
-        "BackupCore", "HealthCore",
+        "BackupCore", "HealthCore", "DeployCore", "TopologyFile", "Deployment",
     ],
     "kvbench": [
         "KVBase", "BuildInfo", "Threads", "Cryptography", "Deflate", "RESP", "EventLoop", "Metrics",
@@ -298,6 +306,8 @@ package.targets += tests([
     ],
     "TelemetryCoreTests": ["KVBase", "TelemetryCore"],
     "HealthCoreTests": ["KVBase", "TelemetryCore", "HealthCore"],
+    "DeployCoreTests": ["KVBase", "DeployCore", "TopologyFile", "TestKit"],
+    "DeploymentTests": ["KVBase", "DeployCore", "Deployment", "TestKit"],
     "BalanceCoreTests": ["KVBase", "BalanceCore"],
     "ScoreboardTests": ["KVBase", "Scoreboard"],
     "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore", "TestKit"],

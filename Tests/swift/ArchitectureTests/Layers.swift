@@ -48,7 +48,8 @@ enum Rules {
         "COpenSSL": "Cryptography", "CZlib": "Deflate",
         "CRevision": "BuildInfo", "CConsole": "ControllerRuntime", "CZstd": "Compression",
         "CCurl": "HTTPClient", "CPrefetch": "StorageOverlay",
-        "CExpat": "XMLReader", "CJansson": "JSONReader", "CGlibcExtras": "ChildProcess",
+        "CExpat": "XMLReader", "CYAML": "TopologyFile", "CJansson": "JSONReader",
+        "CGlibcExtras": "ChildProcess",
     ]
 
     /// Modules of the toolchain that programs above the cores may use.

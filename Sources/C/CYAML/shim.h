@@ -1,0 +1,3 @@
+// libyaml, imported only by TopologyFile.
+#pragma once
+#include <yaml.h>
