@@ -1,0 +1,32 @@
+// What a topology requires of one host.
+
+/// Join tokens and the CA root secret are not part of it: they depend on the state of the cluster.
+public struct DesiredHost: Equatable, Sendable {
+    /// Rangekeeper's packages.
+    public var packages: [String] = []
+    /// Packages of the distribution.
+    public var systemPackages: [String] = []
+    /// Owned by `rangekeeper`, with mode 750.
+    public var directories: [String] = []
+    public var files: [DesiredFile] = []
+    public var secrets: [DesiredSecret] = []
+    /// To enable and start, in this order.
+    public var units: [String] = []
+    public var ports: [DesiredPort] = []
+    /// Where Prometheus expects the output of `kvctl certs authority`, with mode 644. It rereads the
+    /// file by itself.
+    public var authorityPath: String?
+}
+
+/// A file in /etc/credstore, with mode 600. systemd reads it when a unit starts.
+public struct DesiredSecret: Equatable, Sendable {
+    public var path: String
+    public var source: Topology.SecretSource
+    public var units: [String]
+}
+
+public struct DesiredPort: Equatable, Sendable {
+    public var port: UInt16
+    /// The service that listens on it.
+    public var unit: String
+}
