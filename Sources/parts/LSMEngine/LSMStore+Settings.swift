@@ -33,6 +33,7 @@ extension LSMStore {
         rangekeeper_patience_use(patience, UnsafeMutableRawPointer(settings))
         rangekeeper_allow_table_splits(UnsafeMutableRawPointer(settings))
         rangekeeper_record_deleted_ranges(UnsafeMutableRawPointer(settings))
+        rangekeeper_ignore_options_file_errors(UnsafeMutableRawPointer(settings))
         rocksdb_options_set_create_if_missing(settings, options.expectExisting ? 0 : 1)
         rocksdb_options_set_paranoid_checks(settings, 1)
         rocksdb_options_set_max_background_jobs(settings, Int32(options.backgroundJobs))

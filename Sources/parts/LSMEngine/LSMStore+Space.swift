@@ -87,7 +87,7 @@ extension LSMStore {
         // The one way to have it look for them. Never by force: after an error of its manifest it must keep all files.
         try Self.checked("remove files of", path) { error in
             rocksdb_disable_file_deletions(database, &error)
-            rocksdb_enable_file_deletions(database, 0, &error)
+            rangekeeper_enable_file_deletions(UnsafeMutableRawPointer(database), &error)
         }
     }
 
