@@ -78,7 +78,7 @@ final class RouterLoop: LoopService {
     @exclusivity(unchecked) private(set) var sessions: [ClientSession?] = []
     private(set) var sessionCount = 0
     private var lastSessionSerial: UInt64 = 0
-    private var listener: TCPListener?
+    private(set) var listeners: [TCPListener] = []
     /// Who clients are, as the cluster has it.
     var access: AccessPolicy
     var pendingLogins = PendingLogins<ClientSession>()
@@ -157,12 +157,14 @@ final class RouterLoop: LoopService {
         keyring.secure(transport)
         keyring.knowsNode = { [unowned self] in core.map.nodes[$0].map(\.name) ?? $1 == $1 }
         let accept: (TCPConnection) -> Void = { [unowned self] in self.accept($0) }
-        if let descriptor = options.inheritedSocket {
-            listener = try TCPListener(
-                loop: loop, adoptingFileDescriptor: descriptor, accept: accept)
-        } else {
-            listener = try TCPListener(
-                loop: loop, address: options.listen, backlog: Self.backlog, accept: accept)
+        for descriptor in options.inheritedSockets {
+            listeners.append(
+                try TCPListener(loop: loop, adoptingFileDescriptor: descriptor, accept: accept))
+        }
+        if listeners.isEmpty {
+            listeners.append(
+                try TCPListener(
+                    loop: loop, address: options.listen, backlog: Self.backlog, accept: accept))
         }
         // Behind the listener: controllers are told where it listens.
         controllers = ControllerLink(router: self, addresses: options.controllers)
@@ -201,7 +203,7 @@ final class RouterLoop: LoopService {
     }
 
     /// Where clients reach it.
-    var localAddress: SocketAddress { listener?.localAddress ?? options.listen }
+    var localAddress: SocketAddress { listeners.first?.localAddress ?? options.listen }
 
     func hello(expecting node: NodeID) -> Hello {
         Hello(
@@ -571,7 +573,7 @@ final class RouterLoop: LoopService {
     /// Accepts nobody any more, and ends the loop when all that was asked is answered and written.
     /// A socket that systemd keeps goes on taking connections for the next process.
     private func leave(within time: Nanoseconds) {
-        listener?.close()
+        for listener in listeners { listener.close() }
         controllers.tell(meter.take())
         // What clients had sent by now is in their sockets: one more turn takes it in.
         loop.schedule(after: .milliseconds(1)) { [unowned self] in phase = .parting }

@@ -90,7 +90,7 @@ public enum RouterMain {
             name: "kvrouter", summary: "The request router of Rangekeeper.", settings: settings
         ) { (settings) throws(DatabaseError) in
             _ = try RouterOptions(settings, adminPort: nil)
-            _ = try KeyringSettings(ofRouter: settings, listening: nil)
+            _ = try KeyringSettings(ofRouter: settings, listening: [])
             return []
         }
         let log = daemon.log.component("router")
@@ -103,21 +103,14 @@ public enum RouterMain {
             }
             daemon.addReadinessCheck("map") { status.current.problems.first }
             status.addPages(to: daemon)
-            let inherited = ServiceManager.listeningSockets
+            let inherited = InheritedSocket.all()
             let credentials = try Credentials(
                 KeyringSettings(
-                    ofRouter: daemon.settings,
-                    listening: inherited.first.flatMap { SocketAddress(of: $0.descriptor) }))
+                    ofRouter: daemon.settings, listening: inherited.compactMap(\.address)))
             daemon.learn(credentials)
             let adminPort = try daemon.startAdmin()
             var options = try RouterOptions(daemon.settings, adminPort: adminPort)
-            guard inherited.count <= 1 else {
-                throw DatabaseError(
-                    .invalidRequest,
-                    "socket activation: systemd passed \(inherited.count) sockets, but exactly"
-                        + " one is expected; check the socket unit")
-            }
-            options.inheritedSocket = inherited.first?.descriptor
+            options.inheritedSockets = inherited.map(\.descriptor)
             options.upstreamDurations = RouterMetrics.upstreamDurations(in: daemon.metrics)
             options.requestDurations = RouterMetrics.requestDurations(in: daemon.metrics)
             let routerOptions = options
@@ -127,7 +120,9 @@ public enum RouterMain {
                     log: log)
                 router.keyring.register(in: daemon.metrics)
                 daemon.follow(router.keyring)
-                log.info("accepting client connections", [LogField("address", router.localAddress)])
+                for address in router.listeners.map(\.localAddress) {
+                    log.info("accepting client connections", [LogField("address", address)])
+                }
                 return router
             }
         } catch {
@@ -139,8 +134,8 @@ public enum RouterMain {
 }
 
 extension KeyringSettings {
-    /// `listening`: the socket that was handed over; nil when the settings say where.
-    init(ofRouter settings: Settings, listening: SocketAddress?) throws(DatabaseError) {
+    /// `listening`: the addresses of the sockets from systemd; if empty, `listen.resp` applies.
+    init(ofRouter settings: Settings, listening: [SocketAddress]) throws(DatabaseError) {
         let state = getenv("STATE_DIRECTORY").map { String(cString: $0) } ?? ""
         try self.init(
             settings, Identity(.router, settings.string("name")),
@@ -148,7 +143,8 @@ extension KeyringSettings {
         controller = settings.optionalString("join.controller")
         readRouterSettings(settings)
         let own = try settings.address("listen.resp")
-        addHosts(listening ?? own, try settings.address("announce.resp"))
+        addHosts(listening.first ?? own, try settings.address("announce.resp"))
+        for address in listening.dropFirst() { addHosts(address, nil) }
         addHosts(try settings.address("listen.admin"), try settings.address("announce.admin"))
     }
 }

@@ -13,8 +13,8 @@ struct RouterOptions: Sendable {
     var listen: SocketAddress
     /// What others are told instead.
     var announced: SocketAddress?
-    /// A listening socket that was handed over; used instead of `listen`.
-    var inheritedSocket: Int32?
+    /// Listening sockets from systemd, used instead of `listen`. The first is advertised.
+    var inheritedSockets: [Int32] = []
     var controllers: [SocketAddress]
     /// Where its admin server is; empty without one.
     var advertisedAdmin: String

@@ -34,7 +34,7 @@ struct DaemonSettings: CustomTestStringConvertible, Sendable {
         },
         DaemonSettings("kvrouter", RouterMain.settings) { (settings) throws(DatabaseError) in
             _ = try RouterOptions(settings, adminPort: nil)
-            _ = try KeyringSettings(ofRouter: settings, listening: nil)
+            _ = try KeyringSettings(ofRouter: settings, listening: [])
         },
         DaemonSettings("kvcontrollerd", ControllerMain.settings) {
             (settings) throws(DatabaseError) in _ = try ControllerServerSettings(settings)

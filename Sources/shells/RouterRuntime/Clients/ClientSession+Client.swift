@@ -165,11 +165,10 @@ extension ClientSession {
     }
 
     private func clients(_ filter: ClientFilter, _ role: OperatorRole) -> [ClientSession] {
-        let localAddress = router.localAddress.description
-        return clients(role).filter {
+        clients(role).filter {
             filter.includes(
                 id: $0.serial, user: $0.userName, address: $0.address.description,
-                localAddress: localAddress, age: $0.age)
+                localAddress: $0.localAddress, age: $0.age)
         }
     }
 
@@ -177,6 +176,11 @@ extension ClientSession {
     private func clients(_ role: OperatorRole) -> [ClientSession] {
         let isAllowed = has(role)
         return router.sessions.compactMap { $0 }.filter { isAllowed || $0.userName == userName }
+    }
+
+    /// The address that this client connected to.
+    private var localAddress: String {
+        (connection.localAddress ?? router.localAddress).description
     }
 
     /// In seconds.
@@ -188,7 +192,7 @@ extension ClientSession {
         let unread = connection.pendingWriteBytes
         let fields: [(String, String)] = [
             ("id", "\(serial)"), ("addr", "\(address)"),
-            ("laddr", "\(router.localAddress)"), ("fd", "\(connection.descriptor ?? -1)"),
+            ("laddr", localAddress), ("fd", "\(connection.descriptor ?? -1)"),
             ("name", String(decoding: clientName, as: UTF8.self)), ("age", "\(age)"),
             ("idle", "\((router.now - arrivedAt).count / 1_000_000_000)"), ("flags", "N"),
             ("db", "0"), ("sub", "0"), ("psub", "0"), ("ssub", "0"),
