@@ -151,6 +151,7 @@ package.targets += libraries(
         "Cryptography": ["KVBase", "SecurityCore", "COpenSSL"],
         "Compression": ["KVBase", "CZstd"],
         "Deflate": ["KVBase", "Compression", "CZlib"],
+        "FileOwnership": ["KVBase"],
         "RecordFiles": ["KVBase"],
         "StorageAPI": ["KVBase", "Checksum"],
         "ReplicatedLog": ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"],
@@ -199,7 +200,7 @@ package.targets += libraries(
         "Configuration": ["KVBase"],
         "Daemon": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
-            "Trust", "Deflate", "TelemetryCore", "RPC", "WireProtocol",
+            "Trust", "Deflate", "TelemetryCore", "RPC", "WireProtocol", "FileOwnership",
             "EventLoop", "Metrics", "AdminHTTP", "SystemdSupport", "Configuration",
         ],
         "RPC": ["KVBase", "SecurityCore", "Cryptography", "EventLoop", "WireProtocol"],
@@ -252,7 +253,7 @@ package.targets += programs([
         "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
         "OperatorClient",
         "SecurityCore", "SecurityFiles", "Compression", "Deflate", "RecordFiles", "AdminAPI",
-        "BackupCore", "HealthCore", "DeployCore", "TopologyFile", "Deployment",
+        "BackupCore", "HealthCore", "FileOwnership", "DeployCore", "TopologyFile", "Deployment",
     ],
     "kvbench": [
         "KVBase", "BuildInfo", "Threads", "Cryptography", "Deflate", "RESP", "EventLoop", "Metrics",

@@ -6,6 +6,7 @@ import BuildInfo
 import ControllerCore
 import Cryptography
 import EtcdMetadata
+import FileOwnership
 import FoundationEssentials
 import Glibc
 import KVBase
@@ -325,8 +326,8 @@ struct RestoreTarget {
             + "rotate --new-root-secret)"
     }
 
-    /// Why nothing may be written there: it holds metadata, or the directory of another controller does,
-    /// which would act on its own.
+    /// Why nothing may be written there: it is another user's, it holds metadata, or the directory of
+    /// another controller does, which would act on its own.
     func objection() throws(Failure) -> Failure? {
         let beside = others.filter { Self.metadata(in: $0.data) != nil }
         guard beside.isEmpty else {
@@ -357,7 +358,7 @@ struct RestoreTarget {
                 "\(old) exists: \(directory) holds metadata already; move it away first and keep it"
             )
         }
-        return nil
+        return DirectoryOwnership(directory).refusal.map { Failure(.refused, $0) }
     }
 
     /// The file or directory that makes a data directory one with metadata; nil when there is none.

@@ -79,6 +79,8 @@ public final class DaemonContext: Sendable {
         let loader = SettingsLoader(
             program: name, version: BuildInfo.text, summary: summary,
             settings: settings + CommonSettings.all)
+        // Validation reads stored files, so a wrong owner may be why it fails.
+        var ownership: [String] = []
         do throws(ConfigurationError) {
             let environment = SettingsLoader.processEnvironment()
             switch try loader.load(arguments: arguments, environment: environment) {
@@ -86,26 +88,32 @@ public final class DaemonContext: Sendable {
                 writeAll(STDOUT_FILENO, text)
                 exit(0)
             case .check(let settings):
+                ownership = StateDirectories(settings, declared: loader.settings).problems
                 // systemd 252 hides the credentials from ExecReload=, which gets MAINPID.
                 let warnings = try check(
                     settings, validate, seesSecrets: environment["MAINPID"] == nil)
                 // A reload has them checked first: that they are right is no news.
                 if Log.isJournal(STDOUT_FILENO) { exit(0) }
                 writeAll(STDOUT_FILENO, settings.report())
-                for warning in warnings + settings.advice(loader.settings) {
+                for warning in warnings + ownership + settings.advice(loader.settings) {
                     writeAll(STDERR_FILENO, "\(name): warning: \(warning)\n")
                 }
                 exit(0)
             case .settings(let settings):
+                let directories = StateDirectories(settings, declared: loader.settings)
+                try directories.refuseOtherUsers()
+                ownership = directories.problems
                 let warnings = try check(settings, validate)
                 if settings.listensOnIPv4Only(loader.settings) { AddressOrder.putIPv4First() }
                 let daemon = DaemonContext(
                     loader: loader, settings: settings, validate: validate, arguments: arguments)
-                daemon.tell(warnings)
+                daemon.tell(warnings + ownership)
                 return daemon
             }
         } catch {
-            for message in error.messages { writeAll(STDERR_FILENO, "\(name): \(message)\n") }
+            for message in error.messages + ownership {
+                writeAll(STDERR_FILENO, "\(name): \(message)\n")
+            }
             exit(error.exitCode.rawValue)
         }
     }
@@ -297,7 +305,11 @@ public final class DaemonContext: Sendable {
             case _ where error.fault != nil: StartupExitCode.storage.rawValue
             default: 1
             }
-        fail(error.message, exitCode: exitCode)
+        // A denied access is reported like a broken disk.
+        let ownership =
+            error.fault == .broken
+            ? StateDirectories(initialSettings, declared: loader.settings).problems : []
+        fail(([error.message] + ownership).joined(separator: "; "), exitCode: exitCode)
     }
 
     /// Between two attempts to start.

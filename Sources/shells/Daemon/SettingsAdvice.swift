@@ -21,12 +21,14 @@ extension Settings {
         return advice
     }
 
+    /// `setting` declares `data`: one path for a controller, a list for a node.
+    func dataDirectories(_ setting: Setting) throws(DatabaseError) -> [String] {
+        if case .path = setting.kind { return [try directory("data").value] }
+        return try directories("data").value
+    }
+
     private func absentDirectory(_ setting: Setting) throws(DatabaseError) -> String? {
-        let paths =
-            if case .path = setting.kind { [try directory("data").value] } else {
-                try directories("data").value
-            }
-        return paths.first { access($0, F_OK) != 0 }.map {
+        try dataDirectories(setting).first { access($0, F_OK) != 0 }.map {
             "\($0) does not exist and will be created: if it belongs on a separate disk, mount that first"
         }
     }

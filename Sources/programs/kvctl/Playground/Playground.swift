@@ -157,7 +157,7 @@ struct Playground {
     static func renewIdentity(in path: String) throws(Failure) {
         let directory = try PlaygroundDirectory(path)
         guard let state = try directory.state(), let security = state.plan.security,
-            let own = directory.publicFile(state).identity
+            let own = directory.publicFile(state).identity, directory.ownershipRefusal == nil
         else { return }
         try PlaygroundCA(
             of: directory.daemons(state), copy: directory.authority, security

@@ -115,6 +115,7 @@ extension Command {
         if let state = try directory.state() {
             try refuseContradiction(invocation, state.plan, asked, directory)
         }
+        if let refusal = directory.ownershipRefusal { throw refusal }
         try directory.create(directory.path)
         var playground: Playground
         do {
@@ -431,6 +432,7 @@ extension Command {
     ) throws(Failure) -> ExitCode {
         let directory = try directory(invocation)
         guard try directory.state() != nil else { throw missing(directory) }
+        if let refusal = directory.ownershipRefusal { throw refusal }
         let lock = try directory.lock()
         defer { withExtendedLifetime(lock) {} }
         guard let state = try directory.state() else { throw missing(directory) }

@@ -1,5 +1,6 @@
 // The files of a playground: what it consists of, what runs, and what is its to remove.
 
+import FileOwnership
 import FoundationEssentials
 import Glibc
 import OperatorClient
@@ -122,6 +123,11 @@ struct PlaygroundDirectory {
             }
         }
         return file
+    }
+
+    /// Set if this process would leave files here that the playground's owner cannot use.
+    var ownershipRefusal: Failure? {
+        DirectoryOwnership(path).refusal.map { Failure(.refused, $0) }
     }
 
     /// Creates the directory, or the one of a daemon in it.

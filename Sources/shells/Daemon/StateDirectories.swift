@@ -1,0 +1,35 @@
+// The ownership checks of the directories that a daemon writes to.
+
+import Configuration
+import FileOwnership
+import Glibc
+
+struct StateDirectories {
+    private let directories: [DirectoryOwnership]
+
+    /// Skips an invalid `data` setting, which the daemon's validation reports.
+    init(_ settings: Settings, declared: [Setting]) {
+        var paths: [String] = []
+        if let data = declared.first(where: { $0.name == "data" }) {
+            paths = (try? settings.dataDirectories(data)) ?? []
+        }
+        if declared.contains(where: { $0.name == "security.dir" }) {
+            if let security = settings.optionalString("security.dir") {
+                paths.append(security)
+            } else if paths.isEmpty, let state = getenv("STATE_DIRECTORY") {
+                // A router has no data directory.
+                paths = String(cString: state).split(separator: ":").prefix(1).map { String($0) }
+            }
+        }
+        directories = paths.map { DirectoryOwnership($0) }
+    }
+
+    func refuseOtherUsers() throws(ConfigurationError) {
+        let refusals = directories.compactMap(\.refusal)
+        guard refusals.isEmpty else { throw ConfigurationError(refusals, exitCode: .configuration) }
+    }
+
+    /// One message for each directory with files of the wrong owner. They are no reason to refuse:
+    /// a stray file is harmless, and a node runs without a disk that it cannot open.
+    var problems: [String] { directories.compactMap(\.inaccessibleFile) }
+}
