@@ -1,0 +1,198 @@
+// What was observed on one host. Checks and plans are functions of these values.
+
+import KVBase
+
+public struct HostFacts: Hashable, Sendable {
+    /// The host's name in the topology.
+    public var name: String
+    public var system = SystemFacts()
+    /// Versions of the fully installed packages among `HostQuery.packages`.
+    public var packages: [String: String] = [:]
+    /// By full name, such as `kvnode@db1.service`. Units that systemd does not know are absent.
+    public var units: [String: UnitFacts] = [:]
+    /// By path: the queried files, `/etc/rangekeeper/*.ini`, the drop-ins of the daemons' units, their
+    /// credentials, and every file that a deployment wrote. Missing files are absent.
+    public var files: [String: FileFacts] = [:]
+    /// By path, one for each of `HostQuery.directories`.
+    public var directories: [String: DirectoryFacts] = [:]
+    /// The values that earlier runs stored on the host.
+    public var state: [String: String] = [:]
+    public var listeners: [ListenerFacts] = []
+    /// Mount points in `/etc/fstab` on which nothing is mounted.
+    public var missingMounts: [String] = []
+
+    public init(name: String) { self.name = name }
+
+    /// The systemd credential `name`, such as `kvcontrollerd.security.seal`.
+    public func credential(_ name: String) -> FileFacts? { files[HostPaths.credential(name)] }
+
+    public func needsRestart(_ unit: String) -> Bool {
+        guard let facts = units[unit], facts.isActive else { return false }
+        return facts.runsReplacedBinary || state[PendingAction.restart.stateKey(unit)] != nil
+    }
+
+    public func needsReload(_ unit: String) -> Bool {
+        units[unit]?.isActive == true && state[PendingAction.reload.stateKey(unit)] != nil
+    }
+}
+
+/// Recorded before a unit's files change, so that an interrupted run does not forget to apply them.
+public enum PendingAction: String, CaseIterable, Sendable {
+    case reload, restart
+
+    /// Its key in `HostFacts.state`.
+    public func stateKey(_ unit: String) -> String { "\(rawValue).\(unit)" }
+}
+
+/// What to observe in addition to the facts that are always gathered.
+public struct HostQuery: Hashable, Sendable {
+    public var files: [String]
+    public var directories: [String]
+    public var units: [String]
+    public var packages: [String]
+
+    public init(
+        files: [String] = [], directories: [String] = [], units: [String] = [],
+        packages: [String] = []
+    ) {
+        self.files = files
+        self.directories = directories
+        self.units =
+            units + [
+                "rangekeeper.target", "kvcontrollerd.service", "kvrouter.service",
+                "kvrouter.socket", "rangekeeper-prometheus.service", "rangekeeper-haproxy.service",
+            ]
+        self.packages =
+            packages + [
+                "rangekeeper-common", "kvcontrollerd", "kvnode", "kvrouter", "kvctl", "prometheus",
+                "haproxy",
+            ]
+    }
+
+    /// Everything that `topology` requires of `host`.
+    public init(_ topology: Topology, _ host: Topology.Host) {
+        let desired = topology.desired(host)
+        let directories = desired.directories + host.daemons.flatMap(\.disks)
+        self.init(
+            files: desired.files.map(\.path), directories: Set(directories).sorted(),
+            units: desired.units, packages: desired.systemPackages)
+    }
+}
+
+public enum HostPaths {
+    /// Readable only by root. `files/` has the digests of written files, `state/` the stored values.
+    public static let deployment = "/var/lib/rangekeeper-deploy"
+    public static let credentials = "/etc/credstore"
+
+    public static func credential(_ name: String) -> String { "\(credentials)/\(name)" }
+}
+
+public struct SystemFacts: Hashable, Sendable {
+    /// Equal for two entries that reach the same machine. Unlike the machine ID, it differs between
+    /// clones of an image, and changes with each boot.
+    public var instance = ""
+    /// `ID` and `VERSION_ID` of os-release(5).
+    public var distribution = ""
+    public var release = ""
+    /// As dpkg names it; empty without dpkg.
+    public var architecture = ""
+    /// Nil unless systemd is the running init system.
+    public var systemdVersion: Int?
+    public var isContainer = false
+
+    public init() {}
+}
+
+public struct UnitFacts: Hashable, Sendable {
+    /// systemd's `ActiveState`: `active`, `activating`, `inactive`, `failed` and others.
+    public var activeState: String
+    public var isEnabled: Bool
+    /// Changes with each start.
+    public var invocationID = ""
+    /// Automatic restarts since the last manual start.
+    public var restarts = 0
+    /// The executable was replaced after the process started.
+    public var runsReplacedBinary = false
+    public var needsDaemonReload = false
+
+    public init(activeState: String = "active", isEnabled: Bool = true) {
+        self.activeState = activeState
+        self.isEnabled = isEnabled
+    }
+
+    public var isActive: Bool { activeState == "active" || activeState == "reloading" }
+}
+
+public struct FileFacts: Hashable, Sendable {
+    public enum Origin: String, Hashable, Sendable {
+        /// A deployment wrote exactly this content.
+        case deployed
+        /// A deployment wrote the file, and it has changed since.
+        case edited
+        /// An unmodified configuration file of a package.
+        case packaged
+        /// Someone else wrote it.
+        case unmanaged
+    }
+
+    public static let textBytesMax = 256 << 10
+
+    /// Nil for credentials, and for files larger than `textBytesMax`.
+    public var text: String?
+    public var origin: Origin
+    /// SHA-256, in lowercase hexadecimal.
+    public var digest: String
+    public var mode: Int
+    /// `user:group`.
+    public var owner: String
+
+    public init(
+        text: String?, origin: Origin = .deployed, digest: String = "", mode: Int = 0o644,
+        owner: String = "root:root"
+    ) {
+        self.text = text
+        self.origin = origin
+        self.digest = digest
+        self.mode = mode
+        self.owner = owner
+    }
+}
+
+/// For a missing directory, the file system is that of its nearest existing ancestor.
+public struct DirectoryFacts: Hashable, Sendable {
+    public var exists: Bool
+    /// Also true if it is missing, or holds only `lost+found`.
+    public var isEmpty: Bool
+    /// `user:group`; empty if it is missing.
+    public var owner: String
+    /// The path or one of its ancestors is not a directory.
+    public var isObstructed = false
+    public var mountPoint = "/"
+    /// Equal for directories on the same file system.
+    public var device = ""
+    public var fileSystem = "ext4"
+    public var isReadOnly = false
+    public var freeBytes: UInt64 = 0
+    public var totalBytes: UInt64 = 0
+
+    public init(exists: Bool = false, isEmpty: Bool = true, owner: String = "") {
+        self.exists = exists
+        self.isEmpty = isEmpty
+        self.owner = owner
+    }
+}
+
+/// A listening TCP socket.
+public struct ListenerFacts: Hashable, Sendable {
+    public var address: SocketAddress
+    /// The name of a process that holds it; empty if unknown.
+    public var process: String
+    /// The systemd service or socket that holds it; empty if there is none.
+    public var unit: String
+
+    public init(address: SocketAddress, process: String, unit: String) {
+        self.address = address
+        self.process = process
+        self.unit = unit
+    }
+}

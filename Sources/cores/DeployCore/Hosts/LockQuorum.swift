@@ -1,0 +1,17 @@
+// When the locks on individual hosts amount to a lock on the cluster.
+
+public enum LockQuorum {
+    /// Any two majorities of the controller hosts overlap, so operators on different sides of a network
+    /// partition cannot both proceed.
+    public static func require(
+        controllers: [String], locked: [String], failures: [String: DeployError]
+    ) throws(DeployError) {
+        let missing = controllers.filter { !locked.contains($0) }
+        guard 2 * missing.count >= controllers.count, !missing.isEmpty else { return }
+        let causes = missing.compactMap { failures[$0] }
+        throw DeployError(
+            causes.first?.kind ?? .unreachable,
+            "cannot lock the cluster without a majority of its controller hosts"
+                + causes.map { "\n  \($0)" }.joined() + "\nfor remedies, run: kvctl cluster check")
+    }
+}

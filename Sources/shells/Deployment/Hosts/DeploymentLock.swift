@@ -1,0 +1,83 @@
+// Keeps two deployment commands from changing the same hosts.
+
+import Cryptography
+import DeployCore
+import Glibc
+import KVBase
+import Threads
+
+/// An flock(2) held by each host's session. The kernel releases it, so it is never stale. The lock file
+/// has three lines: the ID of the run, its session directory, and a description of the holder.
+struct DeploymentLock: Sendable {
+    private enum Outcome: Int {
+        case acquired = 0
+        case held = 10
+        /// The holder's kvctl has gone, and its last script is still running.
+        case abandoned = 11
+    }
+
+    /// Enough for a package installation to finish.
+    private static let abandonedWaitMax = Nanoseconds.seconds(900)
+
+    private let runID = hex(SecureRandom.number())
+    private let holder: String
+    private let progress: HostProgress
+
+    init(command: String, progress: HostProgress) {
+        var machine = [CChar](repeating: 0, count: 256)
+        gethostname(&machine, machine.count - 1)
+        let host = String(
+            decoding: machine.prefix { $0 != 0 }.map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self
+        )
+        let user = getpwuid(getuid()).map { String(cString: $0.pointee.pw_name) } ?? "\(getuid())"
+        holder = "\(user)@\(host) (kvctl cluster \(command), process \(getpid()))"
+        self.progress = progress
+    }
+
+    /// `sessions` are sorted, so that one of two simultaneous commands wins. A host whose connection is
+    /// lost is skipped: no script can run there any more.
+    func acquire(on sessions: [HostSession]) throws(DeployError) {
+        for session in sessions {
+            do {
+                try acquire(on: session)
+            } catch {
+                if session.isConnected { throw error }
+            }
+        }
+    }
+
+    private func acquire(on session: HostSession) throws(DeployError) {
+        var result = try session.runWithLockFile(attempt)
+        if Outcome(rawValue: result.status) == .abandoned {
+            let deadline = Instant.monotonic + Self.abandonedWaitMax
+            try progress.step(session.name, "waiting for the last step of an interrupted command") {
+                () throws(DeployError) in
+                while Outcome(rawValue: result.status) == .abandoned, Instant.monotonic < deadline {
+                    result = try session.runWithLockFile(attempt)
+                }
+            }
+        }
+        switch Outcome(rawValue: result.status) {
+        case .acquired: return
+        case .held, .abandoned:
+            throw DeployError(
+                .locked, host: session.name, "locked by \(result.text); retry when it has finished")
+        case nil: throw DeployError(.failed, host: session.name, "cannot lock: \(result.cause)")
+        }
+    }
+
+    /// Waits briefly, because a host learns of a killed kvctl with a delay. A run that finds its own ID
+    /// has two entries for this machine, which the checks report.
+    private var attempt: Script {
+        """
+        if ! flock -w 3 9; then
+            mapfile -t holder <"$RK_LOCK"
+            [ "${holder[0]-}" != \(runID) ] || exit 0
+            echo "${holder[2]-another process}"
+            [ ! -e "${holder[1]-}/disconnected" ] || exit \(Outcome.abandoned.rawValue)
+            flock -w 1 9 || exit \(Outcome.held.rawValue)
+        fi
+        printf '%s\\n' \(runID) "$RK_SESSION" \(holder)" since $(date -u '+%F %T UTC')" >"$RK_LOCK"
+        """
+    }
+}

@@ -1,0 +1,110 @@
+// The sessions of one deployment command.
+
+import DeployCore
+import KVBase
+import Synchronization
+import Threads
+
+/// An unreachable host is not an error until its session is needed.
+public final class Fleet: Sendable {
+    private final class Sessions: Sendable {
+        let byName = Mutex<[String: Result<HostSession, DeployError>]>([:])
+
+        /// Sorted by name.
+        var open: [HostSession] {
+            byName.withLock { $0 }.values.compactMap { try? $0.get() }.filter(\.isConnected)
+                .sorted { $0.name < $1.name }
+        }
+    }
+
+    public let progress: HostProgress
+    private let parallelism: Int
+    private let sessions = Sessions()
+    private let connector: Mutex<SSHConnector>
+    private let heldLock = Mutex<DeploymentLock?>(nil)
+    private let heartbeats: Ticker
+
+    public init(connectingTo targets: [SSHTarget], options: SSHOptions, progress: HostProgress) {
+        self.progress = progress
+        parallelism = options.parallelism
+        connector = Mutex(SSHConnector(options: options, progress: progress))
+        let interval = Nanoseconds.milliseconds(UInt64(options.idleSeconds) * 1_000 / 9)
+        heartbeats = Ticker(name: "heartbeats", every: interval) { [sessions] in
+            for session in sessions.open { session.sendHeartbeat() }
+        }
+        open(targets)
+    }
+
+    deinit { close() }
+
+    /// Sorted.
+    public var reachable: [String] { sessions.open.map(\.name) }
+
+    /// The hosts that could not be reached, or whose connection was lost since.
+    public var failures: [String: DeployError] {
+        sessions.byName.withLock { $0 }.compactMapValues {
+            switch $0 {
+            case .success(let session): session.failure
+            case .failure(let error): error
+            }
+        }
+    }
+
+    public func session(_ name: String) throws(DeployError) -> HostSession {
+        guard let result = sessions.byName.withLock({ $0[name] }) else {
+            throw DeployError(.unreachable, host: name, "not among the cluster's hosts")
+        }
+        return try result.get()
+    }
+
+    /// Adds the hosts that have not been tried yet, and extends the lock to them if it is held.
+    public func connect(_ targets: [SSHTarget]) throws(DeployError) {
+        let known = sessions.byName.withLock { Set($0.keys) }
+        open(targets.filter { !known.contains($0.name) })
+        try heldLock.withLock { $0 }?.acquire(on: sessions.open.filter { !known.contains($0.name) })
+    }
+
+    /// Locks every reachable host until `close`. `command`, such as `apply`, is shown to other operators.
+    public func lock(command: String, controllers: [String]) throws(DeployError) {
+        try lockReachableHosts(command: command)
+        try LockQuorum.require(controllers: controllers, locked: reachable, failures: failures)
+    }
+
+    func lockReachableHosts(command: String) throws(DeployError) {
+        guard heldLock.withLock({ $0 == nil }) else { return }
+        let lock = DeploymentLock(command: command, progress: progress)
+        try lock.acquire(on: sessions.open)
+        heldLock.withLock { $0 = lock }
+    }
+
+    /// Runs `body` for the hosts in parallel.
+    public func map<Value: Sendable>(
+        _ names: [String], _ body: @escaping @Sendable (HostSession) throws(DeployError) -> Value
+    ) -> [String: Result<Value, DeployError>] {
+        let results = inParallel(names, atOnce: parallelism) { name in
+            Result { () throws(DeployError) in try body(self.session(name)) }
+        }
+        return Dictionary(zip(names, results)) { first, _ in first }
+    }
+
+    /// Like `map`, but throws the first error once all hosts have finished.
+    @discardableResult
+    public func all<Value: Sendable>(
+        _ names: [String], _ body: @escaping @Sendable (HostSession) throws(DeployError) -> Value
+    ) throws(DeployError) -> [String: Value] {
+        let results = map(names, body)
+        var values: [String: Value] = [:]
+        for name in names { values[name] = try results[name]?.get() }
+        return values
+    }
+
+    public func close() {
+        _ = inParallel(sessions.open, atOnce: parallelism) { $0.close() }
+    }
+
+    private func open(_ targets: [SSHTarget]) {
+        connector.withLock { [sessions] in
+            $0.connect(targets) { name, result in sessions.byName.withLock { $0[name] = result } }
+        }
+    }
+}

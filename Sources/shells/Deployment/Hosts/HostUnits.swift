@@ -1,0 +1,62 @@
+// Controls systemd units on a host.
+
+import DeployCore
+import KVBase
+
+public enum UnitAction: String, Sendable {
+    case start, stop, restart, reload, enable, disable
+
+    fileprivate var completes: [PendingAction] {
+        switch self {
+        case .stop, .restart: PendingAction.allCases
+        case .reload: [.reload]
+        case .start, .enable, .disable: []
+        }
+    }
+}
+
+extension HostSession {
+    /// Waits for the job. An error quotes what the units logged meanwhile. The default timeout allows for
+    /// a node that replays a long log.
+    public func systemctl(
+        _ action: UnitAction, _ units: [String], timeout: Nanoseconds = .seconds(600)
+    ) throws(DeployError) {
+        guard !units.isEmpty else { return }
+        func clear(_ pending: [PendingAction], _ unit: String) -> Script {
+            Script(lines: pending.map { "rm -f \"$RK_STATE\"/state/\($0.stateKey(unit))" })
+        }
+        // Starting a unit that is running applies nothing.
+        let before = (action == .start ? units : []).map { unit -> Script in
+            "[[ $(systemctl show -P SubState -- \(unit)) != @(dead|failed|auto-restart) ]] || { \(clear(PendingAction.allCases, unit)); }"
+        }
+        // A unit that has hit its start limit refuses to start even after the cause is fixed.
+        let reset: Script =
+            [.start, .restart].contains(action)
+            ? "systemctl reset-failed -- \(units) 2>/dev/null || true" : ""
+        try require(
+            "\(action.rawValue) \(units.joined(separator: ", "))",
+            """
+            began=$EPOCHREALTIME
+            \(reset)
+            \(Script(lines: before))
+            if answer=$(systemctl --no-ask-password \(action.rawValue) -- \(units) 2>&1); then
+                \(Script(lines: units.map { clear(action.completes, $0) }))
+                exit
+            fi
+            exec >&2
+            head -n 1 <<<"$answer"
+            journalctl --sync || true
+            journalctl -q --no-pager -o cat -n 10 --since "@$began" \(units.map { "--unit=" + $0 })
+            exit 1
+            """, timeout: timeout)
+    }
+
+    /// `systemctl` clears the marker in the same script that makes it obsolete.
+    public func markPending(_ action: PendingAction, _ unit: String) throws(DeployError) {
+        try setState(action.stateKey(unit), "pending")
+    }
+
+    public func reloadSystemd() throws(DeployError) {
+        try require("reload systemd", "systemctl daemon-reload", timeout: .seconds(120))
+    }
+}
