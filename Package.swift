@@ -131,7 +131,8 @@ package.targets += libraries(
         ],
         "RouterCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore"],
         "BalanceCore": ["KVBase"],
-        "DeployCore": ["KVBase"],
+        "SettingsCore": ["KVBase"],
+        "DeployCore": ["KVBase", "SettingsCore"],
         "TelemetryCore": ["KVBase"],
         "HealthCore": ["KVBase", "TelemetryCore"],
         "ControllerCore": [
@@ -172,7 +173,9 @@ package.targets += libraries(
         "EtcdMetadata": ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"],
         "XMLReader": ["KVBase", "CExpat"],
         "JSONReader": ["KVBase", "CJansson"],
-        "TopologyFile": ["KVBase", "DeployCore", "CYAML"],
+        "TopologyFile": [
+            "KVBase", "SettingsCore", "DeployCore", "ControllerCore", "ObjectStore", "CYAML",
+        ],
         "ChildProcess": ["KVBase", "CGlibcExtras"],
         "ObjectStore": [
             "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "XMLReader",
@@ -197,7 +200,7 @@ package.targets += libraries(
         "Metrics": ["KVBase"],
         "AdminHTTP": ["KVBase", "SecurityCore", "EventLoop", "CMicroHTTPD"],
         "SystemdSupport": ["KVBase", "CSystemd"],
-        "Configuration": ["KVBase"],
+        "Configuration": ["KVBase", "SettingsCore"],
         "Daemon": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
             "Trust", "Deflate", "TelemetryCore", "RPC", "WireProtocol", "FileOwnership",
@@ -360,7 +363,7 @@ package.targets += tests([
     ],
     "SettingsTests": [
         "KVBase", "Configuration", "Daemon", "NodeRuntime", "RouterRuntime", "ControllerRuntime",
-        "Trust", "TestKit",
+        "Trust", "SettingsCore", "TestKit",
     ],
     "TrustTests": [
         "KVBase", "Checksum", "SecurityCore", "Cryptography", "ReplicatedLog", "SecurityFiles",

@@ -11,6 +11,7 @@ import Trust
 @testable import Daemon
 @testable import NodeRuntime
 @testable import RouterRuntime
+@testable import SettingsCore
 
 /// A daemon, and how it takes settings that are right one by one.
 struct DaemonSettings: CustomTestStringConvertible, Sendable {

@@ -2,9 +2,9 @@
 
 /// The legacy value syntax: only `;` starts a trailing comment, quotes are literal, and an indented
 /// line continues the previous value. Existing node names and data paths may depend on it.
-struct LegacySettingsSyntax {
+public struct LegacySettingsSyntax {
     /// By `section.key`, in order.
-    private(set) var values: [String: [String]] = [:]
+    public private(set) var values: [String: [String]] = [:]
     private var section = ""
     private var key = ""
 

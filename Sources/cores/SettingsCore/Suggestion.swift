@@ -1,8 +1,8 @@
 // "Did you mean": the nearest known word to a mistyped one.
 
-enum Suggestion {
+public enum Suggestion {
     /// `; did you mean "x"?` for the nearest of `known`, empty when none is near.
-    static func phrase(for word: String, among known: [String]) -> String {
+    public static func phrase(for word: String, among known: [String]) -> String {
         let nearest = known.map { ($0, distance(word, $0)) }.min { $0.1 < $1.1 }
         guard let nearest, nearest.1 <= max(1, min(3, nearest.0.count / 2)) else { return "" }
         return "; did you mean \"\(nearest.0)\"?"

@@ -2,19 +2,19 @@
 
 /// A value with its quotes and its remark. Quotes go around the whole value or one element of a list; within
 /// them `#` and `;` are letters like others.
-struct WrittenValue {
-    private(set) var text = ""
+public struct WrittenValue {
+    public private(set) var text = ""
     /// What is taken for a remark, with its sign.
-    private(set) var remark: Substring?
+    public private(set) var remark: Substring?
     /// A quote is not closed, or text stands behind it.
-    private(set) var hasStrayQuote = false
+    public private(set) var hasStrayQuote = false
 
     private static let closings: [Character: [Character]] = [
         "\"": ["\""], "'": ["'"], "“": ["”"], "„": ["“", "”"], "”": ["”"], "‘": ["’"],
         "‚": ["‘", "’"], "’": ["’"], "«": ["»"], "»": ["«"],
     ]
 
-    init(_ written: Substring, of setting: Setting) {
+    public init(_ written: Substring, of setting: Setting) {
         var rest = written.trimmed
         if setting.isList, Self.beginsArray(rest) { rest = rest.dropFirst().trimmed }
         // In front of all `#` begins a remark only when it stands alone: `#1` is a value.
@@ -57,7 +57,7 @@ struct WrittenValue {
     }
 
     /// What stands behind a `;` is a remark, and yet there is nothing in it but elements of the list.
-    func hidesElements(of setting: Setting) -> Bool {
+    public func hidesElements(of setting: Setting) -> Bool {
         guard setting.isList, let remark, remark.first == ";" else { return false }
         let words = remark.split { $0.isWhitespace || ",;".contains($0) }
         return !words.isEmpty && words.allSatisfy(setting.isElement)

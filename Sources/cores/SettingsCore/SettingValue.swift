@@ -3,7 +3,7 @@
 import KVBase
 
 /// A value after its check.
-enum SettingValue: Hashable, Sendable {
+public enum SettingValue: Hashable, Sendable {
     case text(String)
     case integer(Int)
     case duration(Nanoseconds)
@@ -12,7 +12,9 @@ enum SettingValue: Hashable, Sendable {
 
     /// Reads `text` as `kind` wants it. Throws `invalidRequest` with the reason alone; the caller
     /// knows where the value stands.
-    static func parse(_ text: String, as kind: Setting.Kind) throws(DatabaseError) -> SettingValue {
+    public static func parse(_ text: String, as kind: Setting.Kind) throws(DatabaseError)
+        -> SettingValue
+    {
         switch kind {
         case .integer, .bytes, .duration, .address, .boolean, .path, .choice:
             guard !text.isEmpty else { throw refuse("a value is required") }
@@ -75,7 +77,7 @@ enum SettingValue: Hashable, Sendable {
     }
 
     /// The form that a user would write.
-    func written(as kind: Setting.Kind) -> String {
+    public func written(as kind: Setting.Kind) -> String {
         switch self {
         case .text(let text): return text
         case .integer(let value):

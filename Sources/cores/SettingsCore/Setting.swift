@@ -69,34 +69,34 @@ public struct Setting: Sendable {
     }
 
     /// One name of a setting, as each source writes it.
-    struct Spelling {
-        let name: String
+    public struct Spelling {
+        public let name: String
 
-        var flag: String { "--" + name.replacing(".", with: "-") }
+        public var flag: String { "--" + name.replacing(".", with: "-") }
 
-        func variable(program: String) -> String {
+        public func variable(program: String) -> String {
             "\(program)_\(name)".uppercased().replacing(".", with: "_").replacing("-", with: "_")
         }
 
-        var section: String {
+        public var section: String {
             guard let dot = name.firstIndex(of: ".") else { return "" }
             return String(name[..<dot])
         }
 
-        var key: String {
+        public var key: String {
             guard let dot = name.firstIndex(of: ".") else { return name }
             return String(name[name.index(after: dot)...])
         }
     }
 
     /// The name, then the alias if there is one.
-    var spellings: [Spelling] { [name, alias].compactMap { $0.map(Spelling.init) } }
+    public var spellings: [Spelling] { [name, alias].compactMap { $0.map(Spelling.init) } }
 
-    func hasName(_ text: String) -> Bool { text == name || text == alias }
+    public func hasName(_ text: String) -> Bool { text == name || text == alias }
 
-    func hasFlag(_ text: String) -> Bool { spellings.contains { $0.flag == text } }
+    public func hasFlag(_ text: String) -> Bool { spellings.contains { $0.flag == text } }
 
-    var isList: Bool {
+    public var isList: Bool {
         switch kind {
         case .list, .addressList: true
         default: false
@@ -112,16 +112,16 @@ public struct Setting: Sendable {
         }
     }
 
-    var isPath: Bool {
+    public var isPath: Bool {
         if case .path = kind { true } else { false }
     }
 
-    var isBoolean: Bool {
+    public var isBoolean: Bool {
         if case .boolean = kind { true } else { false }
     }
 
     /// What to write for the value, in `--help`.
-    var placeholder: String {
+    public var placeholder: String {
         switch kind {
         case .string: "TEXT"
         case .integer: "N"
