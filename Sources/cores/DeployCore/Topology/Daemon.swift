@@ -65,6 +65,8 @@ extension Topology {
             "/etc/credstore/\(role.program)\(role == .node ? ".\(name)" : "").join.token"
         }
 
+        public var usesEtcd: Bool { settings["metadata"] == "etcd" }
+
         /// The port that it listens on.
         public func port(_ port: Port) -> UInt16 {
             if let address = address("listen", port) { return address.port }

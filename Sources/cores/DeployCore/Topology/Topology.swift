@@ -73,6 +73,8 @@ public struct Topology: Equatable, Sendable {
         /// Nil leaves the hosts' credential files as they are, and so does a nil `key`.
         public var credentials: SecretSource?
         public var key: SecretSource?
+        /// See `chooseBackupSettings`.
+        var usesSeparateSettings = false
 
         public init(destination: String, credentials: SecretSource? = nil, key: SecretSource? = nil)
         {
@@ -86,10 +88,13 @@ public struct Topology: Equatable, Sendable {
 
     public struct Prometheus: Equatable, Sendable {
         public static let defaultPort: UInt16 = 9090
+        public static let unit = "rangekeeper-prometheus.service"
 
         public var host: String
         public var port: UInt16
         public var alertmanagers: [SocketAddress] = []
+        /// Becomes the `admin.token` of all daemons.
+        public var token: SecretSource?
 
         public init(host: String, port: UInt16 = defaultPort) {
             self.host = host
@@ -99,6 +104,7 @@ public struct Topology: Equatable, Sendable {
 
     public struct HAProxy: Equatable, Sendable {
         public static let defaultPort: UInt16 = 6380
+        public static let unit = "rangekeeper-haproxy.service"
 
         public var host: String
         public var port: UInt16

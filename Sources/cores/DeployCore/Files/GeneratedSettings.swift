@@ -1,0 +1,88 @@
+// Derives a daemon's settings from the topology.
+import KVBase
+
+extension Topology {
+    /// They depend on no other host than those of the controllers and HAProxy, so adding a host
+    /// leaves them unchanged.
+    public func settings(of daemon: Daemon, on host: Host) -> DaemonSettings {
+        var values = ["name": daemon.name, "data": daemon.disks.joined(separator: ",")]
+        for port in Daemon.Port.allCases {
+            guard let address = host.listenAddress(of: daemon, port) else { continue }
+            values[daemon.settingName("listen", port)] = address.setting
+            if address.isEveryInterface, !host.hasIPAddress {
+                values[daemon.settingName("announce", port)] =
+                    address.reached(at: host.address).description
+            }
+        }
+        if daemon.role == .controller {
+            values["security.mode"] = "require"
+            let peers = daemons(.controller).map { "\($1.name)=\($0.address(of: $1))" }
+            if peers.count > 1, !daemon.usesEtcd { values["peers"] = peers.joined(separator: ",") }
+        } else {
+            values["controllers"] = controllerAddresses.map(\.description).joined(separator: ",")
+            values["zone"] = host.zone
+        }
+        if daemon.isSpare { values["spare"] = "true" }
+        // Console passwords and the scrape token must not travel in plain text.
+        if daemon.role == .controller || prometheus?.token != nil, isSecure {
+            values["admin.tls"] = "true"
+        }
+        values.merge(backup?.settings(of: daemon.role) ?? [:]) { $1 }
+        values.merge(daemon.settings) { $1 }
+        // It belongs to the socket unit.
+        values["listen.resp"] = nil
+        if daemon.role == .router, let proxy = haproxy.flatMap({ self.host(named: $0.host) }) {
+            values["security.hosts"] = [daemon.setting("security.hosts"), proxy.address]
+                .compactMap(\.self).joined(separator: ",")
+        }
+        return DaemonSettings(daemon.role, values: values.filter { !$0.value.isEmpty })
+    }
+
+    /// Release 0.3 knows only the separate backup settings. A cluster that has them keeps them, so
+    /// that an upgrade changes no file and can be rolled back. `installed` holds the texts of the
+    /// controllers' current settings files.
+    public mutating func chooseBackupSettings(supportsDestination: Bool, installed: [String]) {
+        let current = installed.compactMap { DaemonSettings(.controller, text: $0) }
+        let isShared = current.contains { $0["backup.destination"] != nil }
+        let isSeparate = current.contains { $0["data-backup.to"] != nil }
+        backup?.usesSeparateSettings = !isShared && (isSeparate || !supportsDestination)
+    }
+}
+
+extension Topology.Backup {
+    fileprivate func settings(of role: DaemonRole) -> [String: String] {
+        guard role != .router else { return [:] }
+        guard usesSeparateSettings else { return ["backup.destination": destination] }
+        var values = ["data-backup.to": location(of: "data")]
+        if role == .controller { values["backup.to"] = location(of: "metadata") }
+        return values
+    }
+
+    /// The same place as under `backup.destination`, so that either form restores from `destination`.
+    private func location(of part: String) -> String {
+        let path = destination.prefix { $0 != "?" }
+        return "\(path)\(path.hasSuffix("/") ? "" : "/")\(part)\(destination[path.endIndex...])"
+    }
+}
+
+extension Topology.Host {
+    var hasIPAddress: Bool {
+        address.contains(":") || address.allSatisfy { $0.isNumber || $0 == "." }
+    }
+
+    /// All interfaces if the address is a name: on the host itself, that often resolves to 127.0.1.1.
+    func listenAddress(port: UInt16) -> SocketAddress {
+        SocketAddress(host: hasIPAddress ? address : "::", port: port)
+    }
+
+    /// Nil if the file turns the port off.
+    func listenAddress(of daemon: Topology.Daemon, _ port: Topology.Daemon.Port) -> SocketAddress? {
+        guard daemon.settings[daemon.settingName("listen", port)] != "" else { return nil }
+        return daemon.address("listen", port) ?? listenAddress(port: daemon.port(port))
+    }
+}
+
+extension SocketAddress {
+    /// As people write it in settings.
+    var setting: String { host == "::" ? ":\(port)" : description }
+}

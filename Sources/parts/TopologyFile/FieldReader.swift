@@ -1,0 +1,146 @@
+// Reads typed values from a YAML tree, and collects the mistakes instead of stopping at the first.
+import KVBase
+import SettingsCore
+
+/// A key with its value.
+typealias Field = YAMLNode.Entry
+
+/// Each accessor returns nil or nothing for a field that is absent, or that it has reported.
+final class FieldReader {
+    private static let problemsMax = 50
+
+    private(set) var problems: [Problem] = []
+
+    func report(_ kind: Problem.Kind, line: Int, _ message: @autoclosure () -> String) {
+        guard problems.count <= Self.problemsMax else { return }
+        let problem =
+            problems.count < Self.problemsMax
+            ? Problem(kind: kind, line: line, message: message())
+            : Problem(kind: .limit, line: nil, message: "further mistakes are not shown")
+        // An anchored node is read once per alias.
+        if !problems.contains(problem) { problems.append(problem) }
+    }
+
+    func report(_ kind: Problem.Kind, _ field: Field, _ message: @autoclosure () -> String) {
+        report(kind, line: field.line, "\(field.key.prefix(80)): \(message())")
+    }
+
+    /// `; did you mean "x"?`, or else the choices if they are few.
+    static func hint(for word: String, among known: [String]) -> String {
+        let phrase = Suggestion.phrase(for: String(word.prefix(80)), among: known)
+        guard phrase.isEmpty, 1...12 ~= known.count else { return phrase }
+        return "; expected one of \(known.joined(separator: ", "))"
+    }
+
+    func entries(_ field: Field?) -> [Field] {
+        guard let field, !field.node.isNull else { return [] }
+        guard case .mapping(let entries) = field.node.value else {
+            report(.invalid, field, "expected `key: value` pairs")
+            return []
+        }
+        return unique(entries) { $0.key }
+    }
+
+    /// Reports and drops the fields whose `name` an earlier one has.
+    func unique(_ fields: [Field], by name: (Field) -> String?) -> [Field] {
+        var lines: [String: Int] = [:]
+        return fields.filter { field in
+            guard let name = name(field) else { return false }
+            if let first = lines[name] {
+                report(
+                    .duplicate, line: field.line,
+                    "\"\(name)\" is given twice, first in line \(first)")
+                return false
+            }
+            lines[name] = field.line
+            return true
+        }
+    }
+
+    /// The fields of a mapping that have a value. Keys that start with `x-` are free to hold anchors.
+    /// With `allowsShorthand`, a single value stands for the first required key.
+    func fields(
+        _ field: Field?, required: [String] = [], optional: [String], allowsShorthand: Bool = false
+    ) -> [String: Field] {
+        guard let field else { return [:] }
+        if allowsShorthand, case .scalar = field.node.value { return [required[0]: field] }
+        let known = required + optional
+        var fields: [String: Field] = [:]
+        for entry in entries(field) where !entry.key.hasPrefix("x-") {
+            if !known.contains(entry.key) {
+                reportUnknown(entry, known: known)
+            } else if !entry.node.isNull {
+                fields[entry.key] = entry
+            }
+        }
+        for key in required where fields[key] == nil && (field.node.isMapping || field.node.isNull)
+        {
+            report(.missing, field, "`\(key)` is required")
+        }
+        return fields
+    }
+
+    private func reportUnknown(_ field: Field, known: [String]) {
+        let key = field.key.lowercased()
+        if let colon = key.firstIndex(of: ":") {
+            report(.syntax, line: field.line, "put a space after \"\(key[...colon])\"")
+        } else if ["password", "secret", "access", "seal"].contains(where: { key.contains($0) }) {
+            report(
+                .secret, field,
+                "secrets do not belong in this file; see \"Secrets\" in docs/deployment.md")
+        } else {
+            report(.unknown, field, "unknown key" + Self.hint(for: key, among: known))
+        }
+    }
+
+    /// The elements of a list, each under the list's key. A single value is a list of one.
+    func elements(_ field: Field?, max limit: Int) -> [Field] {
+        guard let field else { return [] }
+        guard case .sequence(let nodes) = field.node.value else { return [field] }
+        if nodes.count > limit { report(.limit, field, "more than \(limit) entries") }
+        return nodes.prefix(limit).map { Field(key: field.key, line: $0.line, node: $0) }
+    }
+
+    func text(_ field: Field?, _ rule: TextRule = .any) -> String? {
+        guard let field else { return nil }
+        guard case .scalar(let text) = field.node.value, !text.isEmpty else {
+            report(.invalid, field, "expected a single value")
+            return nil
+        }
+        guard !TextRule.containsPassword(text) else {
+            report(.secret, field, "a URL must not contain credentials")
+            return nil
+        }
+        guard let reason = rule.violation(by: text) else { return text }
+        let shown = text.count > 80 ? "\(text.prefix(80))..." : text
+        report(.invalid, field, rule.mayBeSecret ? "the value \(reason)" : "\"\(shown)\" \(reason)")
+        return nil
+    }
+
+    /// The value in canonical form.
+    func value(_ field: Field?, as kind: Setting.Kind) -> String? {
+        guard let field, let text = text(field) else { return nil }
+        do {
+            return try SettingValue.parse(text, as: kind).written(as: kind)
+        } catch {
+            report(.invalid, field, error.message)
+            return nil
+        }
+    }
+
+    func port(_ field: Field?) -> UInt16? {
+        value(field, as: .integer(1...65_535)).flatMap { UInt16($0) }
+    }
+
+    /// One of `names`, which are those of a `noun`.
+    func reference(_ field: Field?, to noun: String, among names: [String]) -> String? {
+        guard let field, let name = text(field) else { return nil }
+        if names.contains(name) { return name }
+        report(
+            .unknown, field,
+            name.contains(",")
+                ? "write a list in brackets: [\(name)]"
+                : "there is no \(noun) \"\(name)\"" + Self.hint(for: name, among: names))
+        return nil
+    }
+}

@@ -1,0 +1,29 @@
+// The mistakes in a topology file.
+import KVBase
+
+public struct TopologyError: Error, Equatable, Sendable, CustomStringConvertible {
+    public struct Problem: Error, Equatable, Sendable {
+        public enum Kind: Sendable {
+            case unreadable, syntax, limit, unknown, missing, duplicate, invalid, conflict, secret
+        }
+
+        public let kind: Kind
+        /// From 1. Nil if it concerns the file as a whole.
+        public let line: Int?
+        public let message: String
+    }
+
+    public let path: String
+    /// In the order of their lines.
+    public let problems: [Problem]
+
+    /// One line per problem, in the format of compilers.
+    public var description: String {
+        problems.map { problem in
+            let place = problem.line.map { "\(path):\($0)" } ?? path
+            return EscapedText.printable("\(place): \(problem.message)", keepsLayout: false)
+        }.joined(separator: "\n")
+    }
+}
+
+typealias Problem = TopologyError.Problem

@@ -1,0 +1,87 @@
+import DeployCore
+import TestKit
+import Testing
+import TopologyFile
+
+@Suite struct DesiredHostTests {
+    /// What db1 must do when the end of the file changes, by unit.
+    private func effects(from old: String = "", to new: String) throws -> [String: ChangeEffect] {
+        let files = try [old, new].map { top in
+            let topology = try TopologyFile.parse(topologyText(top: top))
+            return topology.desired(topology.hosts[0]).files
+        }
+        let effects = files[1].map { file in
+            (file.unit, file.effect(replacing: files[0].first { $0.path == file.path }?.content))
+        }
+        return Dictionary(effects, uniquingKeysWith: max).filter { $0.value != .nothing }
+    }
+
+    @Test func generatedFiles() throws {
+        let top = """
+              - {name: db4, address: db4.example, roles: router, settings: {router: {proxy.from: "fd00::3"}}}
+            backup: /mnt/backup
+            prometheus: {host: db3, alertmanagers: ["alerts:9093"]}
+            haproxy: db3
+            """
+        let topology = try TopologyFile.parse(
+            topologyText(
+                db3: "zone: 'rack #3', disks: [/srv/a, /srv/b]", address: "'fd00::3'", top: top))
+        let lines = topology.hosts[2...].flatMap { host in
+            topology.desired(host).files.map {
+                "==> \(host.name):\($0.path)\n\($0.content.dropLast())"
+            }
+        }
+        #expect(try Golden.difference(lines, from: "deployed-files.txt") == nil)
+    }
+
+    @Test func addingAHostOnlyReloadsPrometheusAndHAProxy() throws {
+        let services = "prometheus: db1\nhaproxy: db1"
+        let effects = try effects(from: services, to: "  - {name: db4, address: db4}\n" + services)
+        #expect(effects == [Topology.Prometheus.unit: .reload, Topology.HAProxy.unit: .reload])
+    }
+
+    @Test func aChangeHasTheSmallestSufficientEffect() throws {
+        let node = "kvnode@node-db1.service"
+        #expect(try effects(to: "settings: {node: {cache: 131072KiB}}") == [:])
+        #expect(try effects(to: "settings: {node: {copy.rate: 1GiB}}") == [node: .reload])
+        #expect(try effects(to: "settings: {node: {admin.open: []}}") == [node: .reload])
+        #expect(
+            try effects(to: "settings: {node: {copy.rate: 1GiB, cache: 1GiB}}") == [node: .restart])
+        #expect(try effects(from: "settings: {node: {cache: 1GiB}}", to: "") == [node: .restart])
+        #expect(
+            try effects(to: "settings: {router: {listen.resp: ':1'}}") == [
+                "kvrouter.socket": .restart
+            ])
+        #expect(try effects(to: "haproxy: db2") == ["kvrouter.service": .restart])
+        #expect(
+            try effects(to: "backup: /b") == [node: .restart, "kvcontrollerd.service": .restart])
+    }
+
+    @Test(arguments: [
+        ("controllers", "a:1,b:1", "b:1", ChangeEffect.nothing),
+        ("controllers", "a:1", "a:1,b:1", .restart),
+        ("peers", "a=a:1,b=b:1", "a=a:1,c=c:1", .nothing), ("peers", "a=a:1", "a=x:1", .restart),
+    ])
+    func membershipChanges(name: String, old: String, new: String, expected: ChangeEffect) {
+        let before = DaemonSettings(.controller, values: [name: old])
+        #expect(
+            DaemonSettings(.controller, values: [name: new]).effect(replacing: before) == expected)
+    }
+
+    @Test func backupSettingsOfRelease3SurviveAnUpgrade() throws {
+        var topology = try TopologyFile.parse(
+            topologyText(top: "backup: {to: 's3://b/p?region=r', key: {env: K}}"))
+        func desired(supportsDestination: Bool, after old: DesiredHost? = nil) -> DesiredHost {
+            topology.chooseBackupSettings(
+                supportsDestination: supportsDestination,
+                installed: old.map { [$0.files[0].content] } ?? [])
+            return topology.desired(topology.hosts[0])
+        }
+        let (old, new) = (desired(supportsDestination: false), desired(supportsDestination: true))
+        #expect(old.files[0].settings?["backup.to"] == "s3://b/p/metadata?region=r")
+        #expect(old.secrets[0].path == "/etc/credstore/kvcontrollerd.data-backup.key")
+        #expect(new.files[0].settings?["backup.destination"] == "s3://b/p?region=r")
+        #expect(desired(supportsDestination: true, after: old) == old)
+        #expect(desired(supportsDestination: false, after: new) == new)
+    }
+}
