@@ -1,0 +1,118 @@
+// Which upgrades and rollbacks are allowed, and what a rollback returns to.
+
+import KVBase
+
+/// The build before the latest upgrade. Every host stores it before that upgrade installs anything.
+public struct RollbackPoint: Equatable, Sendable {
+    public static let stateKey = "rollback"
+
+    public let build: PackageBuild
+    /// Counts upgrades, so that the latest record wins if the hosts disagree.
+    let sequence: Int
+
+    public var stored: String { "\(sequence) \(build.id)" }
+
+    public static func latest(on hosts: [String: HostFacts]) -> RollbackPoint? {
+        hosts.values.compactMap { host -> RollbackPoint? in
+            let words = (host.state[stateKey] ?? "").split(separator: " ")
+            guard words.count == 2, let sequence = UInt32(words[0]),
+                let build = PackageBuild(id: words[1])
+            else { return nil }
+            return RollbackPoint(build: build, sequence: Int(sequence))
+        }.max { ($0.sequence, $0.build.id) < ($1.sequence, $1.build.id) }
+    }
+}
+
+/// From `kvctl upgrade status`.
+public struct FormatFacts: Equatable, Sendable {
+    public var finalized: UInt8
+    /// Until the next format version is finalized; nil if that is not scheduled.
+    public var timeLeft: Nanoseconds?
+
+    public init(finalized: UInt8, timeLeft: Nanoseconds? = nil) {
+        self.finalized = finalized
+        self.timeLeft = timeLeft
+    }
+
+    /// Finalization could overtake a rollback before its first restart.
+    public var needsHoldForRollback: Bool { timeLeft.map { $0 < .seconds(3_600) } ?? false }
+}
+
+public enum VersionChange {
+    /// Returns the point to roll back to. An unfinished upgrade keeps its point, even for a new target.
+    public static func checkUpgrade(to target: PackageBuild, hosts: [String: HostFacts])
+        throws(DeployError) -> RollbackPoint?
+    {
+        let builds = installed(hosts)
+        for build in builds + [target] { _ = try formatVersion(of: build) }
+        let recorded = RollbackPoint.latest(on: hosts)
+        if let newer = builds.last, target.isOlder(than: newer) {
+            throw DeployError(
+                .refused,
+                "version \(target.version) is older than the installed \(newer.version); use kvctl cluster rollback"
+            )
+        }
+        let isUnfinished =
+            builds.contains { !$0.matches(builds[0]) }
+            || hosts.values.contains {
+                $0.state[RolloutRequest.upgradeBaselineKey] != nil
+                    || $0.state[PackageBuild.stateKey] == PackageBuild.installing
+            }
+        guard recorded == nil || !isUnfinished,
+            let previous = builds.first(where: { !$0.matches(target) }),
+            previous != recorded?.build
+        else { return recorded }
+        return RollbackPoint(build: previous, sequence: (recorded?.sequence ?? 0) + 1)
+    }
+
+    /// `format` is nil if no controller is active.
+    public static func checkRollback(
+        to target: PackageBuild, hosts: [String: HostFacts], format: FormatFacts?,
+        allowsDowntime: Bool
+    ) throws(DeployError) {
+        let supported = try formatVersion(of: target)
+        let builds = installed(hosts)
+        if let newest = builds.last, newest.isOlder(than: target) {
+            throw DeployError(
+                .refused,
+                "version \(target.version) is newer than the installed \(newest.version); use kvctl cluster upgrade"
+            )
+        }
+        if let format {
+            guard format.finalized > supported.rawValue else { return }
+            throw DeployError(
+                .refused,
+                "cannot roll back to \(target.version): the upgrade is finalized. The cluster uses format version "
+                    + "\(format.finalized), and \(target.version) reads up to \(supported.rawValue)"
+            )
+        }
+        // One daemon without the new format version prevents its finalization.
+        let blocksFinalization = hosts.values.contains { host in
+            DaemonRole.allCases.contains { host.packages[$0.program] != nil }
+                && PackageBuild(installedOn: host)?.formatVersion == supported
+        }
+        guard !blocksFinalization, !allowsDowntime else { return }
+        throw DeployError(
+            .refused,
+            "no controller is active, so it is unknown whether the upgrade is finalized. --allow-downtime rolls "
+                + "back anyway; if it is finalized, \(target.version) exits without changing any data"
+        )
+    }
+
+    /// Oldest first.
+    public static func installed(_ hosts: [String: HostFacts]) -> [PackageBuild] {
+        Set(hosts.values.compactMap(PackageBuild.init(installedOn:))).sorted {
+            $0.isOlder(than: $1) || !$1.isOlder(than: $0) && $0.id < $1.id
+        }
+    }
+
+    private static func formatVersion(of build: PackageBuild) throws(DeployError) -> FormatVersion {
+        guard let version = build.formatVersion else {
+            throw DeployError(
+                .refused,
+                "version \(build.version) predates 0.3; follow the manual steps in Runbooks/rolling-upgrade.md"
+            )
+        }
+        return version
+    }
+}

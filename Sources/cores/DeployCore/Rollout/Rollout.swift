@@ -1,0 +1,266 @@
+// Walks through a plan: decides from each observation whether to proceed, wait or stop.
+
+import KVBase
+
+/// The result of one `Rollout.Action`.
+public struct RolloutObservation: Sendable {
+    /// Why the operation failed.
+    public var failure: DeployError?
+    /// Nil if no controller is active.
+    public var cluster: ClusterFacts?
+    /// The units of the probed host's daemons, by unit name.
+    public var units: [String: UnitFacts] = [:]
+    /// By node and group; without nodes that did not respond.
+    public var positions: [String: [UInt32: ReplicaPosition]] = [:]
+    /// Nil if the router did not respond.
+    public var isRouterReady: Bool?
+    public var health = HealthSample(routers: [:], findings: nil)
+
+    public init(failure: DeployError? = nil) { self.failure = failure }
+}
+
+public struct RolloutStop: Error, Equatable, Sendable {
+    public enum Cause: String, Sendable {
+        case health, errors, latency, crash, quorum, recovery, install, settings, start, operation
+    }
+
+    public var cause: Cause
+    public var error: DeployError
+
+    public init(cause: Cause, error: DeployError) { (self.cause, self.error) = (cause, error) }
+}
+
+public struct Rollout {
+    public enum Probe: Equatable, Sendable {
+        case cluster
+        /// The cluster, the host's units, and a node's positions or a router's readiness.
+        case recovery(RolloutTarget)
+        /// A health sample, and the host's units.
+        case health(host: String?)
+    }
+
+    public enum Action: Equatable, Sendable {
+        case perform(RolloutOperation)
+        case observe(Probe)
+    }
+
+    private static let pollInterval = Nanoseconds.milliseconds(250)
+    /// After this time a node stops with its remaining leaders, which it transfers on shutdown.
+    private static let leadersPatience = Nanoseconds.seconds(60)
+    /// With downtime allowed, a passing obstacle such as an election still gets this time to clear.
+    private static let downtimePatience = Nanoseconds.seconds(5)
+
+    private let plan: RolloutPlan
+    private var steps: ArraySlice<RolloutStep>
+    private var baseline: Baseline?
+    /// The units that this run has restarted, by host.
+    private var restarted: [String: Set<String>] = [:]
+    private var current: StepState
+    /// The time to wait before `action`.
+    public private(set) var delay = Nanoseconds.zero
+    /// What the step is waiting for or, once it has ended, what it found.
+    public private(set) var detail: String?
+    public private(set) var completedSteps = 0
+
+    private struct StepState {
+        var startedAt: Instant
+        var recovery = Recovery()
+        var window = HealthWindow()
+        /// Signals that were worse in an earlier window of this watch.
+        var suspected: [RolloutStop.Cause] = []
+        /// The units at the start of a watch.
+        var units: [String: UnitFacts]?
+    }
+
+    public init(_ plan: RolloutPlan, now: Instant) {
+        self.plan = plan
+        steps = plan.steps[...]
+        baseline = plan.baseline
+        current = StepState(startedAt: now)
+    }
+
+    /// Nil when the rollout is complete, like `action`.
+    public var step: RolloutStep? { steps.first }
+
+    public var action: Action? {
+        switch step {
+        case nil: nil
+        case .perform(let operation): .perform(operation)
+        case .saveBaseline(let host):
+            .perform(.setState(host: host, key: plan.request.baselineKey, value: baseline?.stored))
+        case .measureBaseline: .observe(.health(host: nil))
+        case .watch(let host): .observe(.health(host: host))
+        case .awaitTolerance, .awaitLeadersMoved, .ensureLeader: .observe(.cluster)
+        case .awaitRecovery(let target): .observe(.recovery(target))
+        }
+    }
+
+    /// Takes the result of `action`.
+    public mutating func handle(_ seen: RolloutObservation, now: Instant) throws(RolloutStop) {
+        guard let step else { return }
+        (delay, detail) = (Self.pollInterval, nil)
+        guard try isDone(step, seen, now: now) else { return }
+        steps.removeFirst()
+        completedSteps += 1
+        (delay, current) = (.zero, StepState(startedAt: now))
+        if case .ensureLeader(let node) = step, let group = groupToLead(by: node, seen.cluster) {
+            steps.insert(.perform(.transferLeader(group: group, to: node)), at: steps.startIndex)
+        }
+    }
+
+    private mutating func isDone(_ step: RolloutStep, _ seen: RolloutObservation, now: Instant)
+        throws(RolloutStop) -> Bool
+    {
+        let elapsed = now - current.startedAt
+        if let failure = seen.failure { return try isDone(step, despite: failure, elapsed) }
+        switch step {
+        case .perform(.restart(let targets)):
+            for target in targets { restarted[target.host, default: []].insert(target.daemon.unit) }
+            return true
+        case .perform, .saveBaseline, .ensureLeader:
+            return true
+        case .measureBaseline:
+            guard sample(seen) else { return false }
+            baseline = Baseline(current.window)
+            detail = baseline?.summary
+            return true
+        case .watch(let host):
+            return try watch(host, seen)
+        case .awaitTolerance(let targets):
+            return try isTolerated(targets, seen.cluster, elapsed)
+        case .awaitLeadersMoved(let node):
+            let leaders = seen.cluster?.groups.count { $0.leader == node.name }
+            if leaders != 0 { detail = leaders.map { "\($0) left" } }
+            return leaders == 0 || elapsed >= Self.leadersPatience
+                || plan.request.allowsDowntime
+                    && seen.cluster?.node(node.name)?.isInMaintenance != true
+        case .awaitRecovery(let target):
+            return try hasRecovered(target, seen, now: now)
+        }
+    }
+
+    private mutating func isDone(
+        _ step: RolloutStep, despite failure: DeployError, _ elapsed: Nanoseconds
+    )
+        throws(RolloutStop) -> Bool
+    {
+        detail = failure.message
+        switch step {
+        case .perform(.transferLeader): return true
+        // The node is not in maintenance.
+        case .perform(.endMaintenance) where failure.kind == .refused:
+            detail = nil
+            return true
+        case .perform(.beginMaintenance) where plan.request.allowsDowntime: return true
+        case .perform(.beginMaintenance), .perform(.endMaintenance):
+            if elapsed < plan.request.timeout, failure.kind != .unreachable { return false }
+            let kind: DeployError.Kind = failure.kind == .unreachable ? .unreachable : .timeout
+            throw RolloutStop(
+                cause: .quorum, error: DeployError(kind, host: failure.host, failure.message))
+        case .perform(.install): throw RolloutStop(cause: .install, error: failure)
+        case .perform(.checkSettings): throw RolloutStop(cause: .settings, error: failure)
+        case .perform(.restart): throw RolloutStop(cause: .start, error: failure)
+        default: throw RolloutStop(cause: .operation, error: failure)
+        }
+    }
+
+    private mutating func isTolerated(
+        _ targets: [RolloutTarget], _ cluster: ClusterFacts?, _ elapsed: Nanoseconds
+    )
+        throws(RolloutStop) -> Bool
+    {
+        guard
+            let obstacle = Tolerance.obstacle(
+                toStopping: targets, in: cluster, routerCount: plan.routerCount)
+        else { return true }
+        detail = obstacle.description
+        if plan.request.allowsDowntime { return elapsed >= Self.downtimePatience }
+        guard elapsed >= plan.request.timeout else { return false }
+        let names = targets.map(\.name).joined(separator: ", ")
+        throw RolloutStop(
+            cause: .quorum,
+            error: DeployError(
+                .timeout, "the cluster cannot tolerate a restart of \(names): \(obstacle)"))
+    }
+
+    private mutating func hasRecovered(
+        _ target: RolloutTarget, _ seen: RolloutObservation, now: Instant
+    )
+        throws(RolloutStop) -> Bool
+    {
+        try checkRunning(target.daemon.unit, on: target.host, seen)
+        guard let lack = current.recovery.lack(of: target, seen, now: now) else { return true }
+        detail = lack
+        let elapsed = now - current.startedAt
+        // In an outage, its recovery may depend on daemons that restart later.
+        if plan.request.allowsDowntime, elapsed >= Self.downtimePatience * 3,
+            seen.cluster.map({ $0.verdict == "unavailable" }) ?? true
+        {
+            return true
+        }
+        guard elapsed >= plan.request.timeout else { return false }
+        throw RolloutStop(
+            cause: .recovery,
+            error: DeployError(
+                .timeout, host: target.host, "\(target.name) has not recovered: \(lack)"))
+    }
+
+    private func checkRunning(_ unit: String, on host: String, _ seen: RolloutObservation)
+        throws(RolloutStop)
+    {
+        // A restart by this run has reset the count.
+        let known = restarted[host]?.contains(unit) == true ? 0 : current.units?[unit]?.restarts
+        if let facts = seen.units[unit], facts.isActive, facts.restarts <= known ?? .max { return }
+        throw RolloutStop(
+            cause: .crash,
+            error: DeployError(
+                .unhealthy, host: host,
+                "\(unit) exited after its restart; see journalctl -u \(unit)"))
+    }
+
+    /// Whether the window is complete.
+    private mutating func sample(_ seen: RolloutObservation) -> Bool {
+        current.window.add(seen.health)
+        delay = Nanoseconds(plan.request.watch.count / UInt64(HealthWindow.intervalCount))
+        return current.window.isComplete
+    }
+
+    /// Passes with the first clean window, and stops once a signal has been worse in two.
+    private mutating func watch(_ host: String, _ seen: RolloutObservation) throws(RolloutStop)
+        -> Bool
+    {
+        let units = current.units ?? seen.units.filter(\.value.isActive)
+        current.units = units
+        for unit in restarted[host, default: []].union(units.keys).sorted() {
+            try checkRunning(unit, on: host, seen)
+        }
+        guard sample(seen) else { return false }
+        let regressions =
+            baseline?.regressions(in: current.window, p99Max: plan.request.p99Max) ?? []
+        guard let first = regressions.first else {
+            detail = Baseline(current.window).summary
+            return true
+        }
+        if let confirmed = regressions.first(where: { current.suspected.contains($0.signal) }) {
+            throw RolloutStop(
+                cause: confirmed.signal,
+                error: DeployError(
+                    .unhealthy, host: host,
+                    "the cluster got worse after this host: \(confirmed.text)"))
+        }
+        detail = "\(first.text); measuring again"
+        current.suspected += regressions.map(\.signal)
+        current.window = HealthWindow()
+        current.window.add(seen.health)
+        return false
+    }
+
+    /// The node's busiest group, unless it already leads one with requests.
+    private func groupToLead(by node: RolloutTarget, _ cluster: ClusterFacts?) -> UInt32? {
+        let busy = (cluster?.groups(on: node.name) ?? []).filter {
+            !$0.isLeaderless && $0.requestsPerSecond > 0
+        }
+        guard !busy.contains(where: { $0.leader == node.name }) else { return nil }
+        return busy.max { $0.requestsPerSecond < $1.requestsPerSecond }?.id
+    }
+}

@@ -1,0 +1,130 @@
+// Expands the stages of a rollout into steps. Planning again after any step yields the remaining work.
+
+public struct RolloutPlan: Sendable {
+    public let request: RolloutRequest
+    public let stages: [RolloutStage]
+    public let installs: [String]
+    public let warnings: [String]
+    /// It continues a run that was interrupted or has stopped.
+    public let isResumed: Bool
+    public private(set) var steps: [RolloutStep] = []
+    let routerCount: Int
+    /// The baseline of an earlier run.
+    let baseline: Baseline?
+
+    /// `hosts` lacks the unreachable ones, which are skipped. `cluster` is nil if no controller is active.
+    /// Throws `unhealthy` if the cluster cannot tolerate the rollout at present.
+    public init(
+        _ request: RolloutRequest, _ topology: Topology, hosts: [String: HostFacts],
+        cluster: ClusterFacts?
+    ) throws(DeployError) {
+        let survey = RolloutSurvey(request, topology, hosts: hosts, cluster: cluster)
+        try survey.admit()
+        self.request = request
+        stages = RolloutStage.stages(survey)
+        installs = survey.installs
+        warnings = survey.warnings
+        isResumed = survey.isResumed || !survey.interrupted.isEmpty || !survey.unverified.isEmpty
+        routerCount = topology.daemons(.router).count
+        baseline =
+            survey.unverified.lazy.compactMap {
+                hosts[$0]?.state[request.baselineKey].flatMap(Baseline.init(stored:))
+            }.first
+        addSteps(survey)
+    }
+
+    public static func hasUnfinishedWork(_ topology: Topology, _ hosts: [String: HostFacts]) -> Bool
+    {
+        let survey = RolloutSurvey(RolloutRequest(.marked), topology, hosts: hosts, cluster: nil)
+        return !survey.pending.isEmpty || !survey.interrupted.isEmpty
+    }
+
+    private mutating func addSteps(_ survey: RolloutSurvey) {
+        var uninstalled = installs
+        func install(_ hosts: [String]) {
+            let hosts = hosts.filter(uninstalled.contains)
+            guard !hosts.isEmpty else { return }
+            uninstalled.removeAll(where: hosts.contains)
+            mark(survey.pending.filter { hosts.contains($0.host) }, survey)
+            steps.append(.perform(.install(hosts: hosts)))
+        }
+        if let record = survey.selection {
+            mark(survey.pending, survey)
+            set(RolloutSurvey.selectionKey, on: record.host, to: record.value)
+        }
+        defer {
+            if let record = survey.selection {
+                set(RolloutSurvey.selectionKey, on: record.host, to: nil)
+            }
+            // This run has also done the rest of an interrupted restart.
+            for host in survey.completedSelections {
+                set(RolloutSurvey.selectionKey, on: host, to: nil)
+            }
+        }
+        // From here on, a daemon that crashes comes back with the good version.
+        if request.isRollback { install(installs) }
+        var remaining = stages[...]
+        if let stopped = stages.first?.batches.first, !stopped.contains(where: survey.isRunning) {
+            install(remaining.removeFirst().hosts)
+            restart(stopped, survey)
+        }
+        for target in survey.interrupted where !survey.pending.contains(target) {
+            recover(target, survey)
+        }
+        if baseline == nil, remaining.contains(where: \.isCanary) { steps.append(.measureBaseline) }
+        for stage in remaining {
+            if stage.isCanary { steps += stage.hosts.map { .saveBaseline(host: $0) } }
+            install(stage.hosts)
+            steps += stage.batches.joined().map { .perform(.checkSettings($0)) }
+            for batch in stage.batches { restart(batch, survey) }
+            for host in stage.hosts where stage.isCanary || survey.unverified.contains(host) {
+                if stage.isCanary {
+                    steps += (survey.topology.host(named: host)?.nodes ?? [])
+                        .map { RolloutTarget(host: host, daemon: $0) }
+                        .filter { survey.pending.contains($0) || survey.isSuspect($0) }.map {
+                            .ensureLeader($0)
+                        }
+                    steps.append(.watch(host: host))
+                }
+                set(request.baselineKey, on: host, to: nil)
+            }
+        }
+    }
+
+    private mutating func mark(_ targets: [RolloutTarget], _ survey: RolloutSurvey) {
+        for target in targets where !survey.isMarked(target) {
+            set(target.daemon.restartMarker, on: target.host, to: "rollout")
+        }
+    }
+
+    private mutating func restart(_ batch: [RolloutTarget], _ survey: RolloutSurvey) {
+        let running = batch.filter(survey.isRunning)
+        if !running.isEmpty { steps.append(.awaitTolerance(running)) }
+        for target in batch where !survey.isInOperatorMaintenance(target) {
+            set(target.daemon.recoveryMarker, on: target.host, to: "pending")
+        }
+        let nodes = running.filter { $0.role == .node }
+        if !nodes.isEmpty {
+            steps += nodes.filter { !survey.isInOperatorMaintenance($0) }.map {
+                .perform(.beginMaintenance($0))
+            }
+            steps += nodes.map { .awaitLeadersMoved($0) }
+            // Moving leaders takes time, in which another node may have failed.
+            steps.append(.awaitTolerance(running))
+        }
+        steps.append(.perform(.restart(batch)))
+        for target in batch { set(target.daemon.restartMarker, on: target.host, to: nil) }
+        for target in batch { recover(target, survey) }
+    }
+
+    private mutating func recover(_ target: RolloutTarget, _ survey: RolloutSurvey) {
+        steps.append(.awaitRecovery(target))
+        guard !survey.isInOperatorMaintenance(target) else { return }
+        if target.role == .node { steps.append(.perform(.endMaintenance(target))) }
+        set(target.daemon.recoveryMarker, on: target.host, to: nil)
+    }
+
+    private mutating func set(_ key: String, on host: String, to value: String?) {
+        steps.append(.perform(.setState(host: host, key: key, value: value)))
+    }
+}

@@ -1,0 +1,108 @@
+// The order of a rollout: which hosts go together, and which daemons restart at the same time.
+
+import KVBase
+
+/// Hosts of one failure domain, or the stopped daemons of all.
+public struct RolloutStage: Equatable, Sendable {
+    /// Bounds the leader transfers and the catch-up traffic in flight.
+    private static let batchMax = 8
+
+    public var hosts: [String]
+    /// In order. The daemons of a batch restart at the same time.
+    public var batches: [[RolloutTarget]]
+    /// The stage has one host, after which the cluster is compared with the baseline.
+    public var isCanary = false
+
+    /// Consecutive releases work together in any order, so a host's daemons can restart in one stage.
+    static func stages(_ survey: RolloutSurvey) -> [RolloutStage] {
+        let running = survey.pending.filter(survey.isRunning)
+        let stopped = survey.pending.filter { !survey.isRunning($0) }
+        // Stopped daemons serve nobody, and may need each other to form a quorum.
+        var stages =
+            stopped.isEmpty
+            ? [] : [RolloutStage(hosts: Set(stopped.map(\.host)).sorted(), batches: [stopped])]
+        var watchedRoles: Set<DaemonRole> = []
+        var openZone: String?
+        for host in orderedHosts(survey) {
+            let targets = survey.pending.filter { $0.host == host.name }
+            // A standby controller runs little of its code, so the failover is watched too.
+            let isCanary =
+                survey.request.watch > .zero
+                && (survey.unverified.contains(host.name)
+                    || targets.contains {
+                        !watchedRoles.contains($0.role) || survey.isActiveController($0)
+                    })
+            watchedRoles.formUnion(targets.map(\.role))
+            if !isCanary, let zone = host.zone, zone == openZone {
+                stages[stages.count - 1].hosts.append(host.name)
+            } else {
+                stages.append(RolloutStage(hosts: [host.name], batches: [], isCanary: isCanary))
+            }
+            openZone = isCanary || urgency(of: host, survey) > 0 ? nil : host.zone
+        }
+        for index in stages.indices where stages[index].batches.isEmpty {
+            let hosts = stages[index].hosts
+            stages[index].batches = batches(running.filter { hosts.contains($0.host) }, survey)
+        }
+        return stages
+    }
+
+    /// Impaired daemons go first, because the cluster may be unable to spare any other.
+    private static func urgency(of host: Topology.Host, _ survey: RolloutSurvey) -> Int {
+        let targets = survey.pending.filter { $0.host == host.name }
+        if targets.contains(where: survey.interrupted.contains) { return 3 }
+        if survey.unverified.contains(host.name) { return 2 }
+        return targets.contains(where: survey.isImpaired) ? 1 : 0
+    }
+
+    /// Zone by zone, with the active controller last so that it fails over once.
+    private static func orderedHosts(_ survey: RolloutSurvey) -> [Topology.Host] {
+        let active = survey.pending.first(where: survey.isActiveController)
+            .flatMap { survey.topology.host(named: $0.host) }
+        let involved = Set(survey.pending.map(\.host) + survey.installs + survey.unverified)
+        return survey.topology.hosts.filter { involved.contains($0.name) }.map { host in
+            let lateness =
+                host.name == active?.name
+                ? 2 : host.zone != nil && host.zone == active?.zone ? 1 : 0
+            // A node without replicas would be a canary that shows nothing.
+            let isIdle =
+                !host.nodes.isEmpty
+                && host.nodes.allSatisfy { survey.cluster?.groups(on: $0.name).isEmpty == true }
+            return (
+                host,
+                (
+                    -urgency(of: host, survey), isIdle && host.controller == nil ? 3 : lateness,
+                    host.zone ?? "", host.name
+                )
+            )
+        }.sorted { $0.1 < $1.1 }.map(\.0)
+    }
+
+    /// Controllers, nodes, then routers. Only nodes that share no group restart together.
+    private static func batches(_ targets: [RolloutTarget], _ survey: RolloutSurvey)
+        -> [[RolloutTarget]]
+    {
+        var nodes: [(targets: [RolloutTarget], groups: Set<UInt32>)] = []
+        let suspectsFirst =
+            targets.filter(survey.interrupted.contains)
+            + targets.filter { !survey.interrupted.contains($0) }
+        for node in suspectsFirst where node.role == .node {
+            let groups = Set(survey.cluster?.groups(on: node.name).map(\.id) ?? [])
+            if survey.cluster != nil,
+                let index = nodes.firstIndex(where: {
+                    $0.targets.count < batchMax && $0.groups.isDisjoint(with: groups)
+                })
+            {
+                nodes[index].targets.append(node)
+                nodes[index].groups.formUnion(groups)
+            } else {
+                nodes.append(([node], groups))
+            }
+        }
+        return targets.filter { $0.role == .controller && !survey.isActiveController($0) }.map {
+            [$0]
+        }
+            + targets.filter(survey.isActiveController).map { [$0] }
+            + nodes.map(\.targets) + targets.filter { $0.role == .router }.map { [$0] }
+    }
+}

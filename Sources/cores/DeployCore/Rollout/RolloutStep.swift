@@ -1,0 +1,93 @@
+// The steps of a rollout, and the markers that let a later run continue it.
+
+/// A daemon and its host.
+public struct RolloutTarget: Equatable, Sendable {
+    public var host: String
+    public var daemon: Topology.Daemon
+
+    public init(host: String, daemon: Topology.Daemon) {
+        self.host = host
+        self.daemon = daemon
+    }
+
+    public var name: String { daemon.name }
+    public var role: DaemonRole { daemon.role }
+}
+
+extension Topology {
+    public var rolloutTargets: [RolloutTarget] {
+        hosts.flatMap { host in host.daemons.map { RolloutTarget(host: host.name, daemon: $0) } }
+    }
+
+    /// An empty list selects all.
+    public func rolloutTargets(hosts: [String], roles: [DaemonRole]) -> [RolloutTarget] {
+        rolloutTargets.filter {
+            (hosts.isEmpty || hosts.contains($0.host)) && (roles.isEmpty || roles.contains($0.role))
+        }
+    }
+}
+
+extension Topology.Daemon {
+    /// The value of a router's `restartMarker` if its socket unit must restart too.
+    public static let socketRestart = "socket"
+
+    /// Host state that is set before the daemon's binary or settings change, until it has restarted.
+    public var restartMarker: String { PendingAction.restart.stateKey(unit) }
+
+    /// Host state that is set from before its restart until it has recovered. It distinguishes a
+    /// rollout's maintenance mode from an operator's.
+    public var recoveryMarker: String { "recovery.\(unit)" }
+}
+
+/// An idempotent change to a host or the cluster.
+public enum RolloutOperation: Equatable, Sendable {
+    case setState(host: String, key: String, value: String?)
+    case install(hosts: [String])
+    /// Has the installed binary validate the daemon's settings.
+    case checkSettings(RolloutTarget)
+    case beginMaintenance(RolloutTarget)
+    case endMaintenance(RolloutTarget)
+    /// All at once.
+    case restart([RolloutTarget])
+    case transferLeader(group: UInt32, to: RolloutTarget)
+}
+
+public enum RolloutStep: Equatable, Sendable {
+    case perform(RolloutOperation)
+    case measureBaseline
+    /// Stores the baseline on a canary host until its watch has passed. A later run must not take a
+    /// new one, which would include the regression.
+    case saveBaseline(host: String)
+    case awaitTolerance([RolloutTarget])
+    case awaitLeadersMoved(RolloutTarget)
+    case awaitRecovery(RolloutTarget)
+    /// A node that leads no group serves no requests, so its watch would show nothing.
+    case ensureLeader(RolloutTarget)
+    case watch(host: String)
+}
+
+extension RolloutStep {
+    /// For the progress display. Nil for bookkeeping, and for steps that each host reports by itself.
+    public var label: (host: String, title: String, isLogged: Bool)? {
+        switch self {
+        case .measureBaseline: ("cluster", "measuring the baseline", true)
+        case .awaitTolerance(let targets):
+            (targets[0].host, "waiting until the cluster can spare \(targets[0].name)", false)
+        case .perform(.beginMaintenance(let node)):
+            (node.host, "putting \(node.name) into maintenance", false)
+        case .perform(.endMaintenance(let node)):
+            (node.host, "ending the maintenance of \(node.name)", false)
+        case .awaitLeadersMoved(let node): (node.host, "moving leaders off \(node.name)", true)
+        case .awaitRecovery(let target):
+            (
+                target.host,
+                "waiting for \(target.name) to \(target.role == .router ? "serve" : "catch up")",
+                true
+            )
+        case .perform(.transferLeader(let group, let node)):
+            (node.host, "making \(node.name) lead group \(group)", true)
+        case .watch(let host): (host, "watching health, errors and p99", true)
+        case .perform, .saveBaseline, .ensureLeader: nil
+        }
+    }
+}

@@ -1,0 +1,171 @@
+// Derives from the observed hosts and cluster what a rollout has left to do, and whether it may start.
+
+struct RolloutSurvey {
+    static let selectionKey = "selection"
+
+    let request: RolloutRequest
+    let topology: Topology
+    /// Without unreachable hosts.
+    let hosts: [String: HostFacts]
+    let cluster: ClusterFacts?
+    /// The hosts that lack the requested packages.
+    private(set) var installs: [String] = []
+    /// The daemons to restart.
+    private(set) var pending: [RolloutTarget] = []
+    /// Daemons whose restart an earlier run began, without seeing them recover.
+    private(set) var interrupted: [RolloutTarget] = []
+    /// Canary hosts whose watch has not passed.
+    private(set) var unverified: [String] = []
+    /// Host state that a `restart` sets once it has marked all selected daemons. Only a run with the
+    /// same selection skips those that are done.
+    private(set) var selection: (host: String, value: String)?
+    private(set) var isResumed = false
+
+    init(
+        _ request: RolloutRequest, _ topology: Topology, hosts: [String: HostFacts],
+        cluster: ClusterFacts?
+    ) {
+        (self.request, self.topology, self.hosts, self.cluster) = (
+            request, topology, hosts, cluster
+        )
+        let all = topology.rolloutTargets.filter { hosts[$0.host] != nil }
+        interrupted = all.filter { hosts[$0.host]?.state[$0.daemon.recoveryMarker] != nil }
+        unverified = topology.hosts.map(\.name).filter {
+            hosts[$0]?.state[request.baselineKey] != nil
+        }
+        let wanted: [RolloutTarget]
+        switch request.goal {
+        case .marked:
+            wanted = all.filter(isMarked)
+        case .restart(let names, let roles):
+            let selected = topology.rolloutTargets(hosts: names, roles: roles).filter(all.contains)
+            let words = ["restart"] + names.sorted() + roles.map(\.rawValue).sorted()
+            selection = selected.first.map { ($0.host, words.joined(separator: " ")) }
+            isResumed =
+                selection.map { hosts[$0.host]?.state[Self.selectionKey] == $0.value } == true
+            wanted = isResumed ? selected.filter(isMarked) : selected
+        case .upgrade(let build), .rollback(let build):
+            installs = topology.hosts.filter { host in
+                guard let facts = hosts[host.name] else { return false }
+                return !build.isInstalled(topology.packageNames(on: facts), on: facts)
+            }.map(\.name)
+            wanted = all.filter {
+                installs.contains($0.host) || isMarked($0) || unit($0)?.runsReplacedBinary == true
+            }
+        }
+        pending = all.filter { wanted.contains($0) || isSuspect($0) && !isRunning($0) }
+    }
+
+    /// The hosts with the selection of another `restart`, if this run leaves no daemon marked.
+    var completedSelections: [String] {
+        guard topology.rolloutTargets.filter(isMarked).allSatisfy(pending.contains) else {
+            return []
+        }
+        return hosts.filter { $1.state[Self.selectionKey] != nil && $0 != selection?.host }.keys
+            .sorted()
+    }
+
+    func isMarked(_ target: RolloutTarget) -> Bool {
+        hosts[target.host]?.state[target.daemon.restartMarker] != nil
+    }
+
+    func isRunning(_ target: RolloutTarget) -> Bool { unit(target)?.isActive == true }
+
+    /// An earlier run may have broken it.
+    func isSuspect(_ target: RolloutTarget) -> Bool {
+        interrupted.contains(target) || unverified.contains(target.host)
+    }
+
+    func isImpaired(_ target: RolloutTarget) -> Bool {
+        guard isRunning(target), cluster?.isConnected(target.daemon) != false else { return true }
+        return target.role == .node
+            && cluster?.groups(on: target.name).contains {
+                $0.replica(on: target.name)?.state != .active
+            } == true
+    }
+
+    func isActiveController(_ target: RolloutTarget) -> Bool {
+        target.role == .controller && cluster?.controller(target.name)?.isActive == true
+    }
+
+    func isInOperatorMaintenance(_ target: RolloutTarget) -> Bool {
+        target.role == .node && cluster?.node(target.name)?.isInMaintenance == true
+            && !interrupted.contains(target)
+    }
+
+    /// Refuses a rollout that would predictably stop halfway. A rollback goes as far as it safely can.
+    func admit() throws(DeployError) {
+        if let absent = pending.first(where: { unit($0) == nil && !isMarked($0) }) {
+            throw DeployError(
+                .refused, host: absent.host,
+                "\(absent.name) is not installed; run kvctl cluster apply first")
+        }
+        // Nothing is known about the groups that depend on such a node.
+        if let cluster,
+            let stranger = pending.first(where: {
+                $0.role == .node && isRunning($0) && !isMarked($0) && cluster.node($0.name) == nil
+            })
+        {
+            throw DeployError(
+                .refused, host: stranger.host,
+                "\(stranger.name) is not a member of this cluster; check the topology file")
+        }
+        guard !request.allowsDowntime, !request.isRollback else { return }
+        if request.build != nil,
+            let down = pending.first(where: { !isRunning($0) && !isSuspect($0) && !isMarked($0) })
+        {
+            throw DeployError(
+                .refused, host: down.host,
+                "\(down.name) is not running; start it with kvctl cluster restart --host \(down.host) --role \(down.role)"
+            )
+        }
+        let recovering =
+            interrupted
+            + pending.filter {
+                isImpaired($0) && !isInOperatorMaintenance($0)
+                    && (request.build == nil || isSuspect($0) || isMarked($0))
+            }
+        if cluster == nil, recovering.contains(where: { $0.role == .controller }) { return }
+        let routerCount = topology.daemons(.router).count
+        for target in pending where isRunning(target) {
+            if let obstacle = Tolerance.obstacle(
+                toStopping: [target], in: cluster, routerCount: routerCount, recovering: recovering)
+            {
+                throw DeployError(
+                    .unhealthy,
+                    "the cluster cannot tolerate a restart of \(target.name): \(obstacle)")
+            }
+        }
+    }
+
+    /// What the operator should know before confirming.
+    var warnings: [String] {
+        var lines: [String] = []
+        if pending.contains(where: { $0.role == .router }), topology.daemons(.router).count == 1 {
+            lines.append("there is one router, so clients wait while it restarts")
+        }
+        if pending.contains(where: { $0.role == .controller }), topology.controllerHosts.count < 3 {
+            lines.append(
+                "with fewer than three controllers, no failover happens while one restarts")
+        }
+        if let cluster, !installs.isEmpty {
+            let unlisted = Set(
+                cluster.controllers.map(\.name) + cluster.nodes.map(\.name) + cluster.routers
+            )
+            .subtracting(topology.rolloutTargets.map(\.name)).sorted()
+            if !unlisted.isEmpty {
+                lines.append(
+                    "not in the topology file, and left as they are: "
+                        + unlisted.joined(separator: ", "))
+            }
+        }
+        return lines
+            + topology.hosts.filter { hosts[$0.name] == nil }.map {
+                "\($0.name) is unreachable, and is skipped"
+            }
+    }
+
+    private func unit(_ target: RolloutTarget) -> UnitFacts? {
+        hosts[target.host]?.units[target.daemon.unit]
+    }
+}

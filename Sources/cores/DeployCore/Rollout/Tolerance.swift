@@ -1,0 +1,89 @@
+// Whether a cluster keeps serving while some daemons restart.
+
+public enum Tolerance {
+    public enum Obstacle: Equatable, Sendable, CustomStringConvertible {
+        case noActiveController
+        case controllerQuorum(left: Int, members: Int)
+        case groupQuorum(group: UInt32, left: Int, needed: Int, unavailable: [String])
+        case noLeader(group: UInt32)
+        case lastRouter
+
+        public var description: String {
+            switch self {
+            case .noActiveController: "no controller is active"
+            case .controllerQuorum(let left, let members):
+                "only \(left) of \(members) controllers would remain"
+            case .groupQuorum(let group, let left, let needed, let unavailable):
+                "group \(group) would keep \(left) of the \(needed) replicas that it needs"
+                    + (unavailable.isEmpty ? "" : " (\(unavailable.joined(separator: ", ")))")
+            case .noLeader(let group): "group \(group) has no leader"
+            case .lastRouter: "no other router is connected"
+            }
+        }
+    }
+
+    /// Metadata log entries that a healthy standby may have in flight.
+    static let controllerLagMax: UInt64 = 16
+
+    /// Nil if `targets` can stop together. `recovering` daemons count as healthy.
+    ///
+    /// A sole router may restart, because its socket queues connections. So may one of fewer than three
+    /// controllers, because nodes and routers serve without them.
+    public static func obstacle(
+        toStopping targets: [RolloutTarget], in cluster: ClusterFacts?, routerCount: Int,
+        recovering: [RolloutTarget] = []
+    ) -> Obstacle? {
+        guard let cluster else { return .noActiveController }
+        func names(_ list: [RolloutTarget], _ role: DaemonRole) -> Set<String> {
+            Set(list.filter { $0.role == role }.map(\.name))
+        }
+        let routers = names(targets, .router)
+        if routerCount > 1, !routers.isDisjoint(with: cluster.routers),
+            names(recovering, .router).union(cluster.routers).isSubset(of: routers)
+        {
+            return .lastRouter
+        }
+        return controllers(names(targets, .controller), names(recovering, .controller), cluster)
+            ?? groups(names(targets, .node), names(recovering, .node), cluster)
+    }
+
+    private static func controllers(
+        _ stopping: Set<String>, _ recovering: Set<String>, _ cluster: ClusterFacts
+    ) -> Obstacle? {
+        let members = cluster.controllers.filter(\.isMember)
+        guard members.contains(where: { stopping.contains($0.name) && $0.isReachable }) else {
+            return nil
+        }
+        let left = members.count {
+            !stopping.contains($0.name)
+                && (recovering.contains($0.name) || $0.isReachable && $0.lag <= controllerLagMax)
+        }
+        return left >= min(members.count / 2 + 1, members.count - 1)
+            ? nil : .controllerQuorum(left: left, members: members.count)
+    }
+
+    private static func groups(
+        _ stopping: Set<String>, _ recovering: Set<String>, _ cluster: ClusterFacts
+    ) -> Obstacle? {
+        let inMaintenance = Set(cluster.nodes.filter(\.isInMaintenance).map(\.name))
+        // A replica reported as unreachable is no exception: after a controller failover, all are.
+        for group in cluster.groups
+        where group.voters.contains(where: { stopping.contains($0.node) && $0.state != .failed }) {
+            let others = group.voters.filter { !stopping.contains($0.node) }
+            let unavailable = others.compactMap { replica -> String? in
+                if recovering.contains(replica.node) { return nil }
+                if inMaintenance.contains(replica.node) { return "\(replica.node): in maintenance" }
+                return replica.state == .active ? nil : "\(replica.node): \(replica.state)"
+            }
+            let left = others.count - unavailable.count
+            if left < group.quorum {
+                return .groupQuorum(
+                    group: group.id, left: left, needed: group.quorum, unavailable: unavailable)
+            }
+            if group.leader == nil, !group.isLeaderless, recovering.isEmpty {
+                return .noLeader(group: group.id)
+            }
+        }
+        return nil
+    }
+}

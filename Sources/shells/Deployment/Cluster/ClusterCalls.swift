@@ -1,0 +1,118 @@
+// Runs kvctl on a controller's host, with that controller's identity.
+
+import AdminAPI
+import DeployCore
+import KVBase
+import OperatorClient
+import Synchronization
+
+/// This needs no login and no route to the cluster besides SSH. The remote kvctl may be as old as 0.3.
+///
+/// A call moves on to the next host if its outcome is unknown, so it must be safe to repeat.
+public final class ClusterCalls: Sendable {
+    public struct Reply: Sendable {
+        public var host: String
+        /// kvctl's exit code.
+        public var status: Int
+        public var text: String
+        /// The end of standard error.
+        public var message: String
+
+        /// Null if the output is not JSON.
+        public var json: JSONValue { JSONValue(parsing: Bytes(text.utf8)) ?? .null }
+
+        public var error: DeployError {
+            let kinds: [Int: DeployError.Kind] = [
+                3: .unhealthy, 5: .unhealthy, 6: .timeout, 7: .refused,
+            ]
+            return DeployError(kinds[status] ?? .failed, message)
+        }
+
+        /// Other results may come from a broken kvctl, a missing certificate or a partitioned host.
+        fileprivate var isFromCluster: Bool {
+            status == 0 || status == 7 || !text.isEmpty && status <= 5
+        }
+    }
+
+    private let fleet: Fleet
+    private let addresses: String
+    /// The host that responded last comes first.
+    private let hosts: Mutex<[Topology.Host]>
+
+    /// `formerControllers`: the addresses of members that the topology no longer lists.
+    public init(_ topology: Topology, _ fleet: Fleet, formerControllers: [String] = []) {
+        self.fleet = fleet
+        let listed = topology.controllerAddresses.map { "\($0)" }
+        addresses = (listed + formerControllers.filter { !listed.contains($0) }).joined(
+            separator: ",")
+        hosts = Mutex(topology.controllerHosts)
+    }
+
+    /// Throws unless kvctl exits with 0. `command` is its name, such as `user add`.
+    @discardableResult
+    public func call(
+        _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
+        timeout: Nanoseconds = .seconds(60)
+    ) throws(DeployError) -> JSONValue {
+        let reply = try reply(command, arguments, flags: flags, input: input, timeout: timeout)
+        guard reply.status == 0 else { throw reply.error }
+        return reply.json
+    }
+
+    /// Throws only if no controller's host could run kvctl.
+    public func reply(
+        _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
+        timeout: Nanoseconds = .seconds(60)
+    ) throws(DeployError) -> Reply {
+        let words =
+            command.split(separator: " ").map(String.init) + flags
+            + ["-o", "json", "--controllers", addresses, "--"] + arguments
+        var replies: [Reply] = []
+        var failure = DeployError(.unreachable, "no controller's host is reachable")
+        for host in hosts.withLock({ $0 }) {
+            do throws(DeployError) {
+                let result = try fleet.session(host.name).run(
+                    script(words, on: host), input: input, timeout: timeout)
+                let reply = Reply(
+                    host: host.name, status: result.status, text: result.text, message: result.cause
+                )
+                if reply.isFromCluster {
+                    hosts.withLock { all in all = [host] + all.filter { $0.name != host.name } }
+                    return reply
+                }
+                replies.append(reply)
+            } catch {
+                failure = error
+            }
+        }
+        // A host without kvctl or a certificate tells the least about the cluster.
+        guard
+            let reply = replies.first(where: { $0.status != 4 && $0.status < 126 }) ?? replies.first
+        else { throw failure }
+        return reply
+    }
+
+    /// The output of a read-only command, which exits with 5 while the cluster is unhealthy.
+    public func view<View: Decodable>(_ command: String, as type: View.Type) throws(DeployError)
+        -> View
+    {
+        let reply = try reply(command)
+        let json = reply.json
+        guard [0, 5].contains(reply.status), !json.fields.isEmpty else { throw reply.error }
+        do {
+            return try json.decoded()
+        } catch {
+            throw DeployError(.failed, host: reply.host, error.message)
+        }
+    }
+
+    /// A controller has no certificate while the cluster is open.
+    private func script(_ words: [String], on host: Topology.Host) -> Script {
+        """
+        unset "${!KVCTL_@}"
+        identity=\(host.controller?.identityDirectory ?? "")
+        [ ! -f "$identity"/certificate.pem ] || export KVCTL_IDENTITY=$identity
+        kvctl \(words)
+        """
+    }
+}

@@ -1,0 +1,100 @@
+// The package files that a host keeps, and their installation with apt.
+
+import DeployCore
+import KVBase
+
+/// Files from apt are kept too: a repository may have dropped the old version by the time of a rollback.
+public struct PackageStore {
+    private static let root = HostPaths.deployment + "/packages"
+    private static let timeout = Nanoseconds.seconds(1_800)
+
+    /// Defines `apt_install ARGUMENT...`. It waits for dpkg's lock, completes an interrupted dpkg run, and
+    /// refreshes the package lists only if the first attempt fails. needrestart must not restart daemons.
+    private static let apt: Script = #"""
+        export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 APT_LISTCHANGES_FRONTEND=none
+        apt() { apt-get -qq -o DPkg::Lock::Timeout=300 -o APT::Sandbox::User=root -o Dpkg::Use-Pty=0 "$@" >&2; }
+        attempt() {
+            if [ -n "$(ls -A /var/lib/dpkg/updates; dpkg --audit)" ]; then
+                apt check 2>/dev/null || true
+                dpkg --force-confdef --force-confold --configure -a >&2 || true
+            fi
+            apt install --yes --no-remove --no-install-recommends \
+                -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
+        }
+        apt_install() { attempt "$@" 2>/dev/null || { apt update || true; attempt "$@"; }; }
+        """#
+
+    private let session: HostSession
+
+    public init(_ session: HostSession) { self.session = session }
+
+    static func path(_ name: String, of build: PackageBuild) -> String {
+        "\(root)/\(build.id)/\(name).deb"
+    }
+
+    /// Installs packages of the distribution.
+    public func installFromApt(_ names: [String]) throws(DeployError) {
+        guard !names.isEmpty else { return }
+        try run("install \(names.joined(separator: ", "))", "apt_install -- \(names)")
+    }
+
+    func downloadMissing(_ names: [String], of build: PackageBuild) throws(DeployError) {
+        try run(
+            "get version \(build.version) from apt",
+            """
+            [ -d "$RK_STATE" ] || install -d -m 700 "$RK_STATE"
+            store=\(Self.root)/\(build.id)
+            trap 'rm -rf "$store/partial"' EXIT
+            for name in \(names); do
+                [ ! -f "$store/$name.deb" ] || continue
+                mkdir -p "$store/partial"
+                cd "$store/partial"
+                wanted=$name=\(build.version)
+                apt download "$wanted" 2>/dev/null || { apt update || true; apt download "$wanted"; }
+                sync "$name"_*.deb
+                mv "$name"_*.deb "$store/$name.deb"
+            done
+            """)
+    }
+
+    func verify(_ names: [String], of build: PackageBuild) throws(DeployError) {
+        try run(
+            "use the packages of \(build.version)",
+            """
+            cd \(Self.root)/\(build.id)
+            for name in \(names); do
+                found=$(dpkg-deb --show --showformat '${Package} ${Version}' "$name.deb")
+                [ "$found" = "$name "\(build.version) ] || { echo "the file for $name contains $found" >&2; exit 1; }
+            done
+            """)
+    }
+
+    /// Fails if the packages cannot be installed, for example because they were built for another release.
+    func fetchDependencies(_ names: [String], of build: PackageBuild) throws(DeployError) {
+        try run(
+            "resolve the dependencies of \(build.version)",
+            "apt_install --download-only \(arguments(names, build))")
+    }
+
+    func install(_ names: [String], of build: PackageBuild) throws(DeployError) {
+        try session.setState(PackageBuild.stateKey, PackageBuild.installing)
+        try run("install \(build.version)", "apt_install \(arguments(names, build))")
+        try session.setState(PackageBuild.stateKey, build.id)
+    }
+
+    func removeAll(except builds: [PackageBuild]) throws(DeployError) {
+        let kept = builds.flatMap { ["!", "-name", $0.id] }
+        try session.require(
+            "remove old package files",
+            "[ ! -d \(Self.root) ] || find \(Self.root) -mindepth 1 -maxdepth 1 \(kept) -exec rm -r {} +"
+        )
+    }
+
+    private func arguments(_ names: [String], _ build: PackageBuild) -> [String] {
+        ["--reinstall", "--allow-downgrades"] + names.map { Self.path($0, of: build) }
+    }
+
+    private func run(_ action: String, _ script: Script) throws(DeployError) {
+        try session.require(action, Script(lines: [Self.apt, script]), timeout: Self.timeout)
+    }
+}

@@ -1,0 +1,130 @@
+// Carries out the actions of a rollout on real hosts.
+
+import DeployCore
+import KVBase
+
+struct RolloutActions: Sendable {
+    let topology: Topology
+    let fleet: Fleet
+    let calls: ClusterCalls
+    let request: RolloutRequest
+    /// As they were when the plan was made.
+    let hosts: [String: HostFacts]
+
+    func run(_ action: Rollout.Action) -> RolloutObservation {
+        do throws(DeployError) {
+            switch action {
+            case .observe(let probe): return try observe(probe)
+            case .perform(let operation): try perform(operation)
+            }
+            return RolloutObservation()
+        } catch {
+            return RolloutObservation(failure: error)
+        }
+    }
+
+    private func perform(_ operation: RolloutOperation) throws(DeployError) {
+        switch operation {
+        case .setState(let host, let key, let value):
+            try fleet.session(host).setState(key, value)
+        case .install(let names):
+            guard let build = request.build else { return }
+            try fleet.all(names) { (session) throws(DeployError) in
+                try fleet.progress.step(session.name, "installing \(build.version)") {
+                    () throws(DeployError) in
+                    try PackageStore(session).install(
+                        topology.packageNames(on: hosts[session.name]), of: build)
+                    // The alert rules are part of the packages.
+                    if session.name == topology.prometheus?.host {
+                        _ = try session.run(
+                            "systemctl try-reload-or-restart rangekeeper-prometheus.service")
+                    }
+                }
+            }
+        case .checkSettings(let target):
+            try fleet.session(target.host).require(
+                "validate the settings of \(target.name)", Self.check(target.daemon))
+        case .beginMaintenance(let node):
+            try calls.call(
+                "node maintenance", [node.name],
+                flags: ["--for", "\(request.maintenanceTime.wholeSeconds)s"])
+        case .endMaintenance(let node):
+            try calls.call("node maintenance", [node.name], flags: ["--end"])
+        case .transferLeader(let group, let node):
+            try calls.call("transfer", ["\(group)", node.name])
+        case .restart(let targets):
+            try fleet.all(Set(targets.map(\.host)).sorted()) { (session) throws(DeployError) in
+                try restart(targets.filter { $0.host == session.name }.map(\.daemon), on: session)
+            }
+        }
+    }
+
+    /// A router that a load balancer checks drains its connections when it stops.
+    private func restart(_ daemons: [Topology.Daemon], on session: HostSession) throws(DeployError)
+    {
+        let facts = hosts[session.name]
+        let needsSocket = daemons.contains {
+            facts?.state[$0.restartMarker] == Topology.Daemon.socketRestart
+        }
+        try fleet.progress.step(
+            session.name, "restarting " + daemons.map(\.name).joined(separator: ", ")
+        ) {
+            () throws(DeployError) in
+            if facts?.units.values.contains(where: \.needsDaemonReload) == true {
+                try session.reloadSystemd()
+            }
+            try session.systemctl(
+                .restart, (needsSocket ? ["kvrouter.socket"] : []) + daemons.map(\.unit),
+                timeout: max(request.timeout, .seconds(180)))
+        }
+    }
+
+    /// Supplies the credentials and variables of the unit, on which the settings may depend.
+    private static func check(_ daemon: Topology.Daemon) -> Script {
+        """
+        shopt -s nullglob
+        program=\(daemon.role.program)
+        pid=$(systemctl show --value -p MainPID -- \(daemon.unit))
+        while read -rd '' variable; do export "$variable"; done < <(grep -zs '^KV' "/proc/$pid/environ")
+        export CREDENTIALS_DIRECTORY=$(mktemp -d -p "$RK_SESSION")
+        for file in /run/credentials/\(daemon.unit)/* \(HostPaths.credentials)/"$program".*; do
+            name=${file##*/} && name=${name#"$program".} && name=${name#\(daemon.name).}
+            ln -sf "$file" "$CREDENTIALS_DIRECTORY/$name"
+        done
+        "/usr/sbin/$program" --config \(daemon.settingsPath) --check-config
+        """
+    }
+
+    private func observe(_ probe: Rollout.Probe) throws(DeployError) -> RolloutObservation {
+        var seen = RolloutObservation()
+        do throws(DeployError) {
+            seen.cluster = try calls.facts()
+        } catch {
+            if error.kind == .unreachable { throw error }
+        }
+        let addresses = seen.cluster?.adminAddresses ?? [:]
+        switch probe {
+        case .cluster: break
+        case .health(let host):
+            seen.health = calls.health(of: addresses[.router] ?? [:])
+            if let host { seen.units = try units(on: host) }
+        case .recovery(let target):
+            if target.role == .router {
+                seen.isRouterReady = addresses[.router]?[target.name].flatMap(calls.isReady)
+            } else if target.role == .node {
+                let leaders = Set(seen.cluster?.groups(on: target.name).compactMap(\.leader) ?? [])
+                // The leaders first, so that a node that keeps up has passed their positions.
+                for node in leaders.subtracting([target.name]).sorted() + [target.name] {
+                    seen.positions[node] = addresses[.node]?[node].flatMap(calls.positions)
+                }
+            }
+            seen.units = try units(on: target.host)
+        }
+        return seen
+    }
+
+    private func units(on host: String) throws(DeployError) -> [String: UnitFacts] {
+        let names = topology.host(named: host)?.daemons.map(\.unit) ?? []
+        return try fleet.session(host).units(names).filter { names.contains($0.key) }
+    }
+}

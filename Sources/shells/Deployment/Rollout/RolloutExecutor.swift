@@ -1,0 +1,95 @@
+// Plans and runs rolling restarts, upgrades and rollbacks. The caller holds the fleet's lock.
+
+import DeployCore
+import Glibc
+import KVBase
+import Threads
+
+public struct RolloutExecutor: Sendable {
+    /// A refusal must outlast an election or a burst of writes.
+    private static let admissionTime = Nanoseconds.seconds(8)
+
+    private let topology: Topology
+    private let fleet: Fleet
+    private let calls: ClusterCalls
+
+    public init(_ topology: Topology, _ fleet: Fleet, _ calls: ClusterCalls) {
+        (self.topology, self.fleet, self.calls) = (topology, fleet, calls)
+    }
+
+    /// The reachable ones.
+    public func inspectHosts() throws(DeployError) -> [String: HostFacts] {
+        try fleet.all(topology.hosts.map(\.name).filter(fleet.reachable.contains)) {
+            (session) throws(DeployError) in
+            try session.facts(
+                HostQuery(units: topology.host(named: session.name)?.daemons.map(\.unit) ?? []))
+        }
+    }
+
+    public func plan(_ request: RolloutRequest, hosts: [String: HostFacts]) throws(DeployError)
+        -> RolloutPlan
+    {
+        let deadline = Instant.monotonic + Self.admissionTime
+        while true {
+            let cluster = Result { () throws(DeployError) in try calls.facts() }
+            do throws(DeployError) {
+                return try RolloutPlan(request, topology, hosts: hosts, cluster: try? cluster.get())
+            } catch {
+                guard error.kind == .unhealthy else { throw error }
+                if Instant.monotonic >= deadline {
+                    var message = error.message
+                    if case .failure(let cause) = cluster { message += "\n\(cause)" }
+                    throw DeployError(
+                        .refused,
+                        message + "\nsee kvctl doctor, or accept an outage with --allow-downtime")
+                }
+                Self.wait(.seconds(1))
+            }
+        }
+    }
+
+    /// Nil if the rollout has completed.
+    public func run(_ plan: RolloutPlan, hosts: [String: HostFacts]) -> RolloutStop? {
+        let actions = RolloutActions(
+            topology: topology, fleet: fleet, calls: calls, request: plan.request, hosts: hosts)
+        var rollout = Rollout(plan, now: .monotonic)
+        var stop: RolloutStop?
+        while stop == nil, let step = rollout.step {
+            let label = step.label
+            func complete() throws(DeployError) {
+                stop = completeStep(of: &rollout, actions, host: label?.host)
+                if let stop { throw stop.error }
+            }
+            switch label {
+            case nil: try? complete()
+            case let label? where label.isLogged:
+                try? fleet.progress.step(label.host, label.title, complete)
+            case let label?: try? fleet.progress.activity(label.host, label.title, complete)
+            }
+            if stop == nil, let label, let detail = rollout.detail {
+                fleet.progress.note("\(label.host): \(detail)")
+            }
+        }
+        return stop
+    }
+
+    private func completeStep(of rollout: inout Rollout, _ actions: RolloutActions, host: String?)
+        -> RolloutStop?
+    {
+        let number = rollout.completedSteps
+        while rollout.completedSteps == number, let action = rollout.action {
+            Self.wait(rollout.delay)
+            do throws(RolloutStop) {
+                try rollout.handle(actions.run(action), now: .monotonic)
+            } catch {
+                return error
+            }
+            if let host, let detail = rollout.detail { fleet.progress.update(host, detail) }
+        }
+        return nil
+    }
+
+    private static func wait(_ time: Nanoseconds) {
+        poll(nil, 0, Int32(clamping: time.millisecondsRoundedUp))
+    }
+}
