@@ -21,7 +21,7 @@ import sys
 import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 REPOSITORY = Path(__file__).resolve().parents[1]
 #: The first three parts of IPv4 addresses.
@@ -79,6 +79,10 @@ class Holder(NamedTuple):
     #: The start of the system and that of the process: no other one has the same.
     birth: str
 
+    @classmethod
+    def of(cls, pid: int) -> "Holder":
+        return cls(pid, _birth(pid))
+
     @property
     def is_there(self) -> bool:
         return _birth(self.pid) == self.birth
@@ -105,7 +109,7 @@ def _hold(*spaces: str) -> Holder:
         if holder.poll() is not None or time.monotonic() > end:
             raise NoNamespaces("no namespaces here: that needs root, and a system that allows it")
         time.sleep(0.001)
-    return Holder(holder.pid, _birth(holder.pid))
+    return Holder.of(holder.pid)
 
 
 class Machine:
@@ -175,6 +179,11 @@ class Machine:
         if result.returncode != 0:
             raise MachinesError(f"{self.name}: {' '.join(map(str, arguments))}: {result.stderr}")
         return result.stdout
+
+    def exec(self, *arguments: object) -> NoReturn:
+        """Replaces this process with a program that runs here."""
+        command = self.command(*arguments)
+        os.execvpe(command[0], command, self._environment())
 
     def log(self, name: str) -> Path:
         return self.directory / f"{name}.log"
@@ -404,8 +413,7 @@ def main() -> int:
             if not machine.holder.is_there:
                 raise MachinesError(
                     f"{machine.name} has ended, as with a restart of the real machine: down, then up")
-            command = machine.command(*(options.program or ["bash"]))
-            os.execvpe(command[0], command, machine._environment())
+            machine.exec(*(options.program or ["bash"]))
     except MachinesError as error:
         print(f"machines: {error}", file=sys.stderr)
         return 1

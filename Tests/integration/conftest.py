@@ -299,7 +299,10 @@ class Cluster:
 
 @pytest.fixture(scope="session")
 def packages(tmp_path_factory):
-    """The directory of the packages, made of the programs that all tests use: once for all workers."""
+    """The directory of the packages, made of the programs that all tests use: once for all workers.
+    RANGEKEEPER_PACKAGES names packages to use instead."""
+    if named := os.environ.get("RANGEKEEPER_PACKAGES"):
+        return Path(named).resolve()
     if not shutil.which("dpkg-buildpackage") or not shutil.which("dh"):
         pytest.skip("no debhelper")
 

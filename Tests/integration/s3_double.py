@@ -16,7 +16,7 @@ PAGE = 2  # Keys of one listing: small, so that tests turn pages.
 
 
 class S3Double:
-    def __init__(self, bucket="backups", access="AKEXAMPLE", secret="wJalr/secret+key"):
+    def __init__(self, bucket="backups", access="AKEXAMPLE", secret="wJalr/secret+key", host="127.0.0.1"):
         self.bucket, self.access, self.secret = bucket, access, secret
         self.objects, self.lock = {}, threading.Lock()
         self.refused, self.is_down = [], False
@@ -35,13 +35,13 @@ class S3Double:
         self.delay = 0
         #: Keys of one listing.
         self.page = PAGE
-        self.server = ThreadingHTTPServer(("127.0.0.1", 0), self._handler())
+        self.server = ThreadingHTTPServer((host, 0), self._handler())
         self.server.daemon_threads = True
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     @property
     def endpoint(self):
-        return f"http://127.0.0.1:{self.server.server_address[1]}"
+        return f"http://{self.server.server_address[0]}:{self.server.server_address[1]}"
 
     def place(self, prefix="prod"):
         return f"s3://{self.bucket}/{prefix}?endpoint={self.endpoint}&region={REGION}"

@@ -41,8 +41,9 @@ def run_checks(module, packages, directory, released=()):
         pytest.skip("no C compiler for the library that stalls calls")
     subprocess.run([compiler, "-shared", "-fPIC", "-O1", "-o", directory / "stalled_calls.so",
                     HERE / "stalled_calls.c", "-ldl"], check=True)
-    boot = subprocess.Popen([HERE / "systemd/boot.sh", directory], stdout=subprocess.PIPE,
-                            text=True, start_new_session=True)
+    boot = subprocess.Popen([HERE / "systemd/boot.sh", directory, HERE / "systemd/prepare-checks.sh",
+                             f"--bind={directory}:/out", "--private-network", "systemd.unit=checks.target"],
+                            stdout=subprocess.PIPE, text=True, start_new_session=True)
     try:
         word, _ = boot.communicate(timeout=SECONDS)
     except subprocess.TimeoutExpired:
