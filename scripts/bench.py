@@ -152,14 +152,15 @@ class Rangekeeper(Server):
     def __init__(self, directory: Path, port: int, binaries: Path) -> None:
         super().__init__(directory, port)
         self.binaries = binaries
+        self.kvctl = binaries / "kvctl"
         self.cluster = self.directory / "cluster"
 
     def start(self) -> None:
-        self.run("playground", self.binaries / "kvctl", "playground", "up", "--dir", self.cluster,
+        self.run("playground", self.kvctl, "playground", "up", "--dir", self.cluster,
                  "--port-base", self.port, "--nodes", 3, "--spares", 0, *self.flags)
         self.wait_until((self.cluster / "playground.json").exists)
         self.wait_until(lambda: subprocess.run(
-            [self.binaries / "kvctl", "wait", "--dir", self.cluster, "--timeout", "5s"], capture_output=True,
+            [self.kvctl, "wait", "--dir", self.cluster, "--timeout", "5s"], capture_output=True,
             check=False).returncode == 0)
 
     def pids(self) -> list[int]:
@@ -167,6 +168,17 @@ class Rangekeeper(Server):
 
     def client(self, workload: str) -> list[str]:
         return [str(self.binaries / "kvbench"), "--port", str(self.port), "--command", "hset"]
+
+
+class BaselineRangekeeper(Rangekeeper):
+    """Another build, measured with this build's load generator."""
+
+    name = "rangekeeper-baseline"
+    title = "Rangekeeper, baseline"
+
+    def __init__(self, directory: Path, port: int, binaries: Path, baseline: Path) -> None:
+        super().__init__(directory, port, binaries)
+        self.kvctl = baseline / "kvctl"
 
 
 class OpenRangekeeper(Rangekeeper):
@@ -198,7 +210,7 @@ class BackedUpRangekeeper(Rangekeeper):
 
     def stored(self) -> int:
         """Bytes of the backup, once it has everything that was put."""
-        subprocess.run([self.binaries / "kvctl", "data-backup", "now", "--dir", self.cluster], capture_output=True,
+        subprocess.run([self.kvctl, "data-backup", "now", "--dir", self.cluster], capture_output=True,
                        check=True)
         return sum(path.stat().st_size for path in self.backup.rglob("*") if path.is_file())
 
@@ -297,7 +309,9 @@ def find(program: str, package: str) -> None:
         raise BenchError(f"there is no {program}: install {package}")
 
 
-def make_server(name: str, directory: Path, port: int, binaries: Path) -> Server:
+def make_server(name: str, directory: Path, port: int, binaries: Path, baseline: Path | None) -> Server:
+    if baseline and name == BaselineRangekeeper.name:
+        return BaselineRangekeeper(directory, port + 400, binaries, baseline.resolve())
     for place, kind in enumerate((Rangekeeper, OpenRangekeeper, SecureRangekeeper, BackedUpRangekeeper)):
         if name == kind.name:
             return kind(directory, port + 100 * place, binaries)
@@ -393,9 +407,10 @@ class Bench:
     has_errors: bool = False
 
     def start(self, stack: contextlib.ExitStack) -> None:
-        for name in self.options.servers:
+        for name in self.options.servers + [BaselineRangekeeper.name] * bool(self.options.baseline):
             try:
-                server = make_server(name, self.directory, self.options.port_base, self.options.binaries)
+                server = make_server(name, self.directory, self.options.port_base, self.options.binaries,
+                                     self.options.baseline)
             except BenchError as error:
                 say(f"{name} is left out: {error}")
                 continue
@@ -596,6 +611,8 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="SECONDS_EACH, RECORDS, PORT_BASE, CONNECTIONS and PIPELINE in the environment are other defaults.")
     parser.add_argument("--binaries", type=Path, default=REPOSITORY / ".build/release", metavar="DIR")
+    parser.add_argument("--baseline", type=Path, metavar="DIR",
+                        help="also measure the kvctl and daemons in DIR, such as those of the last release")
     parser.add_argument("--servers", type=names, default=",".join(USUAL_SERVERS), metavar="NAME,...",
                         help=f"of {', '.join(SERVERS)}; default: %(default)s")
     parser.add_argument("--shapes", type=shapes, default=usual_shapes, metavar="CxP,...",
@@ -609,7 +626,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--redis-benchmark", type=int, default=50000, metavar="N",
                         help="requests of each of its tests, 0 for none; default: %(default)s")
     parser.add_argument("--port-base", type=above_zero, default=environment.get("PORT_BASE", "17600"), metavar="PORT",
-                        help="the first of 400 ports; default: %(default)s")
+                        help="the first of 500 ports; default: %(default)s")
     return parser.parse_args(arguments)
 
 
@@ -624,6 +641,9 @@ def main() -> int:
         if not (options.binaries / program).exists():
             say(f"there is no {options.binaries / program}: build first (make build)")
             return 1
+    if options.baseline and not (options.baseline / "kvctl").exists():
+        say(f"--baseline: there is no {options.baseline / 'kvctl'}")
+        return 1
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, stop_in_order)
     with contextlib.ExitStack() as stack:
