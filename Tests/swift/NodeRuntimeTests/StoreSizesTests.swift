@@ -384,6 +384,25 @@ struct StoreSizesTests {
         #expect(world.reports[first]?.bytes == UInt64(records * 100))
     }
 
+    @Test(arguments: [(71, UInt64.max, true), (91, .max, false), (63, 1_000, false)])
+    func onlyPlainOverwritesSlowAPass(bytes: Int, deadline: UInt64, isSlowed: Bool) throws {
+        let world = try Surveyed()
+        try world.write(0..<300, bytes: 71)
+        world.survey()
+        try world.write(0..<300, bytes: bytes, deadline: deadline)
+        for _ in 0..<(isSlowed ? 3 : 1) {
+            world.bytesRead = 0
+            world.tick()
+            try world.write([299], bytes: bytes, deadline: deadline)
+            while world.store.sizes.isSurveying { world.step() }
+            #expect((isSlowed ? 1_000..<5_000 : 30_000..<40_000).contains(world.bytesRead))
+        }
+        // The first second without writes completes the pass.
+        try world.write([299], bytes: nil)
+        world.survey()
+        #expect(world.reports[first]?.records == 299)
+    }
+
     @Test func aSmallShardDoesNotWaitForALargeOne() throws {
         let world = try Surveyed()
         try world.write(0..<1_000, bytes: 71)

@@ -132,6 +132,12 @@ struct ShardSegments: Sendable {
             records: -rest.leftover.records * GrowthRate.unit / rest.writes)
     }
 
+    /// Whether a scan that is not recorded yet read a counted segment to its end, and found about the known size.
+    func confirmsSize(_ scan: SegmentScan, within bytes: Int) -> Bool {
+        let segment = all[indices(from: scan.range.start).lowerBound]
+        return scan.stop == nil && segment.isCounted && abs(segment.bytes - scan.bytesRead) <= bytes
+    }
+
     /// Joins a segment to the one before it.
     private mutating func joinIfSmall(_ index: Int, segmentBytes: Int, bytesPerKeyByte: Int) {
         var left = all[index - 1]

@@ -27,6 +27,8 @@ public struct StoreSizes: Sendable {
         var ticks = 0
         /// The last scan was out of order.
         var didJump = false
+        /// Since the last tick: the segments whose size had hardly changed.
+        var steadySegments = 0
     }
 
     private struct Entry: Sendable {
@@ -36,11 +38,23 @@ public struct StoreSizes: Sendable {
         var pass: Pass?
         /// As of the last pass.
         var deadline = Timestamp.never
+        /// The last pass found a deadline, or one was written since.
+        var hasDeadlines = false
         /// Cut from a tracked shard, and not reported since. It gets a pass even if it is fenced by then, because the
         /// controller has only an estimate of what it moves.
         var isNewPart = false
         /// Cut from a shard that was counted, so that it lacks only the segment with the cut.
         var hasInheritedCount = false
+        /// Since the last tick.
+        var wasWritten = false
+
+        /// Overwrites make segments stale as fast as they are read, so their pass pauses until the next tick. Expiry
+        /// and moves depend on a pass, and do not wait.
+        var hasRunnablePass: Bool {
+            guard let pass else { return false }
+            return pass.steadySegments < StoreSizes.steadySegmentsPerTick || !wasWritten
+                || pass.cursor == nil || isNewPart || hasDeadlines
+        }
 
         var isSurveyed: Bool { owned.phase == .owned || isNewPart && !owned.isImporting }
     }
@@ -49,6 +63,9 @@ public struct StoreSizes: Sendable {
     private static let shardsPerStep = 256
     /// A longer pass reports estimates at this interval.
     private static let estimateTicks = 3
+    private static let steadySegmentsPerTick = 2
+    /// A segment is steady if it changed by at most one part in so many of the target size.
+    private static let steadyParts = 64
     /// Leadership often returns soon, and the whole group would have to be read again.
     private static let followerTicksMax = 600
 
@@ -93,8 +110,10 @@ public struct StoreSizes: Sendable {
         let bytes = key.count + (value?.count ?? 0)
         if let value, let record = StoredRecord(value), record.value.deadline != .never {
             expiringWrites.add(SweepWork(bytes: bytes, removals: 1))
+            entries[index].hasDeadlines = true
         }
         version += 1
+        entries[index].wasWritten = true
         entries[index].needsPass = true
         entries[index].segments.noteWrite(to: key, bytes: bytes, version: version)
     }
@@ -168,7 +187,8 @@ public struct StoreSizes: Sendable {
 
     // MARK: The survey
 
-    public var isSurveying: Bool { entries.contains { $0.pass != nil } }
+    /// `nextScans` has work to do before the next tick.
+    public var isSurveying: Bool { entries.contains { $0.hasRunnablePass } }
 
     /// What the scheduler is charged for a step that read `bytes`. Its cap is meant for rescans, which never end. A first
     /// count gets four times that rate, because the shard has no size and no expiry sweep until then.
@@ -183,6 +203,8 @@ public struct StoreSizes: Sendable {
     public mutating func tick(at time: Timestamp) {
         (self.time, followerTicks) = (time, 0)
         for index in entries.indices where entries[index].isSurveyed {
+            entries[index].wasWritten = false
+            entries[index].pass?.steadySegments = 0
             if let ticks = entries[index].pass?.ticks {
                 entries[index].pass?.ticks = ticks + 1
                 guard (ticks + 1) % Self.estimateTicks == 0 else { continue }
@@ -217,7 +239,7 @@ public struct StoreSizes: Sendable {
         for offset in entries.indices {
             guard room > 0, served < Self.shardsPerStep else { break }
             let index = (turn + 1 + offset) % entries.count
-            guard let pass = entries[index].pass else { continue }
+            guard entries[index].hasRunnablePass, let pass = entries[index].pass else { continue }
             guard let (next, isJump) = nextSegment(of: entries[index].segments, pass) else {
                 endPass(index)
                 served += 1
@@ -233,8 +255,11 @@ public struct StoreSizes: Sendable {
 
     /// Takes back a scan of `nextScans` that was attempted. A read error ends the pass without a report.
     public mutating func didSurvey(_ scan: SegmentScan) {
-        record(scan)
         guard let index = scan.range.start.withUnsafeBytes({ self.index(of: $0) }) else { return }
+        if entries[index].segments.confirmsSize(scan, within: segmentBytes / Self.steadyParts) {
+            entries[index].pass?.steadySegments += 1
+        }
+        record(scan)
         turn = index
         if !scan.isFinished {
             entries[index].pass = nil
@@ -279,6 +304,7 @@ public struct StoreSizes: Sendable {
     private mutating func endPass(_ index: Int) {
         let segments = entries[index].segments
         entries[index].deadline = segments.deadline
+        entries[index].hasDeadlines = entries[index].deadline != .never
         report(index, needsSweep: entries[index].deadline < time)
         entries[index].needsPass = segments.all.contains(where: \.isStale)
         entries[index].pass = nil
