@@ -12,11 +12,13 @@ import contextlib
 import ctypes
 import json
 import os
+import select
 import shutil
 import signal
 import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -116,6 +118,34 @@ class Operator(LabMachine):
 
     def path(self, path):
         return super().path(os.path.join(HOME, path))
+
+    @contextlib.contextmanager
+    def terminal(self, *arguments):
+        """Runs a command on a terminal. Yields the process, and a function that waits for a prompt, types an answer
+        unless that is None, and returns what was shown."""
+        master, slave = os.openpty()
+        process = subprocess.Popen(["setsid", "--ctty", *self.command(*arguments)],
+                                   stdin=slave, stdout=slave, stderr=slave, env=self._environment())
+
+        def answer(prompt, text=""):
+            shown, deadline = b"", time.monotonic() + 300
+            while prompt.encode() not in shown:
+                has_ended = process.poll() is not None
+                if select.select([master], [], [], 1)[0]:
+                    shown += os.read(master, 65_536)
+                else:
+                    assert not has_ended and time.monotonic() < deadline, shown.decode(errors="replace")
+            if text is not None:
+                os.write(master, f"{text}\n".encode())
+            return shown.decode(errors="replace")
+
+        try:
+            yield process, answer
+        finally:
+            process.kill()
+            process.wait()
+            os.close(master)
+            os.close(slave)
 
     def write(self, path, content, mode=0o600):
         super().write(path, content)

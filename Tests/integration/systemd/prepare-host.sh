@@ -9,6 +9,7 @@ units=etc/systemd/system
 # Nothing of the real machine's identity, logins or Rangekeeper installation. There is no network to ask for packages.
 rm -rf etc/{hostname,hosts,resolv.conf,fstab,machine-id,ssh/ssh_host_*,sudoers.d/*,credstore,rangekeeper} \
     etc/apt/sources.list* var/lib/apt/lists/* var/lib/rangekeeper*
+mkdir etc/apt/sources.list.d
 tr -d - < /proc/sys/kernel/random/uuid > etc/machine-id
 cp -r --preserve=mode "$directory"/files/etc/* etc
 
@@ -30,6 +31,7 @@ ln -s /lib/systemd/system/ssh.service $units/multi-user.target.wants
 printf '%s required pam_permit.so\n' auth account session | tee etc/pam.d/sudo > etc/pam.d/sshd
 sed -i '/ systemd\//!d' var/lib/dpkg/triggers/File
 rm -f etc/apt/apt.conf.d/{*packagekit,*appstream,*debconf,*needrestart}
+find var/lib/dpkg/info -name '*.list' -size +32k -exec truncate --size 0 {} +
 touch etc/.updated var/.updated
 for unit in getty.target timers.target ldconfig.service systemd-{logind,firstboot,update-utmp,binfmt,sysctl}.service; do
     ln -sf /dev/null $units/$unit
