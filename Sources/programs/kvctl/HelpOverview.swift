@@ -25,6 +25,7 @@ extension HelpText {
           import, export, keys*    load or dump tables (CSV, JSON Lines); dump or restore Redis keys
 
         Cluster management:
+          cluster*                 install, change, restart and upgrade a cluster from one file, over SSH
           node*, router*           describe, drain, maintain and decommission nodes; remove routers
           move, merge, rebalance   move or merge shards; balance replicas and load
           group*, replica*         transfer leadership, add replicas, recover from quorum loss

@@ -15,18 +15,7 @@ enum PasswordInput {
     static func read(
         _ invocation: Invocation, of user: String, isNew: Bool
     ) throws(Failure) -> Bytes {
-        if let path = invocation.string("password-file") {
-            var bytes = try Terminal.read(
-                path, bytesMax: byteOrderMark.count + bytesMax + 2, tooLong: tooLong)
-            guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
-                throw Failure(.refused, "the password is saved as UTF-16: save it as UTF-8")
-            }
-            // As editors and shells of Windows save it.
-            if bytes.starts(with: byteOrderMark) { bytes.removeFirst(byteOrderMark.count) }
-            if bytes.last == 0x0A { bytes.removeLast() }
-            if bytes.last == 0x0D { bytes.removeLast() }
-            return try checked(bytes)
-        }
+        if let path = invocation.string("password-file") { return try read(file: path) }
         guard Terminal.inputIsTTY else {
             throw Failure(
                 .refused,
@@ -37,6 +26,19 @@ enum PasswordInput {
             throw Failure(.refused, "the passwords do not match: nothing was done")
         }
         return try checked(password)
+    }
+
+    static func read(file path: String) throws(Failure) -> Bytes {
+        var bytes = try Terminal.read(
+            path, bytesMax: byteOrderMark.count + bytesMax + 2, tooLong: tooLong)
+        guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
+            throw Failure(.refused, "the password is saved as UTF-16: save it as UTF-8")
+        }
+        // As editors and shells of Windows save it.
+        if bytes.starts(with: byteOrderMark) { bytes.removeFirst(byteOrderMark.count) }
+        if bytes.last == 0x0A { bytes.removeLast() }
+        if bytes.last == 0x0D { bytes.removeLast() }
+        return try checked(bytes)
     }
 
     private static var tooLong: Failure {
@@ -53,7 +55,7 @@ enum PasswordInput {
     private static let newline: UInt8 = 0x0A
 
     /// Nothing of what is typed shows. Ctrl-C ends the line as a character, so that the terminal is as it was in any case.
-    private static func ask(_ question: String) throws(Failure) -> Bytes {
+    static func ask(_ question: String) throws(Failure) -> Bytes {
         var before = termios()
         tcgetattr(0, &before)
         var hidden = before

@@ -39,6 +39,23 @@ enum Terminal {
         write(Array("\r\(cut)\u{1B}[K".utf8), to: 2)
     }
 
+    private static let liveLineCount = Mutex(0)
+
+    /// Writes `messages` to standard error, followed by `live` lines that the next call replaces. Those
+    /// need a terminal.
+    static func say(_ messages: [String], live: [String]) {
+        // The cursor cannot return to lines that have wrapped or scrolled away.
+        let shown = live.prefix(max(size(of: 2).rows - 1, 1)).map {
+            TextTable.cut(TerminalFilter.output(TerminalFilter.inline($0)), messageColumns)
+        }
+        let text = (messages.map { TerminalFilter.output($0) } + shown).map { $0 + "\n" }.joined()
+        liveLineCount.withLock { count in
+            let erase = count > 0 ? "\r\u{1B}[\(count)A\u{1B}[J" : ""
+            write(Array((erase + text).utf8), to: 2)
+            count = shown.count
+        }
+    }
+
     /// Shows `lines` from the top of the screen on, as far as they have room there. For when standard
     /// output is a terminal.
     static func redraw(_ lines: [String]) {

@@ -16,7 +16,7 @@ extension Command {
         [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,
         auditCommands, securityCommands, certificateCommands, userCommands, loginCommands,
         tableCommands, recordCommands, fileCommands, keyCommands, playgroundCommands,
-        debugCommands, toolCommands, [help],
+        deploymentCommands, debugCommands, toolCommands, [help],
     ].flatMap { (family: [Command]) in family }
 
     private static let toolCommands: [Command] = [

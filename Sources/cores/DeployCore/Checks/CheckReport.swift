@@ -1,0 +1,88 @@
+// The result of checking hosts against a topology.
+
+import KVBase
+
+public struct CheckFinding: Hashable, Sendable {
+    /// The raw values appear in JSON output.
+    public enum Code: String, CaseIterable, Sendable {
+        case ssh, sudo, incomplete
+        case sameMachine = "same-machine"
+        case distribution, systemd, architecture
+        case portInUse = "port-in-use"
+        case portBlocked = "port-blocked"
+        case address
+        case clockSkew = "clock-skew"
+        case clockSync = "clock-sync"
+        case notMounted = "not-mounted"
+        case notWritable = "not-writable"
+        case fileSystem = "file-system"
+        case rootDisk = "root-disk"
+        case sharedDisk = "shared-disk"
+        case freeSpace = "free-space"
+        case slowSync = "slow-sync"
+        case localBackup = "local-backup"
+        case hostLoss = "host-loss"
+        case zoneLoss = "zone-loss"
+    }
+
+    public enum Severity: String, Sendable {
+        case warning, failure
+    }
+
+    public var severity: Severity
+    public var code: Code
+    /// Nil if it concerns the whole cluster.
+    public var host: String?
+    public var message: String
+    public var remedy: String
+
+    init(_ severity: Severity, _ code: Code, host: String?, _ message: String, remedy: String) {
+        self.severity = severity
+        self.code = code
+        self.host = host
+        self.message = message
+        self.remedy = remedy
+    }
+}
+
+/// The facts of the hosts, and what was measured on them. All dictionaries are keyed by host name.
+public struct CheckObservations: Sendable {
+    public var facts: [String: HostFacts] = [:]
+    /// Why a host could not be examined, or not completely.
+    public var errors: [String: DeployError] = [:]
+    public var clocks: [String: ClockReading] = [:]
+    /// By data directory.
+    public var syncs: [String: [String: SyncProbe]] = [:]
+    /// The reason for each address that a host could not listen on.
+    public var listenFailures: [String: [SocketAddress: String]] = [:]
+    /// The endpoints that a host could not connect to.
+    public var blocked: [String: [Endpoint]] = [:]
+    /// The architecture of the packages in the topology's directory, if it has one.
+    public var packageArchitectures: [String] = []
+
+    public init() {}
+}
+
+public struct CheckReport: Sendable {
+    /// Failures first.
+    public let findings: [CheckFinding]
+    public let observations: CheckObservations
+
+    public init(_ topology: Topology, _ observations: CheckObservations) {
+        let all = [
+            SystemChecks.findings(topology, observations),
+            NetworkChecks.findings(topology, observations),
+            ClockChecks.findings(observations.clocks),
+            DiskChecks.findings(topology, observations), LayoutChecks.findings(topology),
+        ].joined()
+        findings = all.filter { $0.severity == .failure } + all.filter { $0.severity == .warning }
+        self.observations = observations
+    }
+
+    public var hasFailures: Bool { findings.contains { $0.severity == .failure } }
+
+    /// The failures that stop `apply`, which decides for itself whether it can do without a host.
+    public var blockers: [CheckFinding] {
+        findings.filter { $0.severity == .failure && $0.code != .ssh && $0.code != .sudo }
+    }
+}

@@ -1,0 +1,58 @@
+// Whether the cluster survives the loss of any one host or zone.
+
+/// These are warnings, because a small cluster may be intended.
+enum LayoutChecks {
+    static func findings(_ topology: Topology) -> [CheckFinding] {
+        let byHost = risks(topology, .hostLoss, noun: "hosts") { "host \($0.name)" }
+        guard topology.hosts.contains(where: { $0.zone != nil }) else {
+            return byHost.compactMap { $0 }
+        }
+        // As in placement, a host without a zone is a zone of its own.
+        let byZone = risks(topology, .zoneLoss, noun: "zones") { host in
+            host.zone.map { "zone \($0)" } ?? "host \(host.name)"
+        }
+        // What does not survive the loss of a host does not survive that of its zone either.
+        return zip(byHost, byZone).compactMap { $0 ?? $1 }
+    }
+
+    /// One entry for each role.
+    private static func risks(
+        _ topology: Topology, _ code: CheckFinding.Code, noun: String,
+        domain: (Topology.Host) -> String
+    ) -> [CheckFinding?] {
+        DaemonRole.allCases.map { role in
+            let members = topology.daemons(role).filter { !$0.daemon.isSpare }.map {
+                domain($0.host)
+            }
+            let domains = Set(members).sorted()
+            let critical = domains.filter { name in
+                let share = members.count { $0 == name }
+                return switch role {
+                case .controller: 2 * share >= members.count
+                // With two domains, one that has a single node holds at most one of three replicas.
+                case .node: domains.count < 3 && (share > 1 || members.count < 3)
+                case .router: share == members.count
+                }
+            }
+            guard !critical.isEmpty else { return nil }
+            let (effect, remedy) =
+                switch role {
+                case .controller:
+                    (
+                        "leaves the controllers without a majority",
+                        "spread 3 or 5 controllers evenly over at least 3"
+                    )
+                case .node:
+                    (
+                        "makes data unavailable",
+                        "spread the nodes, not counting spares, over at least 3"
+                    )
+                case .router:
+                    ("leaves clients without a router", "spread the routers over at least 2")
+                }
+            return CheckFinding(
+                .warning, code, host: nil, "losing \(critical.joined(separator: " or ")) \(effect)",
+                remedy: "\(remedy) \(noun)")
+        }
+    }
+}

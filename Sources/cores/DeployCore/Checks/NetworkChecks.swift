@@ -1,0 +1,116 @@
+// Whether the daemons' ports are free, and reachable from the hosts that need them.
+
+import KVBase
+
+/// A port to test from other hosts.
+public struct Endpoint: Hashable, Sendable {
+    public let host: String
+    /// Where the clients connect.
+    public let address: SocketAddress
+    /// Where to listen during the test; nil if the daemon is listening already.
+    public let temporaryListener: SocketAddress?
+    /// The names of the hosts that connect to it.
+    public let clients: [String]
+    /// The cluster cannot work without it.
+    let isEssential: Bool
+}
+
+public enum NetworkChecks {
+    /// Omits the ports that another program holds, and those that a starting daemon is about to take.
+    public static func endpoints(_ topology: Topology, facts: [String: HostFacts]) -> [Endpoint] {
+        DaemonRole.allCases.flatMap(topology.daemons).flatMap { host, daemon in
+            Topology.Daemon.Port.allCases.compactMap { port -> Endpoint? in
+                guard let facts = facts[host.name],
+                    let listen = host.listenAddress(of: daemon, port)
+                else { return nil }
+                let holders = facts.listeners.filter { $0.conflicts(with: listen) }
+                let isStopped = ["inactive", "failed", nil].contains(
+                    facts.units[daemon.unit]?.activeState)
+                guard
+                    holders.isEmpty
+                        ? isStopped : holders.allSatisfy({ $0.belongs(to: daemon.unit) })
+                else { return nil }
+                let isEssential = port == .main && daemon.role != .router
+                let clients = topology.hosts.filter { client in
+                    if isEssential { return !client.daemons.isEmpty }
+                    if listen.isLoopback { return false }
+                    if daemon.role == .router, client.name == topology.haproxy?.host { return true }
+                    return port == .admin
+                        && (client.controller != nil || client.name == topology.prometheus?.host)
+                }
+                return Endpoint(
+                    host: host.name, address: host.address(of: daemon, port),
+                    temporaryListener: holders.isEmpty ? listen : nil,
+                    clients: clients.map(\.name).filter { $0 != host.name },
+                    isEssential: isEssential)
+            }
+        }
+    }
+
+    static func findings(_ topology: Topology, _ seen: CheckObservations) -> [CheckFinding] {
+        topology.hosts.flatMap { host -> [CheckFinding] in
+            guard let facts = seen.facts[host.name] else { return [] }
+            let unbound = seen.listenFailures[host.name]?.min { $0.key.port < $1.key.port }.map {
+                CheckFinding(
+                    .failure, .address, host: host.name, "cannot listen on \($0.key): \($0.value)",
+                    remedy: "set `address` to an address of this host, as `hostname -I` lists them")
+            }
+            return occupied(topology, host, facts)
+                + [unbound, blocked(host, seen)].compactMap { $0 }
+        }
+    }
+
+    private static func occupied(_ topology: Topology, _ host: Topology.Host, _ facts: HostFacts)
+        -> [CheckFinding]
+    {
+        let addresses = host.daemons.flatMap { daemon in
+            Topology.Daemon.Port.allCases.compactMap { host.listenAddress(of: daemon, $0) }
+        }
+        return topology.desired(host).ports.compactMap { wanted in
+            let address =
+                addresses.first { $0.port == wanted.port }
+                ?? SocketAddress(host: "::", port: wanted.port)
+            let holder = facts.listeners.first {
+                $0.conflicts(with: address) && !$0.belongs(to: wanted.unit)
+            }
+            guard let holder else { return nil }
+            let name = [holder.unit, holder.process].first { !$0.isEmpty } ?? "another program"
+            return CheckFinding(
+                .failure, .portInUse, host: host.name,
+                "\(name) listens on port \(wanted.port), which \(wanted.unit) needs",
+                remedy: "stop and disable it, or choose another port in the topology file")
+        }
+    }
+
+    /// One finding per host, since one firewall usually blocks many ports for many clients.
+    private static func blocked(_ host: Topology.Host, _ seen: CheckObservations) -> CheckFinding? {
+        let byClient = seen.blocked.mapValues { $0.filter { $0.host == host.name } }
+            .filter { !$0.value.isEmpty }
+        // Temporary listeners end with their session.
+        guard !byClient.isEmpty, seen.errors[host.name] == nil else { return nil }
+        let endpoints = byClient.values.joined()
+        let addresses = Set(endpoints.map(\.address.description)).sorted().joined(separator: ", ")
+        return CheckFinding(
+            endpoints.contains(where: \.isEssential) ? .failure : .warning, .portBlocked,
+            host: host.name,
+            "\(byClient.keys.sorted().joined(separator: ", ")) cannot reach this host at \(addresses)",
+            remedy:
+                "allow these TCP connections in the firewalls, and check that `address` leads to this host"
+        )
+    }
+}
+
+extension ListenerFacts {
+    /// Also true for the socket unit of the service `wanted`.
+    fileprivate func belongs(to wanted: String) -> Bool {
+        unit.split(separator: ".").dropLast() == wanted.split(separator: ".").dropLast()
+    }
+
+    /// A host name may resolve to any address but a loopback one.
+    fileprivate func conflicts(with wanted: SocketAddress) -> Bool {
+        guard address.port == wanted.port else { return false }
+        if address.isEveryInterface || wanted.isEveryInterface { return true }
+        let isIPv4 = wanted.host.allSatisfy { $0.isNumber || $0 == "." }
+        return isIPv4 ? address.host == wanted.host : address.isLoopback == wanted.isLoopback
+    }
+}

@@ -1,0 +1,85 @@
+// Whether each host is accessible, distinct, and able to run the packages.
+
+import KVBase
+
+enum SystemChecks {
+    private static let supported = ["debian 12", "debian 13", "ubuntu 24.04"]
+    /// The first version that looks up credentials in /etc/credstore.
+    private static let systemdVersionMin = 251
+    private static let reinstall = "use Debian 12, Debian 13 or Ubuntu 24.04"
+
+    static func findings(_ topology: Topology, _ seen: CheckObservations) -> [CheckFinding] {
+        var findings: [CheckFinding] = []
+        var hostsByInstance: [String: String] = [:]
+        for host in topology.hosts {
+            if let error = seen.errors[host.name] { findings.append(access(host, error)) }
+            guard let system = seen.facts[host.name]?.system else { continue }
+            if let other = hostsByInstance.updateValue(host.name, forKey: system.instance) {
+                findings.append(
+                    CheckFinding(
+                        .failure, .sameMachine, host: host.name,
+                        "SSH reaches the same machine as for \(other)",
+                        remedy: "correct `address` or `ssh` of one of the two hosts"))
+            }
+            findings += platform(host.name, system, packages: seen.packageArchitectures)
+        }
+        return findings
+    }
+
+    private static func access(_ host: Topology.Host, _ error: DeployError) -> CheckFinding {
+        let (code, remedy): (CheckFinding.Code, String) =
+            switch error.kind {
+            case .unreachable:
+                (
+                    .ssh,
+                    "make `ssh \(Shell.quote(host.ssh))` work, or set the host's `ssh` to another user or alias"
+                )
+            case .unprivileged:
+                (
+                    .sudo,
+                    "connect as root, or let the user run /bin/sh with sudo; give a password with --sudo-password-file"
+                )
+            case .locked:
+                (.incomplete, "check again then: connections between hosts were not tested")
+            default: (.incomplete, "fix the cause, and check again")
+            }
+        return CheckFinding(
+            error.kind == .locked ? .warning : .failure, code, host: host.name, error.message,
+            remedy: remedy)
+    }
+
+    private static func platform(_ host: String, _ system: SystemFacts, packages: [String])
+        -> [CheckFinding]
+    {
+        let name = "\(system.distribution) \(system.release)"
+        guard !system.architecture.isEmpty else {
+            return [
+                CheckFinding(
+                    .failure, .distribution, host: host, "\(name) has no dpkg", remedy: reinstall)
+            ]
+        }
+        var findings: [CheckFinding] = []
+        if !supported.contains(name) {
+            findings.append(
+                CheckFinding(
+                    .warning, .distribution, host: host, "\(name) is not a supported distribution",
+                    remedy: reinstall + ", or packages built on this distribution"))
+        }
+        if (system.systemdVersion ?? 0) < systemdVersionMin {
+            findings.append(
+                CheckFinding(
+                    .failure, .systemd, host: host,
+                    system.systemdVersion.map { "systemd \($0) is too old" }
+                        ?? "systemd is not running",
+                    remedy: "boot the host with systemd \(systemdVersionMin) or later"))
+        }
+        if !packages.isEmpty, !packages.contains(system.architecture) {
+            findings.append(
+                CheckFinding(
+                    .failure, .architecture, host: host,
+                    "the host is \(system.architecture), but the packages are for \(packages.joined(separator: ", "))",
+                    remedy: "build the packages on \(system.architecture) with `make deb`"))
+        }
+        return findings
+    }
+}

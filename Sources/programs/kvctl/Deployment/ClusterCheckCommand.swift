@@ -1,0 +1,125 @@
+// `kvctl cluster check`.
+
+import AdminAPI
+import DeployCore
+import Deployment
+import KVBase
+
+extension Command {
+    static let clusterCheck = Command(
+        path: ["cluster", "check"],
+        summary: "check over SSH that the hosts of a topology file are ready",
+        details: """
+            Checks SSH and sudo, the distribution, ports, clocks, mounts, free space, fsync latency, and
+            whether the layout survives the loss of a host or zone. FILE defaults to cluster.yaml.
+            It is safe on a running cluster. Exits with 7 if a check fails.
+            """,
+        positionals: [DeploymentFlags.file],
+        flags: [.toggle("strict", "exit with 7 for warnings too")] + DeploymentFlags.ssh,
+        examples: ["cluster check", "cluster check shop.yaml --strict -o json"],
+        run: { (invocation) throws(Failure) in
+            let topology = try Topology(invocation)
+            let fleet = try Fleet(invocation, topology.sshTargets)
+            let report = Preflight.run(topology, fleet)
+            fleet.close()
+            let passed = invocation.has("strict") ? report.findings.isEmpty : !report.hasFailures
+            let hosts = topology.hosts.map { HostSummary($0, report) }
+            let document = JSONValue.object([
+                "passed": .bool(passed), "hosts": .array(hosts.map(\.json)),
+                "findings": CheckOutput.json(report),
+            ])
+            print(document, invocation) { _, palette in
+                let failures = report.findings.count { $0.severity == .failure }
+                let verdict = passed ? palette.good("ready") : palette.bad("not ready")
+                let counts = [
+                    Quantity.of(hosts.count, "host"), Quantity.of(failures, "failure"),
+                    Quantity.of(report.findings.count - failures, "warning"),
+                ]
+                return HostSummary.table(hosts, palette) + [""] + CheckOutput.lines(report, palette)
+                    + ["\(verdict): \(counts.joined(separator: ", "))"]
+            }
+            return passed ? .ok : .refused
+        })
+}
+
+enum CheckOutput {
+    /// A finding that several hosts share is printed once.
+    static func lines(_ report: CheckReport, _ palette: Palette) -> [String] {
+        report.findings.flatMap { finding -> [String] in
+            let same = report.findings.filter {
+                ($0.severity, $0.message, $0.remedy) == (
+                    finding.severity, finding.message, finding.remedy
+                )
+            }
+            guard same.first == finding else { return [] }
+            let label =
+                finding.severity == .failure ? palette.bad("failure") : palette.warning("warning")
+            let hosts = same.map { $0.host ?? "cluster" }.joined(separator: ", ")
+            return [
+                "\(label) [\(finding.code.rawValue)] \(hosts): \(finding.message)",
+                "  remedy: \(finding.remedy)",
+            ]
+        }
+    }
+
+    static func json(_ report: CheckReport) -> JSONValue {
+        .array(
+            report.findings.map {
+                .object([
+                    "severity": .string($0.severity.rawValue), "code": .string($0.code.rawValue),
+                    "host": $0.host.map(JSONValue.string) ?? .null, "message": .string($0.message),
+                    "remedy": .string($0.remedy),
+                ])
+            })
+    }
+}
+
+/// One row of the table. The disk figures are those of the host's worst data directory.
+private struct HostSummary {
+    let name: String
+    let result: String
+    let system: String?
+    let version: String?
+    let freeBytes: UInt64?
+    let fsyncMicroseconds: UInt64?
+
+    init(_ host: Topology.Host, _ report: CheckReport) {
+        let facts = report.observations.facts[host.name]
+        name = host.name
+        result = report.findings.first { $0.host == host.name }?.severity.rawValue ?? "ok"
+        system = (facts?.system).map { "\($0.distribution) \($0.release) \($0.architecture)" }
+        version = facts?.packages["rangekeeper-common"]
+        freeBytes = host.daemons.flatMap(\.disks).compactMap { facts?.directories[$0]?.freeBytes }
+            .min()
+        fsyncMicroseconds = report.observations.syncs[host.name]?.values.compactMap {
+            probe -> UInt64? in
+            if case .latency(let time) = probe { time.count / 1_000 } else { nil }
+        }.max()
+    }
+
+    var json: JSONValue {
+        .object([
+            "name": .string(name), "result": .string(result),
+            "system": system.map(JSONValue.string) ?? .null,
+            "version": version.map(JSONValue.string) ?? .null,
+            "freeBytes": freeBytes.map(JSONValue.unsigned) ?? .null,
+            "fsyncMicroseconds": fsyncMicroseconds.map(JSONValue.unsigned) ?? .null,
+        ])
+    }
+
+    static func table(_ hosts: [HostSummary], _ palette: Palette) -> [String] {
+        var table = TextTable([
+            .text("HOST"), .text("SYSTEM"), .text("INSTALLED"), .number("DISK FREE"),
+            .number("FSYNC"),
+            .text("RESULT"),
+        ])
+        for host in hosts {
+            let fsync = host.fsyncMicroseconds.map { Quantity.decimal(Double($0) / 1_000) + " ms" }
+            table.add([
+                host.name, host.system ?? "-", host.version ?? "-", Quantity.bytes(host.freeBytes),
+                fsync ?? "-", host.result,
+            ])
+        }
+        return table.lines(palette)
+    }
+}

@@ -1,0 +1,85 @@
+// Gathers the observations for `kvctl cluster check`, and for `apply` before it changes anything.
+
+import DeployCore
+import KVBase
+
+public struct Preflight {
+    private let topology: Topology
+    private let fleet: Fleet
+    private var seen = CheckObservations()
+
+    private init(_ topology: Topology, _ fleet: Fleet) {
+        self.topology = topology
+        self.fleet = fleet
+    }
+
+    /// `facts`: those that the caller has gathered already, with at least `HostQuery(topology, host)`.
+    public static func run(_ topology: Topology, _ fleet: Fleet, facts: [String: HostFacts]? = nil)
+        -> CheckReport
+    {
+        var preflight = Preflight(topology, fleet)
+        // The port test must not take a port from a daemon that another command is about to start.
+        let lock = Result { () throws(DeployError) in try fleet.lockReachableHosts(command: "check")
+        }
+        preflight.examineHosts(known: facts ?? [:])
+        switch lock {
+        case .success: preflight.testConnections()
+        case .failure(let error):
+            preflight.seen.errors.merge([error.host ?? "": error]) { earlier, _ in earlier }
+        }
+        return CheckReport(topology, preflight.seen)
+    }
+
+    private mutating func examineHosts(known: [String: HostFacts]) {
+        seen.facts = onEachHost("inspecting") { [topology] (host, probes) throws(DeployError) in
+            if let facts = known[host.name] { return facts }
+            return try probes.session.facts(HostQuery(topology, host))
+        }
+        seen.clocks = onEachHost("reading the clock") { (_, probes) throws(DeployError) in
+            try probes.clock()
+        }
+        seen.syncs = onEachHost("measuring fsync") { (host, probes) throws(DeployError) in
+            var syncs: [String: SyncProbe] = [:]
+            for path in host.daemons.flatMap(\.disks) { syncs[path] = try probes.sync(in: path) }
+            return syncs
+        }
+    }
+
+    private mutating func testConnections() {
+        let planned = NetworkChecks.endpoints(topology, facts: seen.facts)
+        seen.listenFailures = onEachHost("opening ports") { (host, probes) throws(DeployError) in
+            try probes.listen(
+                on: planned.filter { $0.host == host.name }.compactMap(\.temporaryListener))
+        }
+        let ready = planned.filter { seen.listenFailures[$0.host]?.isEmpty == true }
+        seen.blocked = onEachHost("testing connections") { (host, probes) throws(DeployError) in
+            try probes.blocked(among: ready.filter { $0.clients.contains(host.name) })
+        }
+        _ = onEachHost("closing ports") { (_, probes) throws(DeployError) in
+            try probes.stopListening()
+        }
+    }
+
+    /// Records the first error of each host, and skips that host from then on.
+    private mutating func onEachHost<Value: Sendable>(
+        _ title: String,
+        _ body: @escaping @Sendable (Topology.Host, HostProbes) throws(DeployError) -> Value
+    ) -> [String: Value] {
+        let names = topology.hosts.map(\.name).filter { seen.errors[$0] == nil }
+        let results = fleet.map(names) {
+            [topology, fleet] (session) throws(DeployError) -> Value? in
+            guard let host = topology.host(named: session.name) else { return nil }
+            return try fleet.progress.activity(host.name, title) { () throws(DeployError) in
+                try body(host, HostProbes(session: session))
+            }
+        }
+        var values: [String: Value] = [:]
+        for (name, result) in results {
+            switch result {
+            case .success(let value): values[name] = value
+            case .failure(let error): seen.errors[name] = error
+            }
+        }
+        return values
+    }
+}
