@@ -6,6 +6,10 @@ import KVBase
 public enum TopologyFile {
     static let bytesMax = 1 << 20
 
+    public static func isSSHDestination(_ text: String) -> Bool {
+        !text.isEmpty && !TextRule.containsPassword(text) && TextRule.ssh.violation(by: text) == nil
+    }
+
     public static func load(_ path: String) throws(TopologyError) -> Topology {
         func unreadable() -> TopologyError {
             let hint = errno == ENOENT ? "; `kvctl cluster init` creates a topology file" : ""

@@ -88,6 +88,46 @@ import TopologyFile
         #expect(!TopologyText.text(of: adoption).contains("hunter2"))
     }
 
+    @Test(arguments: [
+        ("db1", "10.0.1.4"), ("me@db1", "me@10.0.1.4"), ("ssh://me@db1:2", "ssh://me@10.0.1.4:2"),
+    ])
+    func otherHostsAreReachedLikeTheFirst(first: String, expected: String) throws {
+        var hosts = try hosts()
+        hosts[0].ssh = first
+        #expect(cluster(hosts).destinations(missingFrom: hosts.dropLast()) == [expected])
+        #expect(try Adoption(cluster(hosts), hosts: hosts + [hosts[1]]).topology.hosts.count == 4)
+    }
+
+    @Test func aNodeMustBeNamedLikeItsUnit() throws {
+        var host = try hosts()[0]
+        #expect(throws: DeployError.self) {
+            try host.add(.init(role: .node, name: "a"), file: Array("name = b".utf8))
+        }
+    }
+
+    @Test func aLostFileIsRecovered() throws {
+        let original = try TopologyFile.parse(topologyText(db3: "disks: /d", top: "backup: /b"))
+        let hosts = try original.hosts.map { host in
+            var installed = InstalledHost(
+                ssh: host.ssh, hostname: "vm", version: "0.4.0", daemons: [])
+            for file in original.desired(host).files {
+                if let daemon = host.daemons.first(where: { $0.settingsPath == file.path }) {
+                    try installed.add(daemon, file: Array(file.content.utf8))
+                } else if file.kind == .socket {
+                    (installed.socketDropIns, installed.socketOverride) = (
+                        file.content, file.content
+                    )
+                }
+            }
+            return installed
+        }
+        let adoption = try Adoption(cluster(hosts), hosts: hosts)
+        #expect(
+            adoption.topology.hosts == original.hosts && adoption.topology.backup == original.backup
+        )
+        #expect(adoption.warnings.count == 1)
+    }
+
     @Test func hostsMustMatchTheMembers() throws {
         let all = try hosts()
         let some = Array(all.dropLast())

@@ -19,6 +19,12 @@ public struct Adoption: Sendable {
         }
         var described: [(installed: InstalledHost, host: Topology.Host)] = []
         for installed in hosts {
+            // A host with several addresses may have been read twice.
+            let isRepeated = described.contains {
+                $0.installed.hostname == installed.hostname
+                    && $0.installed.daemons == installed.daemons
+            }
+            if isRepeated { continue }
             let host = Topology.Host(
                 name: Self.name(of: installed, taken: described.map(\.host.name)),
                 address: try Self.address(of: installed, in: cluster, among: hosts),
@@ -39,6 +45,11 @@ public struct Adoption: Sendable {
             warnings.append(
                 "the hosts have different versions: \(versions.joined(separator: ", "))")
         }
+        if hosts.contains(where: \.isManaged) {
+            warnings.append(
+                "this cluster was deployed from a topology file; restore its `name`, `prometheus`, `haproxy` and secrets before you apply this one"
+            )
+        }
         described.sort { $0.host.name < $1.host.name }
         topology.hosts = described.map { installed, host in
             var host = host
@@ -53,6 +64,15 @@ public struct Adoption: Sendable {
     }
 
     private static func name(of host: InstalledHost, taken: [String]) -> String {
+        if host.isManaged, let daemon = host.daemons.first, let name = daemon["name"] {
+            // Recovers db1 from node-db1, but not 1 from an adopted node-1.
+            let original = String(name.drop { $0 != "-" }.dropFirst())
+            if daemon.role.defaultName(onHost: original) == name, Int(original) == nil,
+                !taken.contains(original)
+            {
+                return original
+            }
+        }
         let label = host.hostname.prefix { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
         let base = label.isEmpty ? "host" : String(label.prefix(58))
         var (name, number) = (base, 1)

@@ -11,12 +11,32 @@ public struct InstalledHost: Equatable, Sendable {
     /// All drop-ins of `kvrouter.socket`, concatenated, and the one that `apply` manages.
     public var socketDropIns = ""
     public var socketOverride: String?
+    /// Whether `apply` wrote its settings, from a topology file that has been lost.
+    var isManaged = false
 
     public init(ssh: String, hostname: String, version: String, daemons: [DaemonSettings]) {
         self.ssh = ssh
         self.hostname = hostname
         self.version = version
         self.daemons = daemons
+    }
+
+    /// `daemon` is named after its unit, and `file` is the content of its settings file.
+    public mutating func add(_ daemon: Topology.Daemon, file: Bytes) throws(DeployError) {
+        guard let settings = DaemonSettings(daemon.role, file: file), let name = settings["name"]
+        else {
+            throw DeployError(
+                .refused, host: ssh, "\(daemon.settingsPath) is invalid, or has no name")
+        }
+        // `apply` would start a second unit on the same data.
+        guard daemon.role != .node || name == daemon.name else {
+            throw DeployError(
+                .refused, host: ssh,
+                "\(daemon.unit) runs the node \(name); name its unit and settings file after the node first"
+            )
+        }
+        daemons.append(settings)
+        isManaged = isManaged || file.starts(with: DesiredFile.header.utf8)
     }
 }
 
@@ -54,14 +74,45 @@ public struct InstalledCluster: Equatable, Sendable {
         self.isSecure = isSecure
     }
 
-    public func members(missingFrom hosts: [InstalledHost]) -> [Member] {
+    /// Where to look for the members that `hosts` do not run: at their addresses, with the SSH user
+    /// and port of the first host.
+    public func destinations(missingFrom hosts: [InstalledHost]) -> [String] {
+        let model = hosts.first?.ssh ?? ""
+        let scheme = model.hasPrefix("ssh://") ? "ssh://" : ""
+        let prefix = model.lastIndex(of: "@").map { String(model[...$0]) } ?? scheme
+        let port = (try? SocketAddress.parse(String(model.dropFirst(prefix.count))))?.port ?? 22
+        let destinations = members(missingFrom: hosts).compactMap(\.host).map {
+            prefix + (scheme.isEmpty ? $0 : SocketAddress(host: $0, port: port).description)
+        }
+        return Set(destinations).subtracting(hosts.map(\.ssh)).sorted()
+    }
+
+    func members(missingFrom hosts: [InstalledHost]) -> [Member] {
         members.filter { !hosts.contains(where: $0.runs) }
+    }
+}
+
+extension Topology {
+    /// Just enough to call the cluster from the controllers among `hosts`, which are named after their
+    /// SSH destinations.
+    public init(controllersOf hosts: [InstalledHost]) throws(DeployError) {
+        let controllers = hosts.compactMap { host in
+            host.daemons.first { $0.role == .controller }.map {
+                Host(name: host.ssh, address: "127.0.0.1", daemons: [Daemon($0)])
+            }
+        }
+        guard !controllers.isEmpty else {
+            let known = hosts.first?.daemons.first?["controllers"] ?? "unknown addresses"
+            throw DeployError(
+                .refused, "--from must name a controller's host; the controllers are at \(known)")
+        }
+        self.init(name: "", packages: .version(""), hosts: controllers)
     }
 }
 
 extension Topology.Daemon {
     /// With all settings that a topology file can express.
-    public init(_ installed: DaemonSettings) {
+    init(_ installed: DaemonSettings) {
         let role = installed.role
         self.init(
             role: role, name: installed["name"] ?? "", disks: installed.list("data"),

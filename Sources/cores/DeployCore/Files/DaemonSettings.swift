@@ -13,9 +13,11 @@ public struct DaemonSettings: Equatable, Sendable {
     }
 
     /// Nil if `text` has a syntax error.
-    public init?(_ role: DaemonRole, text: String) {
+    public init?(_ role: DaemonRole, text: String) { self.init(role, file: Bytes(text.utf8)) }
+
+    init?(_ role: DaemonRole, file content: Bytes) {
         let declared = SettingsCatalog.settings(of: role)
-        guard let file = try? SettingsFile(Bytes(text.utf8), path: "", settings: declared) else {
+        guard let file = try? SettingsFile(content, path: "", settings: declared) else {
             return nil
         }
         var values: [String: String] = [:]
