@@ -83,9 +83,7 @@ import Testing
         expect("warning distribution db2") { $0.db2.system.release = "14" }
         expect("failure distribution db2") { $0.db2.system.architecture = "" }
         expect("failure systemd db2") { $0.db2.system.systemdVersion = 249 }
-        expect("failure architecture db2") {
-            ($0.seen.packageArchitectures, $0.db2.system.architecture) = (["amd64"], "arm64")
-        }
+        expect("failure packages db2") { $0.seen.packageProblems["db2"] = "no arm64" }
     }
 
     @Test func anUnreachableHostFailsTheCheckButLeavesTheDecisionToApply() {
@@ -101,6 +99,10 @@ import Testing
         expect("failure portInUse db2") { $0.listen("0.0.0.0", 6379, "redis-server.service") }
         expect("failure portInUse db2") { $0.listen("10.0.0.2", 7400, "kvnode@other.service") }
         expect("failure portInUse db2") { $0.listen("::", 7300, "") }
+        expect("warning incomplete db1") {
+            $0.listen("::", 7300, "ssh.service")
+            $0.seen.lockError = DeployError(.locked, host: "db1", "")
+        }
         expect { $0.listen("127.0.0.1", 6379, "redis-server.service") }
         expect { $0.listen("10.0.0.2", 6379, "kvrouter.socket") }
     }

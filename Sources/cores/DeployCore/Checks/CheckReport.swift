@@ -7,7 +7,7 @@ public struct CheckFinding: Hashable, Sendable {
     public enum Code: String, CaseIterable, Sendable {
         case ssh, sudo, incomplete
         case sameMachine = "same-machine"
-        case distribution, systemd, architecture
+        case distribution, systemd, packages
         case portInUse = "port-in-use"
         case portBlocked = "port-blocked"
         case address
@@ -57,8 +57,10 @@ public struct CheckObservations: Sendable {
     public var listenFailures: [String: [SocketAddress: String]] = [:]
     /// The endpoints that a host could not connect to.
     public var blocked: [String: [Endpoint]] = [:]
-    /// The architecture of the packages in the topology's directory, if it has one.
-    public var packageArchitectures: [String] = []
+    /// Why the topology's package directory cannot serve a host.
+    public var packageProblems: [String: String] = [:]
+    /// Why the lock is not held. Ports are not checked then: its holder may be testing them too.
+    public var lockError: DeployError?
 
     public init() {}
 }
@@ -81,8 +83,8 @@ public struct CheckReport: Sendable {
 
     public var hasFailures: Bool { findings.contains { $0.severity == .failure } }
 
-    /// The failures that stop `apply`, which decides for itself whether it can do without a host.
+    /// The failures that stop `apply`, which decides for itself which hosts and packages it needs.
     public var blockers: [CheckFinding] {
-        findings.filter { $0.severity == .failure && $0.code != .ssh && $0.code != .sudo }
+        findings.filter { $0.severity == .failure && ![.ssh, .sudo, .packages].contains($0.code) }
     }
 }

@@ -48,7 +48,14 @@ public enum NetworkChecks {
     }
 
     static func findings(_ topology: Topology, _ seen: CheckObservations) -> [CheckFinding] {
-        topology.hosts.flatMap { host -> [CheckFinding] in
+        if let error = seen.lockError {
+            return [
+                CheckFinding(
+                    error.kind == .locked ? .warning : .failure, .incomplete, host: error.host,
+                    "ports were not checked: \(error.message)", remedy: "check again later")
+            ]
+        }
+        return topology.hosts.flatMap { host -> [CheckFinding] in
             guard let facts = seen.facts[host.name] else { return [] }
             let unbound = seen.listenFailures[host.name]?.min { $0.key.port < $1.key.port }.map {
                 CheckFinding(
@@ -74,11 +81,13 @@ public enum NetworkChecks {
                 $0.conflicts(with: address) && !$0.belongs(to: wanted.unit)
             }
             guard let holder else { return nil }
-            let name = [holder.unit, holder.process].first { !$0.isEmpty } ?? "another program"
+            let name =
+                (holder.process.isEmpty ? "another program" : holder.process)
+                + (holder.unit.isEmpty ? "" : " (in \(holder.unit))")
             return CheckFinding(
                 .failure, .portInUse, host: host.name,
                 "\(name) listens on port \(wanted.port), which \(wanted.unit) needs",
-                remedy: "stop and disable it, or choose another port in the topology file")
+                remedy: "stop that program, or choose another port in the topology file")
         }
     }
 

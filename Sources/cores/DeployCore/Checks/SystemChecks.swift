@@ -13,15 +13,26 @@ enum SystemChecks {
         var hostsByInstance: [String: String] = [:]
         for host in topology.hosts {
             if let error = seen.errors[host.name] { findings.append(access(host, error)) }
-            guard let system = seen.facts[host.name]?.system else { continue }
-            if let other = hostsByInstance.updateValue(host.name, forKey: system.instance) {
+            guard let facts = seen.facts[host.name] else { continue }
+            if let other = hostsByInstance.updateValue(host.name, forKey: facts.system.instance) {
                 findings.append(
                     CheckFinding(
                         .failure, .sameMachine, host: host.name,
                         "SSH reaches the same machine as for \(other)",
                         remedy: "correct `address` or `ssh` of one of the two hosts"))
             }
-            findings += platform(host.name, system, packages: seen.packageArchitectures)
+            findings += platform(host.name, facts.system)
+            if let problem = seen.packageProblems[host.name] {
+                let isInstalled = topology.desired(host).packages.allSatisfy {
+                    facts.packages[$0] != nil
+                }
+                findings.append(
+                    CheckFinding(
+                        isInstalled ? .warning : .failure, .packages, host: host.name, problem,
+                        remedy:
+                            "set `packages` to a directory with one version's .deb files for \(facts.system.architecture)"
+                    ))
+            }
         }
         return findings
     }
@@ -39,16 +50,14 @@ enum SystemChecks {
                     .sudo,
                     "connect as root, or let the user run /bin/sh with sudo; give a password with --sudo-password-file"
                 )
-            case .locked:
-                (.incomplete, "check again then: connections between hosts were not tested")
             default: (.incomplete, "fix the cause, and check again")
             }
         return CheckFinding(
-            error.kind == .locked ? .warning : .failure, code, host: host.name, error.message,
+            .failure, code, host: host.name, error.message,
             remedy: remedy)
     }
 
-    private static func platform(_ host: String, _ system: SystemFacts, packages: [String])
+    private static func platform(_ host: String, _ system: SystemFacts)
         -> [CheckFinding]
     {
         let name = "\(system.distribution) \(system.release)"
@@ -72,13 +81,6 @@ enum SystemChecks {
                     system.systemdVersion.map { "systemd \($0) is too old" }
                         ?? "systemd is not running",
                     remedy: "boot the host with systemd \(systemdVersionMin) or later"))
-        }
-        if !packages.isEmpty, !packages.contains(system.architecture) {
-            findings.append(
-                CheckFinding(
-                    .failure, .architecture, host: host,
-                    "the host is \(system.architecture), but the packages are for \(packages.joined(separator: ", "))",
-                    remedy: "build the packages on \(system.architecture) with `make deb`"))
         }
         return findings
     }

@@ -19,14 +19,14 @@ public struct Preflight {
     {
         var preflight = Preflight(topology, fleet)
         // The port test must not take a port from a daemon that another command is about to start.
-        let lock = Result { () throws(DeployError) in try fleet.lockReachableHosts(command: "check")
+        do {
+            try fleet.lockReachableHosts(command: "check")
+        } catch {
+            preflight.seen.lockError = error
         }
         preflight.examineHosts(known: facts ?? [:])
-        switch lock {
-        case .success: preflight.testConnections()
-        case .failure(let error):
-            preflight.seen.errors.merge([error.host ?? "": error]) { earlier, _ in earlier }
-        }
+        preflight.examinePackages()
+        if preflight.seen.lockError == nil { preflight.testConnections() }
         return CheckReport(topology, preflight.seen)
     }
 
@@ -42,6 +42,19 @@ public struct Preflight {
             var syncs: [String: SyncProbe] = [:]
             for path in host.daemons.flatMap(\.disks) { syncs[path] = try probes.sync(in: path) }
             return syncs
+        }
+    }
+
+    private mutating func examinePackages() {
+        let packages = Result { () throws(DeployError) in try PackageSet(topology.packages) }
+        for host in topology.hosts {
+            guard let system = seen.facts[host.name]?.system else { continue }
+            do throws(DeployError) {
+                try packages.get().require(
+                    topology.desired(host).packages, architecture: system.architecture)
+            } catch {
+                seen.packageProblems[host.name] = error.message
+            }
         }
     }
 

@@ -112,6 +112,7 @@ private enum FactsScript {
         """#
     }
 
+    /// A directory that root cannot list, as on NFS with root squashing, counts as not empty.
     private static func directories(_ paths: [String]) -> Script {
         #"""
         for path in \#(paths); do
@@ -122,7 +123,7 @@ private enum FactsScript {
             done
             if [ "$base" = "$path" ]; then
                 kind=directory owner=$(stat -L -c %U:%G "$path")
-                entry=$(find -H "$path" -mindepth 1 -maxdepth 1 ! -name lost+found -printf x -quit)
+                entry=$(find -H "$path" -mindepth 1 -maxdepth 1 ! -name lost+found -printf x -quit || echo x)
             fi
             space=$(stat -f -c '%S %a %b' "$base")
             mount=$(findmnt -rn -o TARGET,MAJ:MIN,FSTYPE,OPTIONS -T "$base" | tail -n 1)
