@@ -43,18 +43,41 @@ extension Command {
         guard Identity.isValidName(name) else {
             throw invocation.usage("'\(name)' is not a valid user name")
         }
-        var contexts = try Contexts.read()
+        let contexts = try Contexts.read()
         let addresses = try ClusterAddress.controllers(invocation, contexts)
         // A new name is one to be made.
         let label = invocation.string("context") ?? contexts.name(of: addresses) ?? addresses[0]
+        let (directory, until) = try logIn(name, at: addresses, context: label, invocation) {
+            (directory) throws(Failure) in
+            (
+                try trust(invocation, directory, addresses),
+                try PasswordInput.read(invocation, of: name, isNew: false)
+            )
+        }
+        let document: JSONValue = [
+            "user": .string(name), "context": .string(label), "identity": .string(directory),
+            "until": .integer(Int64(until)),
+        ]
+        print(document, invocation) { _, _ in
+            ["logged in as \(name) until \(OperationReport.time(until)), context \(label)"]
+        }
+        return .ok
+    }
+
+    /// Gets a certificate and saves it as the current context. Returns its directory, which
+    /// `credentials` receives too, and its expiry in Unix milliseconds.
+    static func logIn(
+        _ name: String, at addresses: [String], context label: String, _ invocation: Invocation,
+        credentials: (String) throws(Failure) -> (ControllerTrust, password: Bytes)
+    ) throws(Failure) -> (directory: String, until: Int) {
+        var contexts = try Contexts.read()
         guard !label.contains("/"), !label.hasPrefix(".") else {
             throw invocation.usage(
                 "'\(label)' is not a valid context name: it must not contain / or start with a dot")
         }
         let directory =
             Contexts.directory + "/" + label.map { $0 == ":" ? "-" : "\($0)" }.joined()
-        let trust = try trust(invocation, directory, addresses)
-        let password = try PasswordInput.read(invocation, of: name, isNew: false)
+        let (trust, password) = try credentials(directory)
         let key = PrivateKey()
         let request = AdmissionRequest(
             identity: Identity(.user, name), signingRequest: key.signingRequest(),
@@ -78,15 +101,7 @@ extension Command {
         contexts.contexts[label] = .init(controllers: addresses, identity: directory)
         contexts.current = label
         try contexts.write()
-        let until = Int(own.validity.upperBound) * 1_000
-        let document: JSONValue = [
-            "user": .string(name), "context": .string(label), "identity": .string(directory),
-            "until": .integer(Int64(until)),
-        ]
-        print(document, invocation) { _, _ in
-            ["logged in as \(name) until \(OperationReport.time(until)), context \(label)"]
-        }
-        return .ok
+        return (directory, Int(own.validity.upperBound) * 1_000)
     }
 
     /// Asks one controller after the other: only the active one issues certificates.

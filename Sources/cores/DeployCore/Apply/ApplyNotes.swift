@@ -1,0 +1,65 @@
+// What the operator should know about a plan, although it does not prevent it.
+
+enum ApplyNotes {
+    static func notes(in situation: ApplySituation) -> [ApplyRemark] {
+        var notes = situation.unreachable.map {
+            ApplyRemark(
+                .unreachable, host: $0.name,
+                "it is skipped, and rolling restarts are postponed until it is reachable")
+        }
+        notes += nodes(situation) + removals(situation)
+        if situation.cluster.requiresAuthentication != situation.topology.isSecure {
+            notes.append(
+                ApplyRemark(
+                    .securityMode,
+                    "the cluster's authentication mode differs from the file's, which applies only to "
+                        + "a new cluster; see: kvctl security status"))
+        }
+        return notes
+    }
+
+    private static func nodes(_ situation: ApplySituation) -> [ApplyRemark] {
+        let known = situation.topology.daemons(.node).map(\.daemon.name) + situation.leavingNodes
+        var notes = situation.cluster.nodes.filter { !known.contains($0.name) }.map {
+            ApplyRemark(.unmanaged, "the node \($0.name) is not in the file, and is left as it is")
+        }
+        for placed in situation.daemons(.node) {
+            guard let node = situation.cluster.node(placed.daemon.name) else { continue }
+            if situation.isStoppedForMaintenance(placed) {
+                notes.append(
+                    ApplyRemark(
+                        .maintenance, host: placed.host.name,
+                        "\(node.name) is in maintenance, and stays stopped"))
+            }
+            if placed.daemon.isSpare, placed.member?.isSpare != false, node.replicas > 0 {
+                notes.append(
+                    ApplyRemark(
+                        .spareInUse, host: placed.host.name,
+                        "the spare \(node.name) now holds replicas, and keeps them; remove its "
+                            + "`spare` from the file, and add another spare"))
+            }
+        }
+        return notes
+    }
+
+    private static func removals(_ situation: ApplySituation) -> [ApplyRemark] {
+        var notes = situation.inventory.hosts(removedFrom: situation.topology)
+            .filter { situation.facts(ofOwn: $0.name) == nil }.map {
+                ApplyRemark(
+                    .unreachable, host: $0.name,
+                    "it is removed without stopping its services; disable them if it returns. Writes "
+                        + "to sloppy quorum tables that only this host has are lost")
+            }
+        for member in situation.leaving where !member.disks.isEmpty {
+            let hasSecret = member.role == .controller && situation.cluster.requiresAuthentication
+            notes.append(
+                ApplyRemark(
+                    .dataKept, host: member.host,
+                    "the files of \(member.name) stay in \(member.disks.joined(separator: ", "))"
+                        + (hasSecret
+                            ? "; they and /etc/credstore hold the CA root secret, so erase them "
+                                + "afterwards" : "")))
+        }
+        return notes
+    }
+}

@@ -1,0 +1,158 @@
+// The steps that bring a cluster to its topology, or the reasons not to.
+
+public struct ApplyPlan: Equatable, Sendable {
+    /// Empty if there are refusals.
+    public var steps: [ApplyStep] = []
+    public var refusals: [ApplyRemark] = []
+    public var notes: [ApplyRemark] = []
+    public var createsCluster = false
+    /// Also true if an earlier run began the creation.
+    public var completesCreation = false
+    /// The steps only start the controllers. The rest can be planned once they answer.
+    public var isPartial = false
+    /// Hosts of the file that the plan leaves out.
+    public var unreachable: [String] = []
+
+    /// The daemons that leave the cluster for good.
+    public var removals: [String] {
+        steps.compactMap {
+            guard case .cluster(.remove(_, let name)) = $0.action else { return nil }
+            return name
+        }
+    }
+
+    /// False if it only waits or keeps records.
+    public var changesAnything: Bool {
+        steps.contains { ($0.description?.action ?? "wait") != "wait" }
+    }
+
+    /// It puts a new service or directory on a host.
+    public var needsHostChecks: Bool {
+        !isPartial
+            && steps.contains {
+                switch $0.action {
+                case .host(_, .install), .host(_, .makeDirectory), .host(_, .enable): true
+                default: false
+                }
+            }
+    }
+
+    /// The nodes to decommission, unless an earlier step adds capacity for their replicas.
+    public var checkableDecommission: [String]? {
+        for step in steps {
+            switch step.action {
+            case .cluster(.awaitDaemons), .cluster(.recommission): return nil
+            case .cluster(.decommission(let names)): return names
+            default: continue
+            }
+        }
+        return nil
+    }
+
+    public var newAdmin: String? {
+        for step in steps { if case .cluster(.createAdmin(let name)) = step.action { return name } }
+        return nil
+    }
+
+    /// Runs of steps. Within one, the steps of different hosts may run in parallel.
+    public var batches: [[ApplyStep]] {
+        var batches: [[ApplyStep]] = []
+        for step in steps {
+            if let last = batches.last?.last, last.stage == step.stage, last.localHost != nil,
+                step.localHost != nil
+            {
+                batches[batches.count - 1].append(step)
+            } else {
+                batches.append([step])
+            }
+        }
+        return batches
+    }
+}
+
+public struct ApplyRemark: Equatable, Sendable {
+    /// The raw values appear in JSON output.
+    public enum Code: String, Sendable {
+        case otherCluster, renamed, moved, addressChanged, diskRemoved, dataMissing, staleData
+        case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
+        case unmanaged, spareInUse, maintenance, dataKept, securityMode
+    }
+
+    public var code: Code
+    public var host: String?
+    public var text: String
+    /// Lines of a diff.
+    public var details: [String] = []
+
+    public init(_ code: Code, host: String? = nil, _ text: String) {
+        (self.code, self.host, self.text) = (code, host, text)
+    }
+}
+
+/// Every step can be repeated, and none deletes a data directory.
+public struct ApplyStep: Equatable, Sendable {
+    public enum Stage: String, Sendable {
+        case record, install, validate, configure, start, remove, restart, controllers, services
+        case cluster
+    }
+
+    public enum Action: Equatable, Sendable {
+        case host(String, HostAction)
+        case cluster(ClusterAction)
+    }
+
+    public var stage: Stage
+    public var action: Action
+
+    /// Nil unless the step involves one host only.
+    public var localHost: String? { if case .host(let name, _) = action { name } else { nil } }
+}
+
+/// Involves one host only.
+public enum HostAction: Equatable, Sendable {
+    case install([String], version: String)
+    case installSystemPackages([String])
+    case makeDirectory(String)
+    /// Runs `--check-config` on settings that are not installed yet.
+    case validate(Topology.Daemon, settings: String)
+    case setState(String, String?)
+    case write(DesiredFile, replacing: String?)
+    case writeSecret(DesiredSecret)
+    case removeFile(String)
+    case reloadSystemd
+    case enable(ManagedService)
+    /// `afresh`: ends a process that has outdated files or no certificate.
+    case start(ManagedService, afresh: Bool)
+    case reload(ManagedService)
+    /// Also disables it.
+    case stop(ManagedService)
+}
+
+/// Of a runtime setting. Nil is the default.
+public struct SettingChange: Equatable, Sendable {
+    public let name: String
+    public let old: String?
+    public let new: String?
+}
+
+public enum ClusterAction: Equatable, Sendable {
+    /// Stores the inventory, with the cluster's ID if that is known by then.
+    case record(Inventory, on: [String])
+    case generateRootSecret(on: String)
+    case copySecret(path: String, from: String, to: String)
+    case awaitControllers
+    case issueToken(Topology.Daemon, on: String)
+    case awaitDaemons([Topology.Daemon])
+    case rollingRestart([Topology.Daemon])
+    case addController(name: String, address: String)
+    case decommission([String])
+    /// Cancels an interrupted decommission.
+    case recommission(String)
+    case remove(DaemonRole, name: String)
+    case revoke(DaemonRole, name: String)
+    case setSpare(String, Bool)
+    case set([SettingChange])
+    case createAdmin(String)
+    case writeAuthority(path: String, on: String)
+    case backUp(to: String)
+}

@@ -1,0 +1,396 @@
+// Orders the steps of `kvctl cluster apply`. A plan depends only on what was observed, so after an
+// interruption the next plan holds the remaining steps.
+
+import KVBase
+
+public struct ApplyPlanner {
+    public static let rootSecretPath = HostPaths.credential("kvcontrollerd.security.seal")
+    /// The limit of the controllers' roster.
+    private static let controllersMax = 5
+    /// Credentials that all daemons of a role have in common.
+    private static let sharedCredentials = [
+        "backup", "backup.key", "data-backup.key", "admin.token", "auth.password",
+        "etcd.password.file",
+    ]
+
+    private typealias Placed = ApplySituation.Placed
+
+    private let situation: ApplySituation
+    private var hosts: [String: HostPlanner] = [:]
+    private var plan = ApplyPlan()
+    private var stage = ApplyStep.Stage.record
+    /// The inventory on each host after the steps so far.
+    private var recorded: [String: Inventory]
+    private var latest: Inventory
+
+    private var topology: Topology { situation.topology }
+    private var cluster: ClusterConfiguration { situation.cluster }
+
+    public static func plan(
+        _ topology: Topology, _ observed: ApplyObservation, _ options: ApplyOptions
+    ) -> ApplyPlan {
+        var planner = ApplyPlanner(ApplySituation(topology, observed, options))
+        guard planner.plan.refusals.isEmpty else { return planner.plan }
+        if planner.plan.isPartial { planner.reviveControllers() } else { planner.converge() }
+        return planner.plan
+    }
+
+    private init(_ situation: ApplySituation) {
+        self.situation = situation
+        recorded = situation.observed.inventories
+        latest = situation.inventory
+        for name in situation.observed.hosts.keys.sorted() {
+            hosts[name] = situation.facts(ofOwn: name).map(HostPlanner.init)
+        }
+        plan.refusals = ApplyGuards.refusals(in: situation)
+        plan.unreachable = situation.unreachable.map(\.name)
+        plan.createsCluster = situation.isBootstrap
+        plan.isPartial = situation.isSilent
+        plan.completesCreation =
+            !plan.isPartial && !situation.openingInventory.members.contains { $0.phase == .joined }
+    }
+
+    /// Adds before it removes, and removes dead members before it restarts live ones.
+    private mutating func converge() {
+        let new = situation.newControllers
+        let current = situation.daemons(.controller).filter { placed in
+            !new.contains { $0.daemon == placed.daemon }
+        }
+        let others = situation.daemons.filter { $0.daemon.role != .controller }
+        record(situation.openingInventory)
+        install()
+        validate(situation.daemons)
+        distributeSecrets()
+        configure(current, as: topology)
+        configure(others + new, as: situation.transitional)
+        startControllers(current)
+        join(others)
+        configureCluster()
+        updateServices()
+        retire(.router)
+        removeLostControllers()
+        removeNodes()
+        if situation.changesControllers {
+            if !new.isEmpty { loadChanges(of: others) }
+            changeControllers()
+            configure(others + new, as: topology)
+        }
+        retire(.controller)
+        loadChanges(of: situation.daemons)
+        finish()
+        plan.notes = ApplyNotes.notes(in: situation)
+    }
+
+    /// Controllers without data stay off: they could form a second cluster.
+    private mutating func reviveControllers() {
+        let stopped = situation.daemons(.controller).filter {
+            ($0.facts.hasData(of: $0.daemon) || $0.daemon.usesEtcd)
+                && !ManagedService($0.daemon).isActive(on: $0.facts)
+        }
+        validate(stopped)
+        configure(stopped, as: topology)
+        stage = .start
+        for placed in stopped { on(placed.host.name) { $0.start(ManagedService(placed.daemon)) } }
+        add(.awaitControllers)
+    }
+
+    // MARK: Hosts
+
+    private mutating func install() {
+        stage = .install
+        let observed = situation.observed
+        for host in situation.reachable {
+            let desired = topology.desired(host)
+            let packages = topology.packageNames(on: observed.hosts[host.name])
+            on(host.name) { $0.install(desired, packages: packages, of: observed.build) }
+        }
+        for placed in situation.daemons where placed.member?.phase != .joined {
+            if !cluster.contains(placed.daemon) { inheritCredentials(placed) }
+        }
+    }
+
+    /// A new daemon gets the credentials that were installed by hand for its peers.
+    private mutating func inheritCredentials(_ placed: Placed) {
+        let managed = topology.desired(placed.host).secrets.map(\.path)
+        for name in Self.sharedCredentials {
+            let path = HostPaths.credential("\(placed.daemon.role.program).\(name)")
+            guard placed.facts.files[path] == nil, !managed.contains(path),
+                let peer = situation.daemons(placed.daemon.role).first(where: {
+                    $0.facts.files[path] != nil && cluster.contains($0.daemon)
+                })
+            else { continue }
+            add(.copySecret(path: path, from: peer.host.name, to: placed.host.name))
+        }
+    }
+
+    private mutating func validate(_ daemons: [Placed]) {
+        stage = .validate
+        let digests = situation.observed.secretDigests
+        for placed in daemons {
+            let desired = topology.desired(placed.host)
+            on(placed.host.name) { $0.validate(placed.daemon, in: desired, secretDigests: digests) }
+        }
+    }
+
+    private mutating func distributeSecrets() {
+        stage = .configure
+        let controllers = situation.daemons(.controller).filter { !$0.daemon.usesExternalCA }
+        if situation.isBootstrap, topology.isSecure, let first = controllers.first {
+            let path = Self.rootSecretPath
+            let holder = controllers.first { $0.facts.files[path] != nil }
+            let source = (holder ?? first).host.name
+            if holder == nil { add(.generateRootSecret(on: source)) }
+            for other in controllers
+            where other.facts.files[path] == nil && other.host.name != source {
+                add(.copySecret(path: path, from: source, to: other.host.name))
+            }
+        }
+        for host in situation.reachable {
+            for secret in topology.desired(host).secrets {
+                let digest = situation.observed.secretDigests[secret.path]
+                on(host.name) {
+                    $0.write(secret, digest: digest, for: host.daemons.map(ManagedService.init))
+                }
+            }
+        }
+    }
+
+    private mutating func configure(_ daemons: [Placed], as topology: Topology) {
+        stage = .configure
+        for host in topology.hosts {
+            let services = daemons.filter { $0.host.name == host.name }.map {
+                ManagedService($0.daemon)
+            }
+            if services.isEmpty { continue }
+            on(host.name) { $0.configure(services, as: topology.desired(host)) }
+        }
+    }
+
+    /// Reloads or restarts the daemons whose files have changed.
+    private mutating func loadChanges(of daemons: [Placed]) {
+        stage = .restart
+        for placed in daemons { on(placed.host.name) { $0.reload(ManagedService(placed.daemon)) } }
+        // An unreachable host may be a failure domain that is down already.
+        guard plan.unreachable.isEmpty else { return }
+        let stale = daemons.filter {
+            hosts[$0.host.name]?.needsRestart(ManagedService($0.daemon)) == true
+        }
+        let isUnfinished =
+            daemons.count == situation.daemons.count
+            && RolloutPlan.hasUnfinishedWork(topology, situation.observed.hosts)
+        if !stale.isEmpty || isUnfinished { add(.rollingRestart(stale.map(\.daemon))) }
+        for placed in stale {
+            on(placed.host.name) { $0.assumeRestarted(ManagedService(placed.daemon)) }
+        }
+    }
+
+    /// Prometheus, HAProxy, and the target that starts everything at boot.
+    private mutating func updateServices() {
+        stage = .services
+        for host in situation.reachable {
+            guard let path = topology.desired(host).authorityPath else { continue }
+            let installed = situation.observed.hosts[host.name]?.files[path]?.text
+            if situation.isBootstrap || cluster.authority != nil && installed != cluster.authority {
+                add(.writeAuthority(path: path, on: host.name))
+            }
+        }
+        for name in hosts.keys.sorted() {
+            let host = topology.host(named: name)
+            let desired = host.map(topology.desired) ?? DesiredHost()
+            let ofDaemons = (host?.daemons ?? []).flatMap { ManagedService($0).units }
+            let services = desired.units.filter { !ofDaemons.contains($0) }.map(ManagedService.init)
+            on(name) { planner in
+                for unit in ManagedService.optionalUnits where !desired.units.contains(unit) {
+                    planner.stop(ManagedService(unit: unit))
+                }
+                planner.configure(services, as: desired)
+                for service in services {
+                    planner.start(service, interrupts: planner.needsRestart(service))
+                    planner.reload(service)
+                }
+            }
+        }
+    }
+
+    // MARK: Membership
+
+    private mutating func startControllers(_ controllers: [Placed]) {
+        stage = .start
+        let isBootstrap = situation.isBootstrap
+        for placed in controllers {
+            let service = ManagedService(placed.daemon)
+            // An interrupted bootstrap has no quorum to protect, and may be waiting for other peers.
+            on(placed.host.name) { $0.start(service, interrupts: isBootstrap) }
+        }
+        if isBootstrap {
+            add(.awaitControllers)
+            // The cluster's ID must be stored before any node depends on it.
+            latest.serial += 1
+            record(latest)
+            stage = .start
+        }
+        awaitConnection(of: controllers)
+    }
+
+    private mutating func join(_ daemons: [Placed]) {
+        let wanted = daemons.filter { !situation.isStoppedForMaintenance($0) }
+        enrollAndStart(wanted)
+        awaitConnection(of: wanted)
+        for placed in wanted where placed.daemon.role == .node {
+            guard let node = cluster.node(placed.daemon.name), let member = placed.member,
+                !situation.hasLostData(placed)
+            else { continue }
+            let isSpare = placed.daemon.isSpare
+            if member.phase == .leaving { add(.recommission(node.name)) }
+            let wasSpare = member.isSpare && !(member.phase == .leaving && node.replicas == 0)
+            if isSpare != wasSpare, isSpare != node.isSpare { add(.setSpare(node.name, isSpare)) }
+        }
+    }
+
+    private mutating func enrollAndStart(_ daemons: [Placed]) {
+        for placed in daemons where situation.needsToken(placed) {
+            add(.issueToken(placed.daemon, on: placed.host.name))
+        }
+        for placed in daemons {
+            let service = ManagedService(placed.daemon)
+            // Its old settings may be what keeps it out, and a rolling restart would wait for it.
+            let isStuck =
+                !cluster.isConnected(placed.daemon) && placed.member?.phase != .joined
+                && hosts[placed.host.name]?.needsRestart(service) == true
+            let interrupts = situation.needsToken(placed) || isStuck
+            on(placed.host.name) { $0.start(service, interrupts: interrupts) }
+        }
+    }
+
+    private mutating func awaitConnection(of daemons: [Placed]) {
+        let absent = daemons.filter {
+            !cluster.isConnected($0.daemon) || !ManagedService($0.daemon).isActive(on: $0.facts)
+        }
+        if !absent.isEmpty { add(.awaitDaemons(absent.map(\.daemon))) }
+    }
+
+    private mutating func removeLostControllers() {
+        stage = .remove
+        for controller in situation.leavingControllers where !controller.isReachable {
+            removeController(controller.name)
+        }
+        let wiped = situation.newControllers.filter(situation.hasLostData)
+        for placed in wiped { removeController(placed.daemon.name) }
+        var next = latest
+        for placed in wiped { next.put(.init(placed.daemon, on: placed.host, .joining)) }
+        record(next)
+    }
+
+    private mutating func changeControllers() {
+        stage = .controllers
+        var leaving = situation.leavingControllers.filter(\.isReachable).map(\.name)[...]
+        let new = situation.newControllers
+        var count = situation.daemons(.controller).count - new.count + leaving.count
+        enrollAndStart(new)
+        for placed in new {
+            if count >= Self.controllersMax, let name = leaving.popFirst() {
+                removeController(name)
+                count -= 1
+            }
+            let address = placed.host.address(of: placed.daemon).description
+            if !placed.daemon.usesEtcd {
+                add(.addController(name: placed.daemon.name, address: address))
+            }
+            count += 1
+        }
+        if !new.isEmpty { add(.awaitDaemons(new.map(\.daemon))) }
+        for name in leaving { removeController(name) }
+    }
+
+    /// With etcd, a controller leaves by stopping.
+    private mutating func removeController(_ name: String) {
+        guard !situation.daemons.contains(where: \.daemon.usesEtcd) else { return }
+        add(.remove(.controller, name: name))
+    }
+
+    private mutating func removeNodes() {
+        stage = .remove
+        let names = situation.leavingNodes
+        if !names.isEmpty { add(.decommission(names)) }
+        for member in situation.leaving where member.role == .node {
+            on(member.host) { $0.stop(ManagedService(member.daemon)) }
+        }
+        for name in names { add(.remove(.node, name: name)) }
+    }
+
+    /// Stops the removed controllers or routers, and revokes their certificates.
+    private mutating func retire(_ role: DaemonRole) {
+        stage = .remove
+        for member in situation.leaving where member.role == role {
+            on(member.host) { $0.stop(ManagedService(member.daemon)) }
+            if cluster.requiresAuthentication { add(.revoke(role, name: member.name)) }
+            if role == .router { add(.remove(.router, name: member.name)) }
+        }
+    }
+
+    // MARK: The cluster
+
+    private mutating func configureCluster() {
+        stage = .cluster
+        var wanted = topology.clusterSettings
+        if plan.completesCreation, situation.observed.build.formatVersion ?? .first >= .sixth {
+            wanted["cluster.name"] = wanted["cluster.name"] ?? topology.name
+        }
+        let changes = Set(situation.inventory.settings + wanted.keys).sorted()
+            .map { SettingChange(name: $0, old: cluster.settings[$0], new: wanted[$0]) }
+            .filter { change in
+                guard let old = change.old, let new = change.new else {
+                    return change.old != change.new
+                }
+                return !SettingsCatalog.isSameRuntimeValue(change.name, old, new)
+            }
+        if !changes.isEmpty { add(.set(changes)) }
+        let admin = situation.options.admin
+        if cluster.requiresAuthentication, !cluster.hasAdmin, !cluster.users.contains(admin) {
+            add(.createAdmin(admin))
+        }
+    }
+
+    private mutating func finish() {
+        stage = .remove
+        for name in hosts.keys.sorted() {
+            let host = topology.host(named: name)
+            let desired = host.map(topology.desired) ?? DesiredHost()
+            on(name) { $0.removeFiles(notIn: desired) }
+            guard host == nil else { continue }
+            plan.steps.append(
+                .init(stage: stage, action: .host(name, .setState(Inventory.stateKey, nil))))
+        }
+        let closing = situation.closingInventory
+        if let destination = closing.backup, destination != latest.backup {
+            stage = .cluster
+            add(.backUp(to: destination))
+        }
+        record(closing)
+    }
+
+    private mutating func record(_ inventory: Inventory) {
+        stage = .record
+        var next = inventory
+        next.serial = latest.serial
+        if next != latest { next.serial += 1 }
+        latest = next
+        let outdated = situation.reachable.map(\.name).filter { recorded[$0] != next }
+        for name in outdated { recorded[name] = next }
+        if !outdated.isEmpty { add(.record(next, on: outdated)) }
+    }
+
+    private mutating func add(_ action: ClusterAction) {
+        plan.steps.append(ApplyStep(stage: stage, action: .cluster(action)))
+    }
+
+    /// Does nothing for an unreachable host.
+    private mutating func on(_ name: String, _ body: (inout HostPlanner) -> Void) {
+        guard var host = hosts[name] else { return }
+        body(&host)
+        for action in host.takeActions() {
+            plan.steps.append(ApplyStep(stage: stage, action: .host(name, action)))
+        }
+        hosts[name] = host
+    }
+}

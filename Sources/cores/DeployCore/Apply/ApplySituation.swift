@@ -1,0 +1,179 @@
+// How the topology, the inventory, the hosts and the cluster relate. The guards and the planner
+// share these definitions.
+
+import KVBase
+
+struct ApplySituation {
+    /// A daemon of the file, on a reachable host.
+    struct Placed {
+        let host: Topology.Host
+        let daemon: Topology.Daemon
+        let facts: HostFacts
+        let member: Inventory.Member?
+    }
+
+    let topology: Topology
+    let observed: ApplyObservation
+    let options: ApplyOptions
+    let inventory: Inventory
+    let daemons: [Placed]
+
+    init(_ topology: Topology, _ observed: ApplyObservation, _ options: ApplyOptions) {
+        let inventory = Inventory(
+            of: topology.name, clusterID: observed.cluster?.id, among: observed.inventories)
+        (self.topology, self.observed, self.options) = (topology, observed, options)
+        self.inventory = inventory
+        daemons = topology.hosts.flatMap { host -> [Placed] in
+            guard let facts = observed.hosts[host.name] else { return [] }
+            return host.daemons.map {
+                Placed(host: host, daemon: $0, facts: facts, member: inventory.member($0))
+            }
+        }
+    }
+
+    /// Empty while no controller answers.
+    var cluster: ClusterConfiguration {
+        observed.cluster ?? .init(id: "", requiresAuthentication: topology.isSecure)
+    }
+
+    func daemons(_ role: DaemonRole) -> [Placed] { daemons.filter { $0.daemon.role == role } }
+
+    var reachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] != nil } }
+    var unreachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] == nil } }
+
+    /// No cluster exists yet, though an earlier run may have begun to start its controllers.
+    var isBootstrap: Bool {
+        observed.cluster == nil && inventory.clusterID == nil
+            && !daemons.contains { $0.member == nil && $0.facts.hasData(of: $0.daemon) }
+    }
+
+    /// A cluster exists, but has no active controller.
+    var isSilent: Bool { observed.cluster == nil && !isBootstrap }
+
+    var leaving: [Inventory.Member] { inventory.members(removedFrom: topology) }
+
+    /// Nil if it is unreachable, or if another machine now answers for a removed host.
+    func facts(ofOwn host: String) -> HostFacts? {
+        let isOwn =
+            topology.host(named: host) != nil
+            || observed.inventories[host]?.isOfSameCluster(as: inventory) == true
+        return isOwn ? observed.hosts[host] : nil
+    }
+
+    /// The cluster counts on data that the host does not have.
+    func hasLostData(_ placed: Placed) -> Bool {
+        let (daemon, facts) = (placed.daemon, placed.facts)
+        guard daemon.role != .router, !daemon.usesEtcd, cluster.contains(daemon) else {
+            return false
+        }
+        // The hosts are observed before the cluster, and it may have joined in between.
+        if ManagedService(daemon).isStarted(on: facts), cluster.isConnected(daemon) { return false }
+        if daemon.role == .controller {
+            return placed.member?.phase != .joining && !facts.hasData(of: daemon)
+        }
+        // A node that was started on empty directories has files, but no certificate.
+        return !facts.hasData(of: daemon)
+            || cluster.requiresAuthentication && !facts.hasCertificate(of: daemon)
+    }
+
+    /// A member with a certificate gets no token: an operator may have revoked it on purpose.
+    func needsToken(_ placed: Placed) -> Bool {
+        let daemon = placed.daemon
+        guard cluster.requiresAuthentication, !daemon.usesExternalCA else { return false }
+        if cluster.isConnected(daemon), ManagedService(daemon).isStarted(on: placed.facts) {
+            return false
+        }
+        return !placed.facts.hasCertificate(of: daemon)
+            || placed.member?.phase != .joined && !cluster.contains(daemon)
+    }
+
+    /// An operator stopped it. A node that an interrupted restart left behind has a marker.
+    func isStoppedForMaintenance(_ placed: Placed) -> Bool {
+        let service = ManagedService(placed.daemon)
+        return placed.daemon.role == .node
+            && cluster.node(placed.daemon.name)?.isInMaintenance == true
+            && placed.facts.units[service.unit]?.activeState == "inactive"
+            && placed.facts.state[service.restartMarker] == nil && !hasLostData(placed)
+    }
+
+    /// The controllers to add to a running cluster.
+    var newControllers: [Placed] {
+        guard observed.cluster != nil else { return [] }
+        return daemons(.controller).filter {
+            // With etcd, the cluster lists only the controllers that run.
+            $0.daemon.usesEtcd && $0.member?.phase == .joined
+                ? false : !cluster.contains($0.daemon) || hasLostData($0)
+        }
+    }
+
+    var leavingControllers: [ClusterConfiguration.Controller] {
+        leaving.filter { $0.role == .controller }.compactMap { cluster.controller($0.name) }
+    }
+
+    var changesControllers: Bool { !newControllers.isEmpty || !leavingControllers.isEmpty }
+
+    /// The nodes to empty and remove, by the names that they will have at that point.
+    var leavingNodes: [String] {
+        var names: [String] = []
+        for member in leaving where member.role == .node {
+            names += cluster.predecessors(of: member.name).map(\.name)
+            if cluster.node(member.name) != nil { names.append(member.name) }
+        }
+        for placed in daemons(.node) where options.rejoining.contains(placed.host.name) {
+            names += cluster.predecessors(of: placed.daemon.name).map(\.name)
+            if hasLostData(placed), let old = cluster.node(placed.daemon.name) {
+                names.append("\(old.name)~\(old.id)")
+            }
+        }
+        return names
+    }
+
+    /// The topology while the controllers change. Any of them can become active, so the daemons must
+    /// know both the new ones and those that have yet to leave.
+    var transitional: Topology {
+        let old = leavingControllers.filter(\.isReachable).map(\.address)
+        guard !old.isEmpty else { return topology }
+        let all = (topology.controllerAddresses.map(\.description) + old).joined(separator: ",")
+        var result = topology
+        for host in result.hosts.indices {
+            for daemon in result.hosts[host].daemons.indices {
+                result.hosts[host].daemons[daemon].settings["controllers"] = all
+            }
+        }
+        return result
+    }
+
+    /// What to store before the first change: it covers both the old file and the new one.
+    var openingInventory: Inventory {
+        var next = inventory
+        next.clusterID = observed.cluster?.id ?? inventory.clusterID
+        next.settings = Set(inventory.settings + topology.clusterSettings.keys).sorted()
+        for host in reachable { next.put(host) }
+        for var member in leaving {
+            member.phase = .leaving
+            next.put(member)
+        }
+        for placed in daemons {
+            let isInCluster = cluster.contains(placed.daemon)
+            let isAdded = newControllers.contains { $0.daemon == placed.daemon }
+            if !isInCluster, placed.member?.phase != .joined || isAdded {
+                next.put(.init(placed.daemon, on: placed.host, .joining))
+            } else if placed.member == nil {
+                next.put(.init(placed.daemon, on: placed.host, .joined))
+            }
+        }
+        return next
+    }
+
+    /// What to store after the last change.
+    var closingInventory: Inventory {
+        var next = openingInventory
+        let gone = next.members(removedFrom: topology)
+        next.members.removeAll(where: gone.contains)
+        next.hosts.removeAll { topology.host(named: $0.name) == nil }
+        for placed in daemons { next.put(.init(placed.daemon, on: placed.host, .joined)) }
+        next.settings = topology.clusterSettings.keys.sorted()
+        if unreachable.isEmpty { next.backup = topology.backup?.destination }
+        return next
+    }
+}

@@ -1,0 +1,126 @@
+// What `apply` manages. Every host stores a copy, so that a later run can tell what was removed
+// from the topology file, and reach it.
+
+import KVBase
+
+public struct Inventory: Equatable, Codable, Sendable {
+    /// The key in a host's stored state.
+    public static let stateKey = "inventory"
+
+    public struct Host: Equatable, Codable, Sendable {
+        public var name: String
+        public var address: String
+        public var ssh: String
+    }
+
+    public struct Member: Equatable, Codable, Sendable {
+        public enum Phase: String, Codable, Sendable {
+            /// Its directories were empty when it was added, so what they hold now is this cluster's.
+            case joining
+            /// It has been in the cluster, so empty directories mean that data is missing.
+            case joined
+            case leaving
+        }
+
+        public var host: String
+        public var role: DaemonRole
+        public var name: String
+        public var disks: [String]
+        /// Of its main port.
+        public var address: String
+        /// As in the last applied file. The controller may have used the spare since.
+        public var isSpare: Bool
+        public var phase: Phase
+
+        init(_ daemon: Topology.Daemon, on host: Topology.Host, _ phase: Phase) {
+            self.host = host.name
+            address = host.address(of: daemon).description
+            self.phase = phase
+            (role, name, disks, isSpare) = (daemon.role, daemon.name, daemon.disks, daemon.isSpare)
+        }
+
+        public var daemon: Topology.Daemon { .init(role: role, name: name, disks: disks) }
+    }
+
+    /// Of two copies, the one with the higher serial is current.
+    public var serial = 0
+    public var name: String
+    /// Nil until the controllers have answered for the first time.
+    public var clusterID: String?
+    public var hosts: [Host] = []
+    public var members: [Member] = []
+    /// The runtime settings to reset when they disappear from the file.
+    public var settings: [String] = []
+    /// The destination to which a backup has succeeded.
+    public var backup: String?
+
+    init(name: String) { self.name = name }
+
+    func member(_ daemon: Topology.Daemon) -> Member? {
+        members.first { $0.role == daemon.role && $0.name == daemon.name }
+    }
+
+    mutating func put(_ member: Member) {
+        members.removeAll { $0.role == member.role && $0.name == member.name }
+        members.append(member)
+        members.sort { ($0.role.rawValue, $0.name) < ($1.role.rawValue, $1.name) }
+    }
+
+    mutating func put(_ host: Topology.Host) {
+        hosts.removeAll { $0.name == host.name }
+        hosts.append(Host(name: host.name, address: host.address, ssh: host.ssh))
+        hosts.sort { $0.name < $1.name }
+    }
+
+    func isOfSameCluster(as other: Inventory) -> Bool {
+        name == other.name
+            && (clusterID == nil || other.clusterID == nil || clusterID == other.clusterID)
+    }
+
+    /// The current one among the hosts' `copies`, or an empty one.
+    public init(of name: String, clusterID: String? = nil, among copies: [String: Inventory]) {
+        self.init(name: name)
+        self.clusterID = clusterID
+        self =
+            copies.sorted { $0.key < $1.key }.map(\.value).filter(isOfSameCluster).max {
+                $0.serial < $1.serial
+            } ?? self
+    }
+
+    /// A refusal for each host of the file that belongs to another cluster.
+    public func foreignHosts(in topology: Topology, copies: [String: Inventory]) -> [ApplyRemark] {
+        topology.hosts.compactMap { host in
+            guard let copy = copies[host.name], !isOfSameCluster(as: copy) else { return nil }
+            return ApplyRemark(
+                .otherCluster, host: host.name,
+                copy.name == name
+                    ? "it belongs to another cluster named \(name), with the ID "
+                        + "\(copy.clusterID ?? "-"); remove it from that cluster first"
+                    : "it belongs to the cluster \(copy.name), not \(name); a cluster cannot be "
+                        + "renamed, but the runtime setting cluster.name changes its displayed name"
+            )
+        }
+    }
+
+    func members(removedFrom topology: Topology) -> [Member] {
+        members.filter { member in
+            !topology.daemons(member.role).contains { $0.daemon.name == member.name }
+        }
+    }
+
+    /// The active controller may be one that the file no longer lists, or lists at another address.
+    public var controllerAddresses: [String] {
+        members.filter { $0.role == .controller }.map(\.address)
+    }
+
+    /// Without those that the file lists under another name: they are not to be locked twice.
+    public func hosts(removedFrom topology: Topology) -> [Host] {
+        hosts.filter { topology.host(named: $0.name) == nil && successor(of: $0, topology) == nil }
+    }
+
+    func successor(of host: Host, _ topology: Topology) -> Topology.Host? {
+        topology.hosts.first { $0.address == host.address || $0.ssh == host.ssh }
+    }
+}
+
+extension DaemonRole: Codable {}

@@ -1,0 +1,36 @@
+// The systemd units that start and stop together, and the markers of what they still have to load.
+
+public struct ManagedService: Equatable, Sendable {
+    static let optionalUnits = [Topology.Prometheus.unit, Topology.HAProxy.unit]
+
+    /// Set while systemd has yet to read a changed unit file.
+    static let systemdMarker = "reload.systemd"
+
+    public let unit: String
+    /// In starting order.
+    public let units: [String]
+    /// Keys in the host's stored state. They are set before a file changes, and cleared once the
+    /// service has loaded it.
+    var restartMarker: String { PendingAction.restart.stateKey(unit) }
+    var reloadMarker: String { PendingAction.reload.stateKey(unit) }
+
+    init(_ daemon: Topology.Daemon) {
+        unit = daemon.unit
+        units = daemon.role == .router ? [RouterSocket.unit, unit] : [unit]
+    }
+
+    init(unit: String) { (self.unit, units) = (unit, [unit]) }
+
+    /// Also true while it starts or stops: it may have read its files already.
+    func isStarted(on host: HostFacts) -> Bool {
+        units.contains {
+            !["inactive", "failed"].contains(host.units[$0]?.activeState ?? "inactive")
+        }
+    }
+
+    func isActive(on host: HostFacts) -> Bool { host.units[unit]?.isActive == true }
+
+    func isEnabled(on host: HostFacts) -> Bool {
+        units.allSatisfy { host.units[$0]?.isEnabled == true }
+    }
+}

@@ -1,0 +1,146 @@
+// The output of `kvctl cluster apply`.
+
+import AdminAPI
+import DeployCore
+import KVBase
+
+/// With `-o json`, the text goes to standard error, and one document follows at the end.
+struct ApplyReport {
+    var hasStarted = false
+    /// Set if the operator still has to log in.
+    var loginCommand: String?
+    private let topology: Topology
+    private let wantsJSON: Bool
+    private let palette: Palette
+    private var steps: [ApplyStep.Description] = []
+    private var fields: [String: JSONValue] = [
+        "refusals": [], "notes": [], "checks": [], "complete": false, "verdict": .null,
+        "context": .null,
+    ]
+
+    init(_ invocation: Invocation, _ topology: Topology) {
+        (self.topology, wantsJSON, palette) = (topology, invocation.wantsJSON, Palette(invocation))
+    }
+
+    mutating func show(_ plan: ApplyPlan) {
+        steps += plan.steps.compactMap(\.description)
+        fields["refusals"] = .array(plan.refusals.map(Self.json))
+        fields["notes"] = .array(plan.notes.map(Self.json))
+        for line in plan.refusals.flatMap({ lines($0, palette.bad("refused")) }) {
+            Terminal.say(line)
+        }
+        guard plan.refusals.isEmpty else { return }
+        let rows = plan.rows
+        if rows.isEmpty {
+            write(["no changes"])
+        } else {
+            let goal =
+                plan.createsCluster
+                ? "create" : plan.isPartial ? "start the controllers of" : "change"
+            write([palette.strong("plan: \(goal) the cluster \(topology.name)")])
+        }
+        var heading: [String]?
+        for row in rows {
+            if row.hosts != heading {
+                write([
+                    "  " + (row.hosts.isEmpty ? "cluster" : row.hosts.joined(separator: ", ")) + ":"
+                ])
+            }
+            heading = row.hosts
+            write(["    " + row.text] + row.details.map { "      " + paint($0) })
+        }
+        if plan.isPartial { write(["no controller is active; the rest is planned once one is"]) }
+        write(plan.notes.flatMap { lines($0, palette.warning("note")) })
+    }
+
+    mutating func show(_ checks: CheckReport) {
+        fields["checks"] = CheckOutput.json(checks)
+        write(CheckOutput.lines(checks, palette))
+    }
+
+    mutating func finish(_ plan: ApplyPlan, _ cluster: ClusterFacts, context: String?) {
+        fields["complete"] = .bool(plan.unreachable.isEmpty)
+        fields["verdict"] = .string(cluster.verdict)
+        fields["context"] = context.map(JSONValue.string) ?? .null
+        let counts = [
+            Quantity.of(cluster.controllers.count, "controller"),
+            Quantity.of(cluster.nodes.count, "node"),
+            Quantity.of(cluster.routers.count, "router"),
+        ]
+        write([
+            "\(topology.name) is \(palette.state(cluster.verdict)): \(counts.joined(separator: ", "))"
+        ])
+        write(cluster.findings.map { "  " + $0 })
+        if plan.completesCreation { write(endpoints() + nextSteps()) }
+        if let loginCommand { write(["to log in: \(loginCommand)"]) }
+    }
+
+    func printDocument() {
+        guard wantsJSON else { return }
+        var document = fields
+        document["name"] = .string(topology.name)
+        document["changed"] = .bool(hasStarted && !steps.isEmpty)
+        document["steps"] = .array(
+            steps.map { Self.json("action", $0.action, $0.host, $0.text, $0.details) })
+        Terminal.data(JSONValue.object(document).encoded(pretty: true))
+    }
+
+    private func endpoints() -> [String] {
+        func address(_ host: String, _ port: UInt16) -> SocketAddress {
+            SocketAddress(host: topology.host(named: host)?.address ?? host, port: port)
+        }
+        let clients =
+            topology.haproxy.map { [address($0.host, $0.port)] }
+            ?? topology.daemons(.router).map { $0.address(of: $1) }
+        var lines = ["  clients     " + clients.map(\.description).joined(separator: ", ")]
+        if let (host, daemon) = topology.daemons(.controller).first {
+            let scheme =
+                topology.settings(of: daemon, on: host)["admin.tls"] == "true" ? "https" : "http"
+            lines.append("  console     \(scheme)://\(host.address(of: daemon, .admin))/console")
+        }
+        return lines
+            + (topology.prometheus.map { ["  Prometheus  http://\(address($0.host, $0.port))"] }
+                ?? [])
+    }
+
+    private func nextSteps() -> [String] {
+        var lines: [String] = []
+        if topology.isSecure, let host = topology.controllerHosts.first {
+            lines += [
+                "clients and browsers need the CA certificate: kvctl certs authority > rangekeeper.pem",
+                "keep a safe copy of the CA root secret, which no backup contains: \(ApplyPlanner.rootSecretPath) on \(host.name)",
+            ]
+        }
+        if topology.backup?.key != nil {
+            lines.append("keep the backup key off-site: backups are unreadable without it")
+        }
+        return lines
+    }
+
+    private func write(_ lines: [String]) {
+        for line in lines { if wantsJSON { Terminal.say(line) } else { Terminal.data(line) } }
+    }
+
+    private func lines(_ remark: ApplyRemark, _ label: String) -> [String] {
+        ["\(label): " + (remark.host.map { "\($0): " } ?? "") + remark.text]
+            + remark.details.map { "  " + paint($0) }
+    }
+
+    private func paint(_ line: String) -> String {
+        line.first == "+" ? palette.good(line) : palette.bad(line)
+    }
+
+    private static func json(_ remark: ApplyRemark) -> JSONValue {
+        json("code", remark.code.rawValue, remark.host, remark.text, remark.details)
+    }
+
+    private static func json(
+        _ key: String, _ kind: String, _ host: String?, _ text: String, _ details: [String]
+    ) -> JSONValue {
+        .object([
+            key: .string(kind), "host": host.map(JSONValue.string) ?? .null,
+            "message": .string(text),
+            "diff": .array(details.map(JSONValue.string)),
+        ])
+    }
+}

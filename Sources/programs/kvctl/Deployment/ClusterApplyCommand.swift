@@ -1,0 +1,176 @@
+// `kvctl cluster apply`.
+
+import AdminAPI
+import DeployCore
+import Deployment
+import Glibc
+import KVBase
+import OperatorClient
+import SecurityCore
+
+extension Command {
+    static let clusterApply = Command(
+        path: ["cluster", "apply"],
+        summary: "create or change a cluster over SSH to match a topology file",
+        details: """
+            Shows a plan and asks for confirmation; without a terminal, --yes is required. A new cluster
+            gets mTLS and an admin user, and you are logged in. Added hosts join, removed hosts are
+            decommissioned, and changed settings cause a reload or a rolling restart. Data directories
+            are never deleted. If it is interrupted, run it again. FILE defaults to cluster.yaml.
+            """,
+        positionals: [DeploymentFlags.file],
+        flags: [
+            DeploymentFlags.dryRun, DeploymentFlags.yes, PasswordInput.flag,
+            .toggle("overwrite", "replace files that were edited on the hosts"),
+            .option("rejoin", "HOST", "rebuild a host that has lost its data; may be repeated"),
+            .toggle("allow-downtime", "restart daemons even if the cluster cannot spare them"),
+            .toggle("skip-checks", "continue although kvctl cluster check would fail"),
+        ] + DeploymentFlags.ssh,
+        examples: [
+            "cluster apply", "cluster apply shop.yaml --dry-run",
+            "cluster apply --yes --password-file admin-password",
+        ],
+        run: { (invocation) throws(Failure) in try ApplyCommand(invocation).run() })
+}
+
+private final class ApplyCommand {
+    private let invocation: Invocation
+    private let topology: Topology
+    private let admin: String
+    private let request: ClusterApply.Request
+    private var password: Bytes?
+    private var report: ApplyReport
+
+    init(_ invocation: Invocation) throws(Failure) {
+        let topology = try Topology(invocation)
+        let login = getpwuid(getuid()).map { String(cString: $0.pointee.pw_name) } ?? ""
+        var options = ApplyOptions(
+            admin: topology.admin ?? (Identity.isValidName(login) ? login : "admin"))
+        options.overwritesEdits = invocation.has("overwrite")
+        options.allowsDowntime = invocation.has("allow-downtime")
+        options.rejoining = invocation.strings("rejoin")
+        if let unknown = options.rejoining.first(where: { topology.host(named: $0) == nil }) {
+            throw invocation.usage(
+                "--rejoin: there is no host \(unknown) in \(invocation.topologyPath)")
+        }
+        (self.invocation, self.topology, admin) = (invocation, topology, options.admin)
+        request = try deploying { () throws(DeployError) in try .init(topology, options) }
+        report = ApplyReport(invocation, topology)
+        if invocation.has("password-file") {
+            password = try PasswordInput.read(invocation, of: admin, isNew: false)
+        }
+    }
+
+    func run() throws(Failure) -> ExitCode {
+        let fleet = try Fleet(invocation, topology.sshTargets)
+        defer { fleet.close() }
+        try deploying { () throws(DeployError) in
+            try fleet.lock(command: "apply", controllers: topology.controllerHosts.map(\.name))
+        }
+        defer { report.printDocument() }
+        var apply = try planAndRun(fleet)
+        if !invocation.has("dry-run") {
+            if apply.plan.isPartial { apply = try planAndRun(fleet) }
+            guard !apply.plan.isPartial else {
+                throw Failure(
+                    .unhealthy, "the controllers answer only intermittently; run the command again")
+            }
+            let cluster = try deploying { () throws(DeployError) in try apply.settle() }
+            report.finish(apply.plan, cluster, context: logIn(apply))
+        }
+        guard apply.plan.unreachable.isEmpty else {
+            throw Failure(
+                .unreachable,
+                "skipped \(apply.plan.unreachable.joined(separator: ", ")); run the command again when "
+                    + "all hosts are reachable, or remove lost hosts from the file")
+        }
+        return .ok
+    }
+
+    private func planAndRun(_ fleet: Fleet) throws(Failure) -> ClusterApply {
+        let apply = try deploying { () throws(DeployError) in try ClusterApply(request, fleet) }
+        let plan = apply.plan
+        for (_, failure) in fleet.failures.sorted(by: { $0.key < $1.key }) {
+            Terminal.say(failure.description)
+        }
+        report.show(plan)
+        guard plan.refusals.isEmpty else {
+            let isUnreachable = plan.refusals.allSatisfy { $0.code == .unreachable }
+            throw Failure(isUnreachable ? .unreachable : .refused, "the file was not applied")
+        }
+        if !invocation.has("skip-checks"), let checks = try deploying(apply.check) {
+            report.show(checks)
+            guard checks.blockers.isEmpty else {
+                throw Failure(
+                    .refused, "the hosts are not ready; fix the failures, or pass --skip-checks")
+            }
+        }
+        guard !invocation.has("dry-run"), !plan.steps.isEmpty else { return apply }
+        if !invocation.has("yes"), plan.changesAnything {
+            let removed = plan.removals.joined(separator: ", ")
+            try Command.confirm(
+                removed.isEmpty
+                    ? "the plan will be applied to \(topology.name)"
+                    : "\(removed) will be removed from \(topology.name)",
+                word: removed.isEmpty ? "yes" : "remove")
+        }
+        if password == nil, let name = plan.newAdmin {
+            password = try PasswordInput.read(invocation, of: "the new user \(name)", isNew: true)
+        }
+        report.hasStarted = true
+        do throws(DeployError) {
+            try apply.run(adminPassword: password)
+        } catch {
+            throw Failure(
+                Failure(error).code,
+                "\(error)\nthe plan is incomplete; fix the cause, and run the command again")
+        }
+        return apply
+    }
+
+    /// Returns the context's name. A failure is only reported: behind a jump host, the controllers
+    /// may be out of reach.
+    private func logIn(_ apply: ClusterApply) -> String? {
+        let addresses = topology.controllerAddresses.map(\.description)
+        do throws(Failure) {
+            var contexts = try Contexts.read()
+            let label =
+                invocation.string("context")
+                ?? contexts.name(sharingOneOf: addresses, else: topology.name)
+            let isSecure = apply.cluster?.requiresAuthentication ?? topology.isSecure
+            let saved = contexts.contexts[label]
+            if saved != nil || !isSecure, saved?.controllers != addresses {
+                contexts.contexts[label] = .init(controllers: addresses, identity: saved?.identity)
+                if saved == nil { contexts.current = label }
+                try contexts.write()
+            }
+            guard isSecure, saved == nil || password != nil else { return label }
+            let fingerprint = try deploying(apply.fingerprint)
+            guard let fingerprint, let digest = try? HexText.decode(fingerprint) else { return nil }
+            let isKnown = apply.plan.newAdmin != nil || apply.cluster?.users.contains(admin) == true
+            report.loginCommand =
+                Shell.kvctl("login", isKnown ? admin : "USER")
+                + " --controllers \(addresses.joined(separator: ",")) --fingerprint \(fingerprint)"
+            guard isKnown, let password else { return nil }
+            _ = try Command.logIn(admin, at: addresses, context: label, invocation) { _ in
+                (.fingerprint(digest), password)
+            }
+            report.loginCommand = nil
+            Terminal.say("logged in as \(admin), context \(label)")
+            return label
+        } catch {
+            Terminal.say("warning: cannot log in: \(error.message)")
+            return nil
+        }
+    }
+}
+
+extension Contexts {
+    /// The context of the cluster with these controllers, or else a name that no other cluster has.
+    fileprivate func name(sharingOneOf addresses: [String], else preferred: String) -> String {
+        let known = contexts.filter { $0.value.controllers.contains(where: addresses.contains) }
+            .keys.sorted()
+        return known.first { $0 == preferred } ?? known.first { $0 == current } ?? known.first
+            ?? (contexts[preferred] == nil ? preferred : addresses[0])
+    }
+}

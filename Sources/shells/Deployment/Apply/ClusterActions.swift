@@ -1,0 +1,134 @@
+// Performs the steps of a plan that involve the cluster or several hosts.
+
+import AdminAPI
+import Cryptography
+import DeployCore
+import KVBase
+
+struct ClusterActions {
+    private static let joinTime = Nanoseconds.seconds(120)
+    private static let firstBackupTime = Nanoseconds.seconds(120)
+    private static let rootSecretBytes = 32
+
+    private let topology: Topology
+    private let fleet: Fleet
+    private let calls: ClusterCalls
+    private let membership: Membership
+    private let options: ApplyOptions
+    private let adminPassword: Bytes?
+    private var clusterID: String?
+
+    init(_ survey: ApplySurvey, _ fleet: Fleet, _ options: ApplyOptions, adminPassword: Bytes?) {
+        (topology, calls) = (survey.topology, survey.calls)
+        (self.fleet, self.options, self.adminPassword) = (fleet, options, adminPassword)
+        membership = Membership(survey.calls, fleet.progress)
+    }
+
+    mutating func run(_ action: ClusterAction) throws(DeployError) {
+        switch action {
+        case .record(var inventory, let hosts):
+            inventory.clusterID = inventory.clusterID ?? clusterID
+            let text = inventory.stored
+            try fleet.all(hosts) { (session) throws(DeployError) in
+                try session.setState(Inventory.stateKey, text)
+            }
+        case .generateRootSecret(let host):
+            let secret = HexText.encode(SecureRandom.bytes(Self.rootSecretBytes)) + "\n"
+            try fleet.session(host).writeSecret(ApplyPlanner.rootSecretPath, Bytes(secret.utf8))
+        case .copySecret(let path, let source, let host):
+            guard let secret = try fleet.session(source).readFile(path) else {
+                throw DeployError(.failed, host: source, "\(path) has disappeared")
+            }
+            try fleet.session(host).writeSecret(path, secret)
+        case .awaitControllers: clusterID = try awaitConnection(of: [])
+        case .awaitDaemons(let daemons): _ = try awaitConnection(of: daemons)
+        case .issueToken(let daemon, let host):
+            let reply = try membership.call(
+                "join-token", flags: ["--role", daemon.role.rawValue, "--name", daemon.name])
+            try fleet.session(host).writeSecret(
+                daemon.joinTokenPath, Bytes((reply["token"].text + "\n").utf8))
+        case .rollingRestart: try restartMarked()
+        case .addController(let name, let address): try membership.addController(name, at: address)
+        case .decommission(let names): try membership.decommission(names)
+        case .recommission(let name): try membership.recommission(name)
+        case .remove(let role, let name): try membership.remove(role, name)
+        case .revoke(let role, let name): try membership.revoke(role, name)
+        case .setSpare(let name, let isSpare): try membership.setSpare(name, isSpare)
+        case .set(let changes): try set(changes)
+        case .createAdmin(let name):
+            try membership.call(
+                "user add", [name],
+                flags: ["--role", "admin", "--allow", "*=all", "--password-file", "-"],
+                input: adminPassword ?? [])
+        case .writeAuthority(let path, let host):
+            try fleet.session(host).writeFile(path, Bytes(calls.authority().utf8))
+        case .backUp: try backUp()
+        }
+    }
+
+    /// Returns the cluster's ID.
+    private func awaitConnection(of daemons: [Topology.Daemon]) throws(DeployError) -> String? {
+        var id: String?
+        var absent = topology.daemons(.controller).map(\.daemon)
+        do throws(DeployError) {
+            try fleet.progress.wait(atMost: Self.joinTime) { () throws(DeployError) in
+                do throws(DeployError) {
+                    let cluster = try calls.members()
+                    (id, absent) = (cluster.id, daemons.filter { !cluster.isConnected($0) })
+                } catch {
+                    // Until it has a certificate, a new controller's host cannot authenticate.
+                    guard error.kind != .unreachable else { throw error }
+                    return error.message
+                }
+                return absent.isEmpty
+                    ? nil : "not connected: " + absent.map(\.name).joined(separator: ", ")
+            }
+        } catch {
+            throw DeployError(
+                error.kind, host: error.host,
+                ([error.message] + absent.compactMap(status)).joined(separator: "\n"))
+        }
+        return id
+    }
+
+    /// A daemon reports in its status line why it cannot join.
+    private func status(of daemon: Topology.Daemon) -> String? {
+        guard let host = topology.hosts.first(where: { $0.daemons.contains(daemon) }),
+            let text = try? fleet.session(host.name).require(
+                "read the status",
+                "systemctl show --value -p ActiveState,StatusText -- \(daemon.unit)")
+        else { return nil }
+        return "\(host.name): \(daemon.unit): "
+            + text.split(separator: "\n").joined(separator: "; ")
+    }
+
+    private func restartMarked() throws(DeployError) {
+        let executor = RolloutExecutor(topology, fleet, calls)
+        var request = RolloutRequest(.marked)
+        request.allowsDowntime = options.allowsDowntime
+        let hosts = try executor.inspectHosts()
+        if let stop = executor.run(try executor.plan(request, hosts: hosts), hosts: hosts) {
+            throw stop.error
+        }
+    }
+
+    /// Some settings limit each other, so a refused one is tried again after the rest.
+    private func set(_ changes: [SettingChange]) throws(DeployError) {
+        var refused: [[String]] = []
+        for words in changes.map({ [$0.name, $0.new ?? "default"] }) {
+            if try calls.reply("config set", words).status != 0 { refused.append(words) }
+        }
+        for words in refused { try membership.call("config set", words) }
+    }
+
+    /// Proves that the controller and the nodes can write to the destination.
+    private func backUp() throws(DeployError) {
+        for command in ["data-backup now", "backup now"] {
+            try fleet.progress.wait(atMost: Self.firstBackupTime) { () throws(DeployError) in
+                let reply = try calls.reply(command, timeout: .seconds(600))
+                return reply.status == 0
+                    ? nil : "the backup is incomplete (kvctl backup status): \(reply.message)"
+            }
+        }
+    }
+}

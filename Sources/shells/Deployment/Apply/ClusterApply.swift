@@ -1,0 +1,105 @@
+// Plans and runs `kvctl cluster apply`. The caller holds the fleet's lock.
+
+import AdminAPI
+import DeployCore
+import KVBase
+
+/// One observation, and the plan that follows from it.
+public struct ClusterApply {
+    /// Everything that is read on the operator's machine.
+    public struct Request: Sendable {
+        public let topology: Topology
+        let options: ApplyOptions
+        let packages: PackageSet
+        let secrets: OperatorSecrets
+
+        public init(_ topology: Topology, _ options: ApplyOptions) throws(DeployError) {
+            (self.topology, self.options) = (topology, options)
+            packages = try PackageSet(topology.packages)
+            secrets = try OperatorSecrets(topology)
+        }
+    }
+
+    public let plan: ApplyPlan
+    private let request: Request
+    private let fleet: Fleet
+    private let survey: ApplySurvey
+
+    public init(_ request: Request, _ fleet: Fleet) throws(DeployError) {
+        (self.request, self.fleet) = (request, fleet)
+        survey = try ApplySurvey(request.topology, fleet, request.packages.build, request.secrets)
+        plan = ApplyPlanner.plan(survey.topology, survey.observed, request.options)
+    }
+
+    /// As observed before the plan.
+    public var cluster: ClusterConfiguration? { survey.observed.cluster }
+
+    /// Checks what the planner cannot. Nil if the plan puts nothing new on a host.
+    public func check() throws(DeployError) -> CheckReport? {
+        for step in plan.steps {
+            guard case .host(let name, .install(let names, _)) = step.action else { continue }
+            try request.packages.require(
+                names, architecture: survey.observed.hosts[name]?.system.architecture ?? "")
+        }
+        if let nodes = plan.checkableDecommission {
+            try Membership(survey.calls, fleet.progress).checkDecommission(nodes)
+        }
+        return plan.needsHostChecks
+            ? Preflight.run(survey.topology, fleet, facts: survey.observed.hosts) : nil
+    }
+
+    /// `adminPassword` is required if the plan creates a user.
+    public func run(adminPassword: Bytes?) throws(DeployError) {
+        let onHosts = HostActions(
+            topology: survey.topology, request: request, progress: fleet.progress)
+        var onCluster = ClusterActions(survey, fleet, request.options, adminPassword: adminPassword)
+        for batch in plan.batches {
+            if case .cluster(let action) = batch[0].action {
+                try Self.show(batch[0], fleet.progress) { () throws(DeployError) in
+                    try onCluster.run(action)
+                }
+                continue
+            }
+            try fleet.all(Set(batch.compactMap(\.localHost)).sorted()) {
+                (session) throws(DeployError) in
+                for step in batch {
+                    guard case .host(session.name, let action) = step.action else { continue }
+                    try Self.show(step, onHosts.progress) { () throws(DeployError) in
+                        try onHosts.run(action, on: session)
+                    }
+                }
+            }
+        }
+    }
+
+    /// The cluster once it is healthy, or as it is after a short wait.
+    public func settle() throws(DeployError) -> ClusterFacts {
+        var facts: ClusterFacts?
+        try? fleet.progress.activity("cluster", "wait until it is healthy") {
+            () throws(DeployError) in
+            let isChanged = !plan.steps.isEmpty && plan.unreachable.isEmpty
+            try fleet.progress.wait(atMost: .seconds(isChanged ? 30 : 0)) {
+                () throws(DeployError) in
+                let now = try survey.calls.facts()
+                facts = now
+                return now.verdict == "healthy" && now.isWhole
+                    ? nil : now.findings.first ?? now.verdict
+            }
+        }
+        if let facts { return facts }
+        return try survey.calls.facts()
+    }
+
+    /// Of the CA that signs; it arrives over SSH, so a login can trust it.
+    public func fingerprint() throws(DeployError) -> String? {
+        try survey.calls.call("security status")["authorities"].elements
+            .first { $0["phase"] == "signing" }?["fingerprint"].string
+    }
+
+    private static func show(
+        _ step: ApplyStep, _ progress: HostProgress, _ body: () throws(DeployError) -> Void
+    ) throws(DeployError) {
+        guard let description = step.description else { return try body() }
+        try progress.step(description.host ?? "cluster", description.text, body)
+    }
+}

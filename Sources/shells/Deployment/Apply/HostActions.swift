@@ -1,0 +1,79 @@
+// Performs the steps of a plan that involve one host.
+
+import DeployCore
+import KVBase
+
+struct HostActions: Sendable {
+    let topology: Topology
+    let request: ClusterApply.Request
+    let progress: HostProgress
+
+    func run(_ action: HostAction, on session: HostSession) throws(DeployError) {
+        switch action {
+        case .install(let names, _):
+            try request.packages.install(names, on: session, progress: progress)
+        case .installSystemPackages(let names):
+            // Their own units would start with the installation, and take the ports.
+            try session.require(
+                "mask the packaged units", "systemctl -q mask -- \(names.map { $0 + ".service" })")
+            try PackageStore(session).installFromApt(names)
+        case .makeDirectory(let path):
+            try session.makeDirectory(path, mode: 0o750, owner: "rangekeeper:rangekeeper")
+        case .validate(let daemon, let settings): try validate(settings, of: daemon, on: session)
+        case .setState(let key, let value): try session.setState(key, value)
+        case .write(let file, _): try session.writeFile(file.path, Bytes(file.content.utf8))
+        case .writeSecret(let secret):
+            try session.writeSecret(secret.path, request.secrets[secret.source])
+        case .removeFile(let path): try session.removeFile(path)
+        case .reloadSystemd: try session.reloadSystemd()
+        case .enable(let service): try session.systemctl(.enable, service.units)
+        case .start(let service, let afresh):
+            if afresh { try session.systemctl(.stop, service.units) }
+            try session.systemctl(.start, service.units)
+        case .reload(let service): try session.systemctl(.reload, [service.unit])
+        case .stop(let service):
+            try session.systemctl(.disable, service.units)
+            try session.systemctl(.stop, service.units)
+        }
+    }
+
+    /// The daemon sees the credentials that its unit will get, in a private directory in memory.
+    private func validate(_ settings: String, of daemon: Topology.Daemon, on session: HostSession)
+        throws(DeployError)
+    {
+        let prefix = HostPaths.credential(daemon.role.program + ".")
+        let secrets = topology.host(named: session.name).map { topology.desired($0).secrets } ?? []
+        let name = "\(daemon.role).ini"
+        let files =
+            [(name, Bytes(settings.utf8))]
+            + secrets.filter { $0.units.contains(daemon.unit) }.map {
+                (String($0.path.dropFirst(prefix.count)), request.secrets[$0.source])
+            }
+        var input = Bytes()
+        for (name, content) in files {
+            input += "\(name) ".utf8
+            Base64.append(content, to: &input)
+            input += "\n".utf8
+        }
+        try session.require(
+            "use the new settings of \(daemon.name)",
+            """
+            directory=$(mktemp -d -p /run)
+            trap 'rm -r "$directory"' EXIT
+            cd "$directory"
+            umask 077
+            for prefix in \(prefix) \(prefix + daemon.name + "."); do
+                for file in "$prefix"*; do [ ! -f "$file" ] || cp "$file" "./${file#"$prefix"}"; done
+            done
+            while read -r name content; do printf %s "$content" | base64 -d >"$name"; done
+            CREDENTIALS_DIRECTORY=$directory STATE_DIRECTORY=\(daemon.stateDirectory) \
+            /usr/sbin/\(daemon.role.program) --config \(name) --check-config >/dev/null
+            """, input: input)
+    }
+}
+
+extension HostSession {
+    func writeSecret(_ path: String, _ content: Bytes) throws(DeployError) {
+        try writeCredential(String(path.dropFirst(HostPaths.credential("").count)), content)
+    }
+}
