@@ -280,7 +280,7 @@ class Lab:
         return result
 
     def json(self, *arguments, code=0):
-        return json.loads(self.kvctl(*arguments, "--json", code=code).stdout)
+        return json.loads(self.kvctl(*arguments, "-o", "json", code=code).stdout)
 
     def apply(self, *flags, code=0):
         return self.kvctl("cluster", "apply", "--yes", "--password-file", "password", *flags, code=code)
