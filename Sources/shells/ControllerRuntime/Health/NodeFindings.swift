@@ -57,7 +57,7 @@ extension ClusterViews {
     }
 
     /// It holds no data and can receive none, so the cluster loses nothing when it stops.
-    private func isDecommissioned(_ node: NodeStatus) -> Bool {
+    func isDecommissioned(_ node: NodeStatus) -> Bool {
         node.weight == 0 && node.replicas == 0 && !controller.hasSubstitute(node.record.id)
     }
 

@@ -33,7 +33,9 @@ extension AdminCaller {
 
 extension AdminFailure {
     init(_ error: DatabaseError, acting: String = "") {
-        self.init(code: "\(error.code)", message: error.message, acting: acting)
+        // Messages quote the request, whose line breaks must not pass for further messages.
+        let message = EscapedText.printable(error.message, keepsLayout: false)
+        self.init(code: "\(error.code)", message: message, acting: acting)
     }
 }
 

@@ -19,12 +19,14 @@ struct ClusterOverview {
 
     var view: OverviewView {
         let nodes = views.currentNodes
+        // A decommissioned node is meant to stop. It stays listed until it is removed.
+        let expected = nodes.filter { $0.isLive || !views.isDecommissioned($0) }
         let routers = controller.routers.all
         var view = OverviewView(
             name: controller.clusterName, cluster: hex(controller.cluster), now: views.wallClock,
-            nodes: .init(live: nodes.count(where: \.isLive), total: nodes.count),
+            nodes: .init(live: nodes.count(where: \.isLive), total: expected.count),
             routers: .init(live: controller.routers.count(.up), total: routers.count),
-            shards: shards, capacity: capacity(of: nodes), backup: backup,
+            shards: shards, capacity: capacity(of: expected), backup: backup,
             members: nodes.map(row) + rows(routers) + controllerRows)
         view.clients = clients
         return view

@@ -7,8 +7,7 @@ import ShardCore
 extension ClusterViews {
     /// The busiest groups and shards, at most `limit` of each.
     func top(limit: Int) -> TopView {
-        let busiest = controller.loads.shards.elements.filter { $0.operations > 0 }
-            .sorted { ($1.operations, $0.shard) < ($0.operations, $1.shard) }
+        let busiest = busyShards.sorted { ($1.operations, $0.shard) < ($0.operations, $1.shard) }
         // One walk over the shards, however many groups there are.
         var totals = SortedRecords<GroupID, (bytes: UInt64, records: UInt64)>()
         for group in controller.groups.elements { totals.set((0, 0), for: group.record.id) }
@@ -38,7 +37,7 @@ extension ClusterViews {
     /// Those that get requests. Leaders name their 64 busiest shards.
     func loadsOfTables() -> SortedRecords<TableID, TopView.TableLine> {
         var loads = SortedRecords<TableID, TopView.TableLine>()
-        for load in controller.loads.shards.elements where load.operations > 0 {
+        for load in busyShards {
             guard let shard = controller.shards[load.shard],
                 let table = controller.tables[shard.table]
             else { continue }
@@ -53,13 +52,34 @@ extension ClusterViews {
         return loads
     }
 
-    func operations(of group: GroupID) -> UInt64 { controller.loads.operations(of: group) }
+    func operations(of group: GroupID) -> UInt64 {
+        hasCurrentLoad(group) ? controller.loads.operations(of: group) : 0
+    }
+
+    func load(of group: GroupID) -> GroupLoad? {
+        hasCurrentLoad(group) ? controller.loads.groups[group] : nil
+    }
+
+    /// The controller keeps a group's last report until the next one, which an unavailable group
+    /// does not send.
+    func hasCurrentLoad(_ group: GroupID) -> Bool {
+        controller.groups[group].map { controller.serves($0) } ?? false
+    }
+
+    private var busyShards: [ShardLoad] {
+        controller.loads.shards.elements.filter { load in
+            guard load.operations > 0, let shard = controller.shards[load.shard] else {
+                return false
+            }
+            return hasCurrentLoad(shard.group)
+        }
+    }
 
     private func line(
         _ id: GroupID, _ total: (bytes: UInt64, records: UInt64)
     ) -> TopView.GroupLine {
         let group = controller.groups[id]
-        let load = controller.loads.groups[id]
+        let load = load(of: id)
         let leader = group.flatMap { $0.hasLeader ? nodeName($0.leader.node) : nil }
         return TopView.GroupLine(
             id: id.rawValue, leader: Nullable(leader),

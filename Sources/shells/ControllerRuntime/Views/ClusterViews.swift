@@ -55,7 +55,7 @@ struct ClusterViews {
                     state: state(report, placement),
                     lag: head > last ? head - last : 0)
             }
-            let load = controller.loads.groups[group.record.id]
+            let load = load(of: group.record.id)
             return GroupView(
                 id: group.record.id.rawValue, engine: "\(group.record.engine)",
                 state: "\(group.record.state)", term: group.leader.term.rawValue,
@@ -175,6 +175,7 @@ struct ClusterViews {
 
     /// Leaders leave shards without requests out of their reports.
     func load(of shard: Shard) -> ShardLoad? {
+        guard hasCurrentLoad(shard.group) else { return nil }
         if let load = controller.loads.shards[shard.id] { return load }
         guard controller.loads.groups[shard.group] != nil else { return nil }
         return ShardLoad(shard: shard.id, epoch: shard.epoch, reads: 0, writes: 0)

@@ -32,7 +32,7 @@ extension ClusterViews {
         case nil, "key": break
         case "bytes": rows = rows.largestFirst { controller.shards.reports[$0.id]?.bytes ?? 0 }
         case "requests":
-            rows = rows.largestFirst { controller.loads.shards[$0.id]?.operations ?? 0 }
+            rows = rows.largestFirst { load(of: $0)?.operations ?? 0 }
         default:
             throw DatabaseError(.invalidRequest, "the argument sort must be key, bytes or requests")
         }
