@@ -138,6 +138,8 @@ extension Command {
             } else {
                 Terminal.say(announcement(playground, missing, isNew: old == nil))
             }
+            // They may hold the operator's files, such as a CA root secret.
+            let existing = directory.folders(playground.state)
             do throws(Failure) {
                 if !missing.isEmpty { try playground.start(missing) }
                 try playground.waitUntilReady(playground.daemons, seconds: timeout)
@@ -146,7 +148,9 @@ extension Command {
                 let stopped = try playground.stop(missing)
                 if !stopped.isEmpty { Terminal.say("stopped the daemons that had been started") }
                 // Nothing was ever started here: the next attempt may choose other numbers.
-                if old == nil, !wasStarted { try directory.wipe(playground.state) }
+                if old == nil, !wasStarted {
+                    try directory.wipe(playground.state, keeping: existing)
+                }
                 throw error
             }
             if !missing.isEmpty {

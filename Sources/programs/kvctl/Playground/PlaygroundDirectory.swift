@@ -151,10 +151,17 @@ struct PlaygroundDirectory {
         try PlaygroundLock(file(Self.lockName))
     }
 
+    /// The playground's subdirectories that exist.
+    func folders(_ state: PlaygroundState) -> [String] {
+        (daemons(state).map(\.home) + [file("logs"), file(Self.identityName), authority]).filter {
+            access($0, F_OK) == 0
+        }
+    }
+
     /// Removes what the playground made, and the directory itself when nothing else is in it.
-    func wipe(_ state: PlaygroundState) throws(Failure) {
+    func wipe(_ state: PlaygroundState, keeping kept: [String] = []) throws(Failure) {
         let made =
-            daemons(state).map(\.home) + [file("logs"), file(Self.identityName), authority]
+            folders(state).filter { !kept.contains($0) }
             // The public file goes last: with it, an interrupted wipe can be repeated.
             + [Self.lockName, PlaygroundFile.fileName, Self.stateName].map(file)
         for item in made where access(item, F_OK) == 0 {

@@ -42,16 +42,37 @@ struct PlaygroundCA {
         of daemons: [DaemonPlan], copy: String, _ security: PlaygroundSecurity
     ) throws(Failure) {
         let kept = try Self.content([copy]).seal
-        (seal, state, signer) = try Self.find(daemons, kept) ?? Self.found(security)
+        // After a restore, the operator puts the secret into a controller's directory.
+        var secrets = [kept].compactMap(\.self)
+        for daemon in daemons where daemon.kind == .controller {
+            if let secret = try Self.content(daemon.securityDirectories).seal,
+                !secrets.contains(secret)
+            {
+                secrets.append(secret)
+            }
+        }
+        let known = try Self.find(daemons, secrets)
+        guard known != nil || secrets.count <= 1 else {
+            throw Failure(
+                .refused,
+                "\(copy)/seal and the controllers' security/seal files hold different CA root"
+                    + " secrets: move away all but the one to use")
+        }
+        (seal, state, signer) =
+            known ?? Self.found(security, seal: secrets.first ?? RootSecret.generate())
         if kept != seal { Self.keep(seal, in: copy) }
     }
 
-    /// As the controller has it that heard the most. When all have lost their directories: what the others know, with the seal
-    /// that was kept. Nil when nobody knows of any.
-    private static func find(_ daemons: [DaemonPlan], _ kept: Bytes?) throws(Failure) -> Known? {
+    /// As the controller has it that heard the most. When all have lost their directories: what the others know, with one of
+    /// `secrets`. Nil when nobody knows of any.
+    private static func find(_ daemons: [DaemonPlan], _ secrets: [Bytes]) throws(Failure) -> Known?
+    {
         if let known = try newest(daemons.filter { $0.kind == .controller }, nil) { return known }
-        guard let kept else { return nil }
-        return try newest(daemons.filter { [.node, .router].contains($0.kind) }, kept)
+        let others = daemons.filter { [.node, .router].contains($0.kind) }
+        for secret in secrets {
+            if let known = try newest(others, secret) { return known }
+        }
+        return nil
     }
 
     private static func newest(
@@ -69,8 +90,7 @@ struct PlaygroundCA {
         return newest
     }
 
-    private static func found(_ security: PlaygroundSecurity) -> Known {
-        let seal = RootSecret.generate()
+    private static func found(_ security: PlaygroundSecurity, seal: Bytes) -> Known {
         let signer = Signer(seal: seal, number: 1)
         let state = SecurityState(
             number: 1, mode: security.mode, dialsSecurely: true,
@@ -106,8 +126,14 @@ struct PlaygroundCA {
         case .etcd, .prometheus: return
         }
         let directory = SecurityDirectory(daemon.securityDirectories)
+        let existing = try Self.content(directory.paths)
+        guard existing.chain.isEmpty else { return }
+        guard existing.seal == nil || existing.seal == seal else {
+            throw Failure(
+                .refused,
+                "\(directory.paths[0])/seal is not this playground's CA root secret: move it away")
+        }
         try failing { () throws(DatabaseError) in
-            guard try directory.read().content.chain.isEmpty else { return }
             var content = issue(Identity(kind, daemon.name), days: 30)
             content.state = kind == .node ? state.withoutPasswords : state
             content.seal = kind == .controller ? seal : nil
