@@ -193,6 +193,11 @@ def install_makes_a_cluster():
     unit = Path("/lib/systemd/system/kvcontrollerd.service").read_text()
     for number in (2, 3):
         another("kvcontrollerd", number, unit)
+    # The disk is the host's, and a notice that it is 80 % full would change the verdict of `kvctl doctor`.
+    for name in CONTROLLERS:
+        folder = Path(f"/etc/systemd/system/{name}.service.d")
+        folder.mkdir(exist_ok=True)
+        (folder / "disk.conf").write_text("[Service]\nEnvironment=KVCONTROLLERD_DISK_NOTICE_PERCENT=95\n")
     systemctl("daemon-reload")
     page.run("kvcontrollerd --config", says="peers = controller-1=10.0.1.1:7300,")
     page.run("install -D -m 600 /dev/stdin")
