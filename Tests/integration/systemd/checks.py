@@ -565,6 +565,14 @@ def damage_is_not_tried_again():
     wait_for(healthy, "a healthy cluster")
 
 
+@check
+def root_does_not_take_over_an_empty_data_directory():
+    place = DATA / "empty"
+    run("install", "-d", "-o", "rangekeeper", place)
+    run("timeout", "10", "kvnode", "--config", ETC / "node-1.ini", "--data", place, code=78)
+    place.rmdir()
+
+
 def released_programs_come_back_and_are_upgraded_again():
     """As Runbooks/rolling-upgrade.md has it: packages first, which leave alone what runs; then one daemon
     after the other, under load."""
