@@ -119,28 +119,38 @@ struct RolloutSurvey {
                 "\(down.name) is not running; start it with kvctl cluster restart --host \(down.host) --role \(down.role)"
             )
         }
+        if let intolerance { throw DeployError(.unhealthy, intolerance) }
+    }
+
+    /// The first restart that the cluster cannot tolerate, even once the impaired daemons have recovered.
+    private var intolerance: String? {
         let recovering =
             interrupted
             + pending.filter {
                 isImpaired($0) && !isInOperatorMaintenance($0)
-                    && (request.build == nil || isSuspect($0) || isMarked($0))
+                    && (request.build == nil || request.isRollback || isSuspect($0) || isMarked($0))
             }
-        if cluster == nil, recovering.contains(where: { $0.role == .controller }) { return }
+        if cluster == nil, recovering.contains(where: { $0.role == .controller }) { return nil }
         let routerCount = topology.daemons(.router).count
         for target in pending where isRunning(target) {
             if let obstacle = Tolerance.obstacle(
                 toStopping: [target], in: cluster, routerCount: routerCount, recovering: recovering)
             {
-                throw DeployError(
-                    .unhealthy,
-                    "the cluster cannot tolerate a restart of \(target.name): \(obstacle)")
+                return "the cluster cannot tolerate a restart of \(target.name): \(obstacle)"
             }
         }
+        return nil
     }
 
     /// What the operator should know before confirming.
     var warnings: [String] {
         var lines: [String] = []
+        if request.allowsDowntime || request.isRollback, let intolerance {
+            lines.append(
+                intolerance
+                    + (request.allowsDowntime
+                        ? "" : "; the rollback will wait there, unless you add --allow-downtime"))
+        }
         if pending.contains(where: { $0.role == .router }), topology.daemons(.router).count == 1 {
             lines.append("there is one router, so clients wait while it restarts")
         }

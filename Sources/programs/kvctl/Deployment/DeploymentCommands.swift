@@ -8,7 +8,7 @@ import TopologyFile
 
 extension Command {
     static let deploymentCommands: [Command] = [
-        clusterInit, clusterCheck, clusterApply,
+        clusterInit, clusterCheck, clusterApply, clusterUpgrade, clusterRestart, clusterRollback,
     ]
 }
 

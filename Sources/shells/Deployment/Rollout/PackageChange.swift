@@ -58,7 +58,15 @@ public struct PackageChange: Sendable {
                 error.message
                     + "\nnothing was installed; --packages DIR selects other package files")
         }
-        if plan.request.isRollback { try preventFinalization(plan.request, fleet, calls) }
+        if plan.request.isRollback {
+            // A rollback installs on all hosts at once, so no daemon could start with settings that are too new.
+            try fleet.all(plan.installs) { (session) throws(DeployError) in
+                for daemon in topology.host(named: session.name)?.daemons ?? [] {
+                    try session.checkSettings(of: daemon, against: packages.build)
+                }
+            }
+            try preventFinalization(plan.request, fleet, calls)
+        }
         if let rollbackPoint, !plan.installs.isEmpty { try keep(rollbackPoint, topology, fleet) }
     }
 

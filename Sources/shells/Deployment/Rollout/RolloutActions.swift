@@ -37,13 +37,12 @@ struct RolloutActions: Sendable {
                     // The alert rules are part of the packages.
                     if session.name == topology.prometheus?.host {
                         _ = try session.run(
-                            "systemctl try-reload-or-restart rangekeeper-prometheus.service")
+                            "systemctl try-reload-or-restart \(Topology.Prometheus.unit)")
                     }
                 }
             }
         case .checkSettings(let target):
-            try fleet.session(target.host).require(
-                "validate the settings of \(target.name)", Self.check(target.daemon))
+            try fleet.session(target.host).checkSettings(of: target.daemon)
         case .beginMaintenance(let node):
             try calls.call(
                 "node maintenance", [node.name],
@@ -77,22 +76,6 @@ struct RolloutActions: Sendable {
                 .restart, (needsSocket ? ["kvrouter.socket"] : []) + daemons.map(\.unit),
                 timeout: max(request.timeout, .seconds(180)))
         }
-    }
-
-    /// Supplies the credentials and variables of the unit, on which the settings may depend.
-    private static func check(_ daemon: Topology.Daemon) -> Script {
-        """
-        shopt -s nullglob
-        program=\(daemon.role.program)
-        pid=$(systemctl show --value -p MainPID -- \(daemon.unit))
-        while read -rd '' variable; do export "$variable"; done < <(grep -zs '^KV' "/proc/$pid/environ")
-        export CREDENTIALS_DIRECTORY=$(mktemp -d -p "$RK_SESSION")
-        for file in /run/credentials/\(daemon.unit)/* \(HostPaths.credentials)/"$program".*; do
-            name=${file##*/} && name=${name#"$program".} && name=${name#\(daemon.name).}
-            ln -sf "$file" "$CREDENTIALS_DIRECTORY/$name"
-        done
-        "/usr/sbin/$program" --config \(daemon.settingsPath) --check-config
-        """
     }
 
     private func observe(_ probe: Rollout.Probe) throws(DeployError) -> RolloutObservation {

@@ -1,0 +1,203 @@
+// `kvctl cluster upgrade`, `restart` and `rollback`.
+
+import DeployCore
+import Deployment
+import KVBase
+
+extension Command {
+    static let clusterUpgrade = Command(
+        path: ["cluster", "upgrade"],
+        summary: "upgrade a cluster over SSH, one failure domain at a time",
+        details: """
+            Installs the packages that FILE (default: cluster.yaml) names. Leaders are moved before each
+            restart, and the next one waits for catch-up. If health, errors or p99 get worse after the
+            first host, it stops and offers the rollback. Run it again to continue after an interruption.
+            """,
+        positionals: [DeploymentFlags.file], flags: packageFlags + watchFlags + rolloutFlags,
+        examples: [
+            "cluster upgrade", "cluster upgrade shop.yaml --packages ./new --watch 5m --yes",
+        ],
+        run: { (invocation) throws(Failure) in try RolloutCommand(.upgrade, invocation).run() })
+
+    static let clusterRestart = Command(
+        path: ["cluster", "restart"],
+        summary: "restart daemons over SSH, one failure domain at a time",
+        details: """
+            Takes the same precautions as cluster upgrade, and starts stopped daemons first. After an
+            interruption, the same command skips the daemons that are done. FILE defaults to cluster.yaml.
+            """,
+        positionals: [DeploymentFlags.file],
+        flags: [
+            .option("host", "NAME,...", "only on these hosts"),
+            .option("role", "ROLE,...", "only these of controller, node and router"),
+        ] + watchFlags + rolloutFlags,
+        examples: ["cluster restart", "cluster restart --role node --host db1,db2 --watch 0"],
+        run: { (invocation) throws(Failure) in try RolloutCommand(.restart, invocation).run() })
+
+    static let clusterRollback = Command(
+        path: ["cluster", "rollback"],
+        summary: "return to the packages before the last cluster upgrade",
+        details: """
+            Uses the packages that the hosts have kept. It also works on a partly upgraded or unhealthy
+            cluster, but not once the upgrade is finalized. FILE defaults to cluster.yaml.
+            """,
+        positionals: [DeploymentFlags.file], flags: packageFlags + rolloutFlags,
+        examples: ["cluster rollback", "cluster rollback shop.yaml --packages ./old --yes"],
+        run: { (invocation) throws(Failure) in try RolloutCommand(.rollback, invocation).run() })
+
+    private static let packageFlags: [Flag] = [
+        .option("packages", "DIR", "install the .deb files in DIR instead"),
+        .option("to", "VERSION", "install this version from the hosts' apt sources instead"),
+    ]
+
+    private static let watchFlags: [Flag] = [
+        .option(
+            "watch", "TIME",
+            "length of the baseline and of each comparison; 0 skips them; default: 30s"),
+        .option("max-p99", "TIME", "stop above this p99; default: four times the baseline"),
+    ]
+
+    private static let rolloutFlags: [Flag] =
+        [
+            .option(
+                "timeout", "TIME", "limit of each wait, such as a node's catch-up; default: 10m"),
+            .toggle("allow-downtime", "also restart daemons that the cluster cannot spare"),
+            DeploymentFlags.dryRun, DeploymentFlags.yes,
+        ] + DeploymentFlags.ssh
+}
+
+struct RolloutCommand {
+    enum Verb: String { case upgrade, restart, rollback }
+
+    private var verb: Verb
+    private let invocation: Invocation
+    private let topology: Topology
+    private var request: RolloutRequest
+    private var source: Topology.PackageSource?
+    /// The hosts that must be reachable.
+    private let required: [String]
+
+    init(_ verb: Verb, _ invocation: Invocation) throws(Failure) {
+        guard !invocation.has("packages") || !invocation.has("to") else {
+            throw invocation.usage("--packages and --to exclude each other")
+        }
+        (self.verb, self.invocation) = (verb, invocation)
+        topology = try Topology(invocation)
+        source =
+            invocation.string("packages").map { .directory($0) }
+            ?? invocation.string("to").map { .version($0) }
+        let hosts = try invocation.names("host", among: topology.hosts.map(\.name))
+        let roles = try invocation.names("role", among: DaemonRole.allCases.map(\.rawValue))
+            .compactMap(DaemonRole.init)
+        let selected = topology.rolloutTargets(hosts: hosts, roles: roles)
+        guard !selected.isEmpty else { throw invocation.usage("these hosts have no such role") }
+        required =
+            verb == .upgrade
+            ? topology.hosts.map(\.name) : verb == .restart ? selected.map(\.host) : []
+        request = RolloutRequest(.restart(hosts: hosts, roles: roles))
+        request.watch = try invocation.time("watch") ?? (verb == .rollback ? .zero : .seconds(30))
+        request.p99Max = try invocation.time("max-p99")
+        request.timeout = try invocation.time("timeout") ?? request.timeout
+        request.allowsDowntime = invocation.has("allow-downtime")
+        guard request.timeout >= .seconds(15) else {
+            throw invocation.usage("--timeout must be at least 15s")
+        }
+    }
+
+    func run() throws(Failure) -> ExitCode {
+        let fleet = try Fleet(invocation, topology.sshTargets)
+        defer { fleet.close() }
+        try deploying { () throws(DeployError) in
+            for host in required { _ = try fleet.session(host) }
+            guard !invocation.has("dry-run") else { return }
+            try fleet.lock(
+                command: verb.rawValue, controllers: topology.controllerHosts.map(\.name))
+        }
+        return try run(on: fleet, isConfirmed: invocation.has("yes"))
+    }
+
+    private func run(on fleet: Fleet, isConfirmed: Bool) throws(Failure) -> ExitCode {
+        let calls = ClusterCalls(topology, fleet)
+        let executor = RolloutExecutor(topology, fleet, calls)
+        let hosts = try deploying(executor.inspectHosts)
+        try deploying { () throws(DeployError) in try Inventory.requireOneCluster(topology, hosts) }
+        let change = try deploying { () throws(DeployError) in try packageChange(hosts, calls) }
+        var request = request
+        request.goal = change?.goal ?? request.goal
+        let plan = try deploying { () throws(DeployError) in
+            try executor.plan(request, hosts: hosts)
+        }
+        let report = RolloutReport(
+            verb: verb, invocation: invocation, topology: topology, plan: plan, hosts: hosts)
+        if invocation.has("dry-run") {
+            report.printPlan()
+            return .ok
+        }
+        if !plan.stages.isEmpty {
+            report.announce()
+            if !isConfirmed {
+                try Command.confirm(
+                    "this restarts daemons of \(topology.name)", word: verb.rawValue)
+            }
+        }
+        try deploying { () throws(DeployError) in try change?.prepare(plan, topology, fleet, calls)
+        }
+        if let stop = executor.run(plan, hosts: hosts) {
+            report.print(stop)
+            if verb == .upgrade, !isConfirmed, !invocation.wantsJSON {
+                try offerRollback(on: fleet)
+            }
+            return Failure(stop.error).code
+        }
+        if verb == .rollback, let skipped = topology.hosts.first(where: { hosts[$0.name] == nil }) {
+            report.print(
+                RolloutStop(
+                    cause: .operation,
+                    error: fleet.failures[skipped.name] ?? DeployError(.unreachable, skipped.name)))
+            return .unreachable
+        }
+        report.printCompletion(
+            format: verb == .upgrade ? try? calls.call("upgrade status")["summary"].string : nil)
+        return .ok
+    }
+
+    private func packageChange(_ hosts: [String: HostFacts], _ calls: ClusterCalls)
+        throws(DeployError) -> PackageChange?
+    {
+        switch verb {
+        case .restart: nil
+        case .upgrade: try PackageChange(upgradeTo: source ?? topology.packages, hosts: hosts)
+        case .rollback:
+            try PackageChange(
+                rollbackTo: source, hosts: hosts, calls: calls,
+                allowsDowntime: request.allowsDowntime)
+        }
+    }
+
+    private func offerRollback(on fleet: Fleet) throws(Failure) {
+        guard Terminal.inputIsTTY, Terminal.confirms("roll back now?", word: "rollback") else {
+            return
+        }
+        var rollback = self
+        (rollback.verb, rollback.source, rollback.request.watch) = (.rollback, nil, .zero)
+        _ = try rollback.run(on: fleet, isConfirmed: true)
+    }
+}
+
+extension Invocation {
+    /// An empty value is an error, so that an unset shell variable does not select everything.
+    fileprivate func names(_ flag: String, among known: [String]) throws(Failure) -> [String] {
+        let names = strings(flag).flatMap {
+            $0.split(separator: ",", omittingEmptySubsequences: false)
+        }.map(String.init)
+        guard let unknown = names.first(where: { !known.contains($0) }) else { return names }
+        throw usage("--\(flag) must be one of \(known.joined(separator: ", ")), not '\(unknown)'")
+    }
+
+    fileprivate func time(_ flag: String) throws(Failure) -> Nanoseconds? {
+        if ["0", "0s"].contains(string(flag)) { return .zero }
+        guard let seconds = try seconds(flag) else { return nil }
+        guard 0...86_400 ~= seconds else { throw usage("--\(flag) must be at most 1d") }
+        return Nanoseconds(UInt64(seconds * 1e9))
+    }
+}

@@ -1,0 +1,114 @@
+// Prints the plan and the outcome of a rollout.
+
+import AdminAPI
+import DeployCore
+import Deployment
+import KVBase
+
+struct RolloutReport {
+    let verb: RolloutCommand.Verb
+    let invocation: Invocation
+    let topology: Topology
+    let plan: RolloutPlan
+    let hosts: [String: HostFacts]
+
+    func printPlan() {
+        Command.print(document(plan.stages.isEmpty ? "unchanged" : "planned"), invocation) {
+            _, palette in
+            plan.stages.isEmpty ? [unchanged] : planLines(palette)
+        }
+    }
+
+    func announce() { for line in planLines(Palette(invocation)) + [""] { Terminal.say(line) } }
+
+    /// `format` is the summary of `kvctl upgrade status`.
+    func printCompletion(format: String?) {
+        var lines = [unchanged]
+        if !plan.steps.isEmpty {
+            let count = Quantity.of(plan.stages.flatMap { $0.batches.joined() }.count, "daemon")
+            lines = [
+                plan.request.build.map { "\(topology.name) runs \($0)" } ?? "restarted \(count)"
+            ]
+            if let format { lines += [format, "to roll back: \(rollbackCommand)"] }
+        }
+        if let build = plan.request.build,
+            (try? PackageSet(topology.packages))?.build.matches(build) != true
+        {
+            lines.append(
+                "\(invocation.topologyPath) names other packages; update it before the next kvctl cluster apply"
+            )
+        }
+        Command.print(document(plan.steps.isEmpty ? "unchanged" : "completed"), invocation) {
+            _, _ in lines
+        }
+    }
+
+    func print(_ stop: RolloutStop) {
+        Terminal.say("kvctl: the \(verb) stopped: \(stop.error)")
+        let override =
+            switch stop.cause {
+            case .health, .errors, .latency: ", or add --watch 0 to accept the change"
+            case .quorum: ", or add --allow-downtime"
+            default: ""
+            }
+        Terminal.say("to continue: fix the cause and run the command again\(override)")
+        if verb == .upgrade { Terminal.say("to roll back: \(rollbackCommand)") }
+        if invocation.wantsJSON { Terminal.data(document("stopped", stop).encoded(pretty: true)) }
+    }
+
+    private var unchanged: String {
+        "nothing to do" + (plan.request.build.map { ": \(topology.name) already runs \($0)" } ?? "")
+    }
+
+    private var rollbackCommand: String {
+        let flags = DeploymentFlags.ssh.flatMap { flag in
+            invocation.string(flag.name).map { ["--" + flag.name, $0] } ?? []
+        }
+        return Shell.kvctl(words: ["cluster", "rollback"] + invocation.positionals, flags: flags)
+    }
+
+    private func planLines(_ palette: Palette) -> [String] {
+        var title = "\(verb) of \(topology.name)"
+        if let build = plan.request.build {
+            let others = VersionChange.installed(hosts).filter { !$0.matches(build) }.map(
+                \.description)
+            title +=
+                (others.isEmpty ? "" : " from " + others.joined(separator: ", ")) + " to \(build)"
+        }
+        if plan.isResumed, verb != .rollback { title += ", continuing an earlier run" }
+        var table = TextTable([.number("STAGE"), .text("HOSTS"), .text("RESTARTS"), .text("WATCH")])
+        for (index, stage) in plan.stages.enumerated() {
+            let restarts = stage.batches.map { $0.map(\.name).joined(separator: " + ") }.joined(
+                separator: ", ")
+            table.add([
+                "\(index + 1)", stage.hosts.joined(separator: ", "),
+                restarts.isEmpty ? "-" : restarts,
+                stage.isCanary ? "\(plan.request.watch.millisecondsRoundedUp / 1_000) s" : "-",
+            ])
+        }
+        return [title] + table.lines(palette) + plan.warnings.map { "warning: \($0)" }
+    }
+
+    private func document(_ outcome: String, _ stop: RolloutStop? = nil) -> JSONValue {
+        func list(_ words: [String]) -> JSONValue { .array(words.map(JSONValue.string)) }
+        func text(_ word: String?) -> JSONValue { word.map(JSONValue.string) ?? .null }
+        let stages = plan.stages.map { stage in
+            JSONValue.object([
+                "hosts": list(stage.hosts), "daemons": list(stage.batches.joined().map(\.name)),
+                "watched": .bool(stage.isCanary),
+            ])
+        }
+        let reason = stop.map { stop in
+            JSONValue.object([
+                "cause": text(stop.cause.rawValue), "host": text(stop.error.host),
+                "message": text(stop.error.message),
+            ])
+        }
+        return .object([
+            "outcome": text(outcome), "version": text(plan.request.build?.version),
+            "resumed": .bool(plan.isResumed),
+            "stages": .array(stages), "warnings": list(plan.warnings), "stop": reason ?? .null,
+            "rollback": text(verb == .upgrade ? rollbackCommand : nil),
+        ])
+    }
+}

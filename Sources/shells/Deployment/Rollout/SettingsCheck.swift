@@ -1,0 +1,45 @@
+// Has a daemon's program validate its settings before the daemon is stopped.
+
+import DeployCore
+
+extension HostSession {
+    /// `EX_CONFIG`.
+    private static let invalidSettings = 78
+
+    func checkSettings(of daemon: Topology.Daemon) throws(DeployError) {
+        try require("validate the settings of \(daemon.name)", "root=; \(Self.check(daemon))")
+    }
+
+    /// Uses the program in a stored package. That may be unable to run before it is installed, so only a
+    /// rejection of the settings is an error.
+    func checkSettings(of daemon: Topology.Daemon, against build: PackageBuild) throws(DeployError)
+    {
+        let result = try run(
+            """
+            root=$RK_STATE/unpacked
+            trap 'rm -rf "$root"' EXIT
+            dpkg-deb --extract \(PackageStore.path(daemon.role.program, of: build)) "$root"
+            \(Self.check(daemon))
+            """)
+        guard result.status == Self.invalidSettings else { return }
+        throw DeployError(
+            .refused, host: name,
+            "version \(build.version) rejects the settings of \(daemon.name): \(result.cause)")
+    }
+
+    /// Supplies the credentials and variables of the unit, on which the settings may depend.
+    private static func check(_ daemon: Topology.Daemon) -> Script {
+        """
+        shopt -s nullglob
+        program=\(daemon.role.program)
+        pid=$(systemctl show --value -p MainPID -- \(daemon.unit))
+        while read -rd '' variable; do export "$variable"; done < <(grep -zs '^KV' "/proc/$pid/environ")
+        export CREDENTIALS_DIRECTORY=$(mktemp -d -p "$RK_SESSION")
+        for file in /run/credentials/\(daemon.unit)/* \(HostPaths.credentials)/"$program".*; do
+            name=${file##*/} && name=${name#"$program".} && name=${name#\(daemon.name).}
+            ln -sf "$file" "$CREDENTIALS_DIRECTORY/$name"
+        done
+        "$root/usr/sbin/$program" --config \(daemon.settingsPath) --check-config
+        """
+    }
+}
