@@ -16,7 +16,7 @@ class ReconnectingClient:
 
     def __init__(self, clients, first):
         self._clients, self._turn, self._calls = clients, first, 0
-        self.reconnects, self.slowest = 0, 0.0
+        self.retries, self.slowest = 0, 0.0
 
     def hset(self, *arguments):
         return self.execute_command("HSET", *arguments)
@@ -33,7 +33,7 @@ class ReconnectingClient:
                 if not remaining or isinstance(error, redis.AuthenticationError):
                     raise
                 self._turn += 1
-                self.reconnects += 1
+                self.retries += 1
             finally:
                 self.slowest = max(self.slowest, time.monotonic() - began)
 
@@ -85,5 +85,5 @@ class Load(Inserts):
 
     def __str__(self):
         clients = self.cluster.clients
-        return (f"{self.succeeded()} writes, {sum(client.reconnects for client in clients)} reconnects, "
+        return (f"{self.succeeded()} writes, {sum(client.retries for client in clients)} retries, "
                 f"slowest {max(client.slowest for client in clients):.2f} s, errors {dict(self.errors)}")
