@@ -33,7 +33,7 @@ struct ApplyGuards {
     }
 
     private mutating func checkClusterIdentity() {
-        refusals += situation.openingInventory.foreignHosts(
+        refusals += situation.inventory.foreignHosts(
             in: topology, copies: situation.observed.inventories)
     }
 
@@ -210,7 +210,7 @@ struct ApplyGuards {
 
     private mutating func checkLocalEdits() {
         for host in situation.reachable {
-            for file in topology.desired(host).files {
+            for file in situation.desired(host).files {
                 guard let found = situation.observed.hosts[host.name]?.files[file.path],
                     [.edited, .unmanaged].contains(found.origin),
                     found.text.map(file.isEquivalent) != true

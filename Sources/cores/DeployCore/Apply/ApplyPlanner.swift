@@ -22,6 +22,7 @@ public struct ApplyPlanner {
     /// The inventory on each host after the steps so far.
     private var recorded: [String: Inventory]
     private var latest: Inventory
+    private let opening: Inventory
 
     private var topology: Topology { situation.topology }
     private var cluster: ClusterConfiguration { situation.cluster }
@@ -39,6 +40,7 @@ public struct ApplyPlanner {
         self.situation = situation
         recorded = situation.observed.inventories
         latest = situation.inventory
+        opening = situation.openingInventory
         for name in situation.observed.hosts.keys.sorted() {
             hosts[name] = situation.facts(ofOwn: name).map(HostPlanner.init)
         }
@@ -47,7 +49,7 @@ public struct ApplyPlanner {
         plan.createsCluster = situation.isBootstrap
         plan.isPartial = situation.isSilent
         plan.completesCreation =
-            !plan.isPartial && !situation.openingInventory.members.contains { $0.phase == .joined }
+            !plan.isPartial && !opening.members.contains { $0.phase == .joined }
     }
 
     /// Adds before it removes, and removes dead members before it restarts live ones.
@@ -57,11 +59,11 @@ public struct ApplyPlanner {
             !new.contains { $0.daemon == placed.daemon }
         }
         let others = situation.daemons.filter { $0.daemon.role != .controller }
-        record(situation.openingInventory)
+        record(opening)
         install()
         validate(situation.daemons)
         distributeSecrets()
-        configure(current, as: topology)
+        configure(current)
         configure(others + new, as: situation.transitional)
         startControllers(current)
         join(others)
@@ -73,7 +75,7 @@ public struct ApplyPlanner {
         if situation.changesControllers {
             if !new.isEmpty { loadChanges(of: others) }
             changeControllers()
-            configure(others + new, as: topology)
+            configure(others + new)
         }
         retire(.controller)
         loadChanges(of: situation.daemons)
@@ -88,7 +90,7 @@ public struct ApplyPlanner {
                 && !ManagedService($0.daemon).isActive(on: $0.facts)
         }
         validate(stopped)
-        configure(stopped, as: topology)
+        configure(stopped)
         stage = .start
         for placed in stopped { on(placed.host.name) { $0.start(ManagedService(placed.daemon)) } }
         add(.awaitControllers)
@@ -100,7 +102,7 @@ public struct ApplyPlanner {
         stage = .install
         let observed = situation.observed
         for host in situation.reachable {
-            let desired = topology.desired(host)
+            let desired = situation.desired(host)
             let packages = topology.packageNames(on: observed.hosts[host.name])
             on(host.name) { $0.install(desired, packages: packages, of: observed.build) }
         }
@@ -111,7 +113,7 @@ public struct ApplyPlanner {
 
     /// A new daemon gets the credentials that were installed by hand for its peers.
     private mutating func inheritCredentials(_ placed: Placed) {
-        let managed = topology.desired(placed.host).secrets.map(\.path)
+        let managed = situation.desired(placed.host).secrets.map(\.path)
         for name in Self.sharedCredentials {
             let path = HostPaths.credential("\(placed.daemon.role.program).\(name)")
             guard placed.facts.files[path] == nil, !managed.contains(path),
@@ -127,7 +129,7 @@ public struct ApplyPlanner {
         stage = .validate
         let digests = situation.observed.secretDigests
         for placed in daemons {
-            let desired = topology.desired(placed.host)
+            let desired = situation.desired(placed.host)
             on(placed.host.name) { $0.validate(placed.daemon, in: desired, secretDigests: digests) }
         }
     }
@@ -146,7 +148,7 @@ public struct ApplyPlanner {
             }
         }
         for host in situation.reachable {
-            for secret in topology.desired(host).secrets {
+            for secret in situation.desired(host).secrets {
                 let digest = situation.observed.secretDigests[secret.path]
                 on(host.name) {
                     $0.write(secret, digest: digest, for: host.daemons.map(ManagedService.init))
@@ -155,14 +157,15 @@ public struct ApplyPlanner {
         }
     }
 
-    private mutating func configure(_ daemons: [Placed], as topology: Topology) {
+    private mutating func configure(_ daemons: [Placed], as transitional: Topology? = nil) {
         stage = .configure
-        for host in topology.hosts {
+        for host in (transitional ?? topology).hosts {
             let services = daemons.filter { $0.host.name == host.name }.map {
                 ManagedService($0.daemon)
             }
             if services.isEmpty { continue }
-            on(host.name) { $0.configure(services, as: topology.desired(host)) }
+            let desired = transitional?.desired(host) ?? situation.desired(host)
+            on(host.name) { $0.configure(services, as: desired) }
         }
     }
 
@@ -188,7 +191,7 @@ public struct ApplyPlanner {
     private mutating func updateServices() {
         stage = .services
         for host in situation.reachable {
-            guard let path = topology.desired(host).authorityPath else { continue }
+            guard let path = situation.desired(host).authorityPath else { continue }
             let installed = situation.observed.hosts[host.name]?.files[path]?.text
             if situation.isBootstrap || cluster.authority != nil && installed != cluster.authority {
                 add(.writeAuthority(path: path, on: host.name))
@@ -196,7 +199,7 @@ public struct ApplyPlanner {
         }
         for name in hosts.keys.sorted() {
             let host = topology.host(named: name)
-            let desired = host.map(topology.desired) ?? DesiredHost()
+            let desired = host.map(situation.desired) ?? DesiredHost()
             let ofDaemons = (host?.daemons ?? []).flatMap { ManagedService($0).units }
             let services = desired.units.filter { !ofDaemons.contains($0) }.map(ManagedService.init)
             on(name) { planner in
@@ -253,7 +256,7 @@ public struct ApplyPlanner {
         }
         for placed in daemons {
             let service = ManagedService(placed.daemon)
-            // Its old settings may be what keeps it out, and a rolling restart would wait for it.
+            // Its old settings may be what keeps it out, and later steps need it.
             let isStuck =
                 !cluster.isConnected(placed.daemon) && placed.member?.phase != .joined
                 && hosts[placed.host.name]?.needsRestart(service) == true
@@ -264,7 +267,10 @@ public struct ApplyPlanner {
 
     private mutating func awaitConnection(of daemons: [Placed]) {
         let absent = daemons.filter {
-            !cluster.isConnected($0.daemon) || !ManagedService($0.daemon).isActive(on: $0.facts)
+            let service = ManagedService($0.daemon)
+            // Its new settings may be the cure, and the rolling restart waits for it anyway.
+            if hosts[$0.host.name]?.needsRestart(service) == true { return false }
+            return !cluster.isConnected($0.daemon) || !service.isActive(on: $0.facts)
         }
         if !absent.isEmpty { add(.awaitDaemons(absent.map(\.daemon))) }
     }
@@ -286,8 +292,9 @@ public struct ApplyPlanner {
         var leaving = situation.leavingControllers.filter(\.isReachable).map(\.name)[...]
         let new = situation.newControllers
         var count = situation.daemons(.controller).count - new.count + leaving.count
-        enrollAndStart(new)
+        // One at a time: a controller that an unenrolled peer refuses takes its own certificate for revoked.
         for placed in new {
+            enrollAndStart([placed])
             if count >= Self.controllersMax, let name = leaving.popFirst() {
                 removeController(name)
                 count -= 1
@@ -355,13 +362,13 @@ public struct ApplyPlanner {
         stage = .remove
         for name in hosts.keys.sorted() {
             let host = topology.host(named: name)
-            let desired = host.map(topology.desired) ?? DesiredHost()
+            let desired = host.map(situation.desired) ?? DesiredHost()
             on(name) { $0.removeFiles(notIn: desired) }
             guard host == nil else { continue }
             plan.steps.append(
                 .init(stage: stage, action: .host(name, .setState(Inventory.stateKey, nil))))
         }
-        let closing = situation.closingInventory
+        let closing = situation.closingInventory(after: opening)
         if let destination = closing.backup, destination != latest.backup {
             stage = .cluster
             add(.backUp(to: destination))

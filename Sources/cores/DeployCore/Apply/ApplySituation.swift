@@ -17,12 +17,14 @@ struct ApplySituation {
     let options: ApplyOptions
     let inventory: Inventory
     let daemons: [Placed]
+    private let rendered: [String: DesiredHost]
 
     init(_ topology: Topology, _ observed: ApplyObservation, _ options: ApplyOptions) {
         let inventory = Inventory(
             of: topology.name, clusterID: observed.cluster?.id, among: observed.inventories)
         (self.topology, self.observed, self.options) = (topology, observed, options)
         self.inventory = inventory
+        rendered = Dictionary(topology.hosts.map { ($0.name, topology.desired($0)) }) { $1 }
         daemons = topology.hosts.flatMap { host -> [Placed] in
             guard let facts = observed.hosts[host.name] else { return [] }
             return host.daemons.map {
@@ -35,6 +37,8 @@ struct ApplySituation {
     var cluster: ClusterConfiguration {
         observed.cluster ?? .init(id: "", requiresAuthentication: topology.isSecure)
     }
+
+    func desired(_ host: Topology.Host) -> DesiredHost { rendered[host.name] ?? DesiredHost() }
 
     func daemons(_ role: DaemonRole) -> [Placed] { daemons.filter { $0.daemon.role == role } }
 
@@ -129,10 +133,10 @@ struct ApplySituation {
     }
 
     /// The topology while the controllers change. Any of them can become active, so the daemons must
-    /// know both the new ones and those that have yet to leave.
-    var transitional: Topology {
+    /// know both the new ones and those that have yet to leave. Nil if none is leaving.
+    var transitional: Topology? {
         let old = leavingControllers.filter(\.isReachable).map(\.address)
-        guard !old.isEmpty else { return topology }
+        guard !old.isEmpty else { return nil }
         let all = (topology.controllerAddresses.map(\.description) + old).joined(separator: ",")
         var result = topology
         for host in result.hosts.indices {
@@ -153,9 +157,10 @@ struct ApplySituation {
             member.phase = .leaving
             next.put(member)
         }
+        let added = newControllers.map(\.daemon)
         for placed in daemons {
             let isInCluster = cluster.contains(placed.daemon)
-            let isAdded = newControllers.contains { $0.daemon == placed.daemon }
+            let isAdded = added.contains(placed.daemon)
             if !isInCluster, placed.member?.phase != .joined || isAdded {
                 next.put(.init(placed.daemon, on: placed.host, .joining))
             } else if placed.member == nil {
@@ -166,8 +171,8 @@ struct ApplySituation {
     }
 
     /// What to store after the last change.
-    var closingInventory: Inventory {
-        var next = openingInventory
+    func closingInventory(after opening: Inventory) -> Inventory {
+        var next = opening
         let gone = next.members(removedFrom: topology)
         next.members.removeAll(where: gone.contains)
         next.hosts.removeAll { topology.host(named: $0.name) == nil }

@@ -61,15 +61,14 @@ public struct Inventory: Equatable, Codable, Sendable {
     }
 
     mutating func put(_ member: Member) {
-        members.removeAll { $0.role == member.role && $0.name == member.name }
-        members.append(member)
-        members.sort { ($0.role.rawValue, $0.name) < ($1.role.rawValue, $1.name) }
+        let index = members.firstIndex { $0.role == member.role && $0.name == member.name }
+        if let index { members[index] = member } else { members.append(member) }
     }
 
     mutating func put(_ host: Topology.Host) {
-        hosts.removeAll { $0.name == host.name }
-        hosts.append(Host(name: host.name, address: host.address, ssh: host.ssh))
-        hosts.sort { $0.name < $1.name }
+        let entry = Host(name: host.name, address: host.address, ssh: host.ssh)
+        let index = hosts.firstIndex { $0.name == host.name }
+        if let index { hosts[index] = entry } else { hosts.append(entry) }
     }
 
     func isOfSameCluster(as other: Inventory) -> Bool {
@@ -103,9 +102,8 @@ public struct Inventory: Equatable, Codable, Sendable {
     }
 
     func members(removedFrom topology: Topology) -> [Member] {
-        members.filter { member in
-            !topology.daemons(member.role).contains { $0.daemon.name == member.name }
-        }
+        let wanted = Set(topology.hosts.flatMap(\.daemons).map { [$0.role.rawValue, $0.name] })
+        return members.filter { !wanted.contains([$0.role.rawValue, $0.name]) }
     }
 
     /// The active controller may be one that the file no longer lists, or lists at another address.

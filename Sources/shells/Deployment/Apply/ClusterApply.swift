@@ -100,6 +100,14 @@ public struct ClusterApply {
         _ step: ApplyStep, _ progress: HostProgress, _ body: () throws(DeployError) -> Void
     ) throws(DeployError) {
         guard let description = step.description else { return try body() }
-        try progress.step(description.host ?? "cluster", description.text, body)
+        let host = description.host ?? "cluster"
+        switch step.action {
+        // It reports its own steps.
+        case .cluster(.rollingRestart): try body()
+        case .host(_, .validate), .host(_, .makeDirectory), .host(_, .enable),
+            .cluster(.issueToken):
+            try progress.activity(host, description.text, body)
+        default: try progress.step(host, description.text, body)
+        }
     }
 }
