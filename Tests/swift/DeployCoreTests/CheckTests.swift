@@ -115,6 +115,8 @@ import Testing
         #expect(site.endpoints.map(\.address.port) == [7300, 6379, 7501])
         #expect(site.endpoints.map { $0.temporaryListener?.port } == [nil, 6379, 7501])
         #expect(site.endpoints[0].clients == ["db1", "db3"])
+        site.listen("10.0.0.2", 6379, "kvrouter.socket")
+        #expect(site.endpoints.map(\.address.port) == [7300, 7501])
     }
 
     @Test func onlyBlockedRPCPortsFail() {

@@ -17,6 +17,7 @@ public struct Endpoint: Hashable, Sendable {
 
 public enum NetworkChecks {
     /// Omits the ports that another program holds, and those that a starting daemon is about to take.
+    /// Also omits the socket of a stopped router, which a connection would start.
     public static func endpoints(_ topology: Topology, facts: [String: HostFacts]) -> [Endpoint] {
         DaemonRole.allCases.flatMap(topology.daemons).flatMap { host, daemon in
             Topology.Daemon.Port.allCases.compactMap { port -> Endpoint? in
@@ -28,7 +29,8 @@ public enum NetworkChecks {
                     facts.units[daemon.unit]?.activeState)
                 guard
                     holders.isEmpty
-                        ? isStopped : holders.allSatisfy({ $0.belongs(to: daemon.unit) })
+                        ? isStopped
+                        : !isStopped && holders.allSatisfy({ $0.belongs(to: daemon.unit) })
                 else { return nil }
                 let isEssential = port == .main && daemon.role != .router
                 let clients = topology.hosts.filter { client in
