@@ -8,6 +8,9 @@ typealias Field = YAMLNode.Entry
 /// Each accessor returns nil or nothing for a field that is absent, or that it has reported.
 final class FieldReader {
     private static let problemsMax = 50
+    /// Others may not: an empty `key` or `disks` would silently turn off encryption, or select the
+    /// root disk.
+    private static let mayBeEmpty = ["zone", "settings", "cluster"] + SettingsDecoder.roles
 
     private(set) var problems: [Problem] = []
 
@@ -71,6 +74,8 @@ final class FieldReader {
                 reportUnknown(entry, known: known)
             } else if !entry.node.isNull {
                 fields[entry.key] = entry
+            } else if !required.contains(entry.key), !Self.mayBeEmpty.contains(entry.key) {
+                report(.missing, entry, "give it a value, or remove the key")
             }
         }
         for key in required where fields[key] == nil && (field.node.isMapping || field.node.isNull)

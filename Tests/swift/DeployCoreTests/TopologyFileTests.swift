@@ -137,6 +137,7 @@ func topologyText(db3: String = "", address: String = "10.0.1.3", top: String = 
     }
 
     @Test(arguments: [
+        ("backup:\n  to: /b\n  key:", "10 missing"),
         ("version: 0.4.0", "8 conflict"), ("haproxy: {host: db1, port: 6379}", "5 conflict"),
         ("haproxy: {port: 1}", "8 missing"), ("backup: gs://b", "8 invalid"),
         ("backup: s3://", "8 invalid"),
