@@ -22,6 +22,8 @@ public final class Fleet: Sendable {
     private let sessions = Sessions()
     private let connector: Mutex<SSHConnector>
     private let heldLock = Mutex<DeploymentLock?>(nil)
+    /// The controller hosts, once `lock` has been called.
+    private let lockVoters = Mutex<[String]>([])
     private let heartbeats: Ticker
 
     public init(connectingTo targets: [SSHTarget], options: SSHOptions, progress: HostProgress) {
@@ -50,7 +52,9 @@ public final class Fleet: Sendable {
         }
     }
 
+    /// Also throws once the lock has lost its majority, which another operator may then acquire.
     public func session(_ name: String) throws(DeployError) -> HostSession {
+        try requireLockQuorum()
         guard let result = sessions.byName.withLock({ $0[name] }) else {
             throw DeployError(.unreachable, host: name, "not among the cluster's hosts")
         }
@@ -67,7 +71,8 @@ public final class Fleet: Sendable {
     /// Locks every reachable host until `close`. `command`, such as `apply`, is shown to other operators.
     public func lock(command: String, controllers: [String]) throws(DeployError) {
         try lockReachableHosts(command: command)
-        try LockQuorum.require(controllers: controllers, locked: reachable, failures: failures)
+        lockVoters.withLock { $0 = controllers }
+        try requireLockQuorum()
     }
 
     func lockReachableHosts(command: String) throws(DeployError) {
@@ -100,6 +105,11 @@ public final class Fleet: Sendable {
 
     public func close() {
         _ = inParallel(sessions.open, atOnce: parallelism) { $0.close() }
+    }
+
+    private func requireLockQuorum() throws(DeployError) {
+        try LockQuorum.require(
+            controllers: lockVoters.withLock { $0 }, locked: reachable, failures: failures)
     }
 
     private func open(_ targets: [SSHTarget]) {
