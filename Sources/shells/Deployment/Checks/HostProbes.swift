@@ -34,14 +34,16 @@ struct HostProbes {
         return ClockReading(microseconds: time, sent: sent, received: .monotonic)
     }
 
-    /// Writes to an unlinked file in `directory`, or in its nearest existing ancestor.
+    /// Writes to an unlinked file in `directory`, or in its nearest existing ancestor. The file is
+    /// created and opened in one step, because the service user could replace it with a link in between.
     func sync(in directory: String) throws(DeployError) -> SyncProbe {
         let result = try session.run(
             """
             base=\(directory)
             until [ -d "$base" ]; do base=$(dirname "$base"); done
-            file=$(mktemp -p "$base" .fsync-test.XXXXXX)
-            exec 3>>"$file"
+            file=$(mktemp -u -p "$base" .fsync-test.XXXXXXXXXXXX)
+            set -C
+            exec 3>"$file"
             rm "$file"
             began=$(date +%s%N)
             timeout 10 dd if=/dev/urandom of=/dev/fd/3 bs=4096 count=\(Self.syncCount) oflag=dsync status=none

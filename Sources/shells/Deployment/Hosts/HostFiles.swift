@@ -81,15 +81,26 @@ extension HostSession {
     }
 
     /// Sets the mode and owner of an existing directory too, but not of its parents or contents.
+    ///
+    /// Follows a symbolic link only in a directory that root alone can change. The service user owns
+    /// `/var/lib/rangekeeper`, and could otherwise have any directory handed over to it.
     public func makeDirectory(
         _ path: String, mode: Int = 0o755, owner: String = "root:root"
     ) throws(DeployError) {
         try require(
             "create \(path)",
             """
-            mkdir -p -- \(path)
-            chmod \(String(mode, radix: 8)) -- \(path)
-            chown -- \(owner) \(path)
+            for part in \(path.split(separator: "/").map { String($0) }); do
+              next=${PWD%/}/$part trusted=$(find . -maxdepth 0 -uid "$EUID" ! -perm /022)
+              mkdir -p "./$part"
+              cd -P "./$part"
+              [ -n "$trusted" ] || [ "$PWD" = "$next" ] || {
+                echo "$next is a symbolic link that other users can change; name the real directory" >&2
+                exit 1
+              }
+            done
+            chmod \(String(mode, radix: 8)) .
+            chown -- \(owner) .
             """)
     }
 
