@@ -101,16 +101,71 @@ import Testing
         #expect(first.reachable == [])
     }
 
+    /// A stalled machine sends no heartbeats either, so an early expiry is retried with a longer limit.
     @Test func onlyASessionWithoutHeartbeatsExpires() throws {
-        let alive = hosts.fleet(["b"]) { $0.idleSeconds = 4 }
-        let silent = hosts.fleet { $0.idleSeconds = 4 }
-        try silent.lock(command: "apply", controllers: ["a"])
-        let relay = try #require(hosts.read("a/pid").flatMap { Int32($0.dropLast()) })
-        kill(relay, SIGSTOP)
-        sleep(5)
-        #expect(throws: Never.self) { try alive.lock(command: "apply", controllers: ["b"]) }
-        kill(relay, SIGCONT)
-        #expect(kind { _ = try silent.session("a").run("true") } == .unreachable)
+        for seconds in [3, 12, 48] {
+            let alive = hosts.fleet(["b"]) { $0.idleSeconds = seconds }
+            let silent = hosts.fleet { $0.idleSeconds = seconds }
+            guard (try? silent.lock(command: "apply", controllers: ["a"])) != nil,
+                let directory = try? silent.session("a").run("echo $RK_SESSION").text
+            else { continue }
+            let relay = try #require(hosts.read("a/pid").flatMap { Int32($0.dropLast()) })
+            kill(relay, SIGSTOP)
+            defer { kill(relay, SIGCONT) }
+            for _ in 0..<12_000 where access(directory, F_OK) == 0 { usleep(10_000) }
+            try #require(access(directory, F_OK) != 0)
+            guard (try? alive.lock(command: "apply", controllers: ["b"])) != nil else { continue }
+            kill(relay, SIGCONT)
+            #expect(kind { _ = try silent.session("a").run("true") } == .unreachable)
+            return
+        }
+        Issue.record("the session with heartbeats never got the lock")
+    }
+
+    @Test func nothingRunsOnceTheLockHasLostItsMajority() throws {
+        let fleet = hosts.fleet(["a", "b", "c"])
+        try fleet.lock(command: "apply", controllers: ["a", "b", "c"])
+        try fleet.session("c").close()
+        #expect(try fleet.session("a").run("echo on").text == "on")
+        try fleet.session("b").close()
+        #expect(kind { _ = try fleet.session("a").run("true") } == .unreachable)
+    }
+
+    @Test(arguments: ["link", "link/below"])
+    func aDirectoryIsNotMadeThroughALinkThatOthersControl(path: String) throws {
+        try hosts.withSession { session in
+            let root = hosts.root
+            try session.require(
+                "prepare",
+                """
+                cd \(root); mkdir -m 700 target own; mkdir -m 777 shared
+                ln -s ../target own/link; ln -s ../target shared/link
+                """)
+            func make(_ path: String) throws {
+                try session.makeDirectory("\(root)/\(path)", mode: 0o750, owner: hosts.owner)
+            }
+            #expect(kind { try make("shared/\(path)") } == .failed)
+            #expect(try session.run("find \(root)/target -printf %m").text == "700")
+            for allowed in ["own/\(path)", "shared//new/-/"] {
+                try make(allowed)
+                #expect(try session.run("stat -L -c %a \(root)/\(allowed)").text == "750")
+            }
+        }
+    }
+
+    @Test func theSyncProbeWritesOnlyToAFileThatItCreated() throws {
+        try hosts.write("other", "kept")
+        try hosts.withSession { session in
+            let probes = HostProbes(session: session)
+            if case .failed(let cause) = try probes.sync(in: hosts.root) {
+                Issue.record("\(cause)")
+            }
+            #expect(try session.run("find \(hosts.root) -name '.fsync*'").text == "")
+            try hosts.install(
+                "mktemp", "name=$(/bin/mktemp \"$@\"); ln -sf other \"$name\"; echo \"$name\"")
+            _ = try probes.sync(in: hosts.root)
+            #expect(hosts.read("other") == "kept")
+        }
     }
 
     @Test func factsTellDeployedFilesFromEditedOnes() throws {
