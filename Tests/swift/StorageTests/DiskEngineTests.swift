@@ -213,12 +213,15 @@ import Testing
 
     @Test func readsTellWhereTheirBlocksWere() throws {
         let directory = TemporaryDirectory()
-        let engine = try LSMEngine(path: directory.path + "/engine")
-        defer { engine.close() }
+        let writer = try LSMEngine(path: directory.path + "/engine")
         var batch = EngineBatch()
         batch.put([1], [2])
-        try engine.apply(batch)
-        try engine.checkpoint()
+        try writer.apply(batch)
+        try writer.checkpoint()
+        // Reopened for a cold cache: RocksDB 9.10 caches the blocks that it reads to ingest a file.
+        writer.close()
+        let engine = try LSMEngine(path: directory.path + "/engine")
+        defer { engine.close() }
         LSMReadCounts.countOnThisThread()
         let before = LSMReadCounts.ofThisThread()
         #expect(try engine.value(of: [1]) == [2])
