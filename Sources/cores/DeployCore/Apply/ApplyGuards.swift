@@ -39,7 +39,13 @@ struct ApplyGuards {
 
     private mutating func checkHostNames() {
         for old in situation.inventory.hosts where topology.host(named: old.name) == nil {
-            guard let new = situation.inventory.successor(of: old, topology) else { continue }
+            let hosts = situation.observed.hosts
+            let sameMachine = situation.reachable.first {
+                hosts[$0.name]?.system.instance == hosts[old.name]?.system.instance
+            }
+            guard let new = situation.inventory.successor(of: old, topology) ?? sameMachine else {
+                continue
+            }
             refuse(
                 .renamed, new.name,
                 "it was deployed as \(old.name), and hosts cannot be renamed; keep that name, or "
@@ -115,7 +121,7 @@ struct ApplyGuards {
             refuse(
                 .controllers, nil,
                 "these hosts have been part of a cluster, but no controller in the file has its "
-                    + "metadata; keep one of the current controllers, check the mounts, or restore the "
+                    + "metadata; keep one of the current controllers, check controller-data and the mounts, or restore the "
                     + "metadata (Runbooks/restore.md)")
         }
         for current in cluster.controllers {
@@ -191,11 +197,12 @@ struct ApplyGuards {
     }
 
     private mutating func checkSecrets() {
-        if situation.observed.dropsBackupKey, !situation.options.overwritesEdits {
+        if situation.observed.dropsBackupKey {
             refuse(
                 .backupKey, nil,
                 "the backup key lacks a key that the hosts have, so existing backups would become "
-                    + "unreadable; keep the old lines, or drop them with --overwrite")
+                    + "unreadable; keep the old lines, or first delete them in /etc/credstore on every host"
+            )
         }
         let digests = situation.daemons(.controller).compactMap {
             $0.facts.files[ApplyPlanner.rootSecretPath]?.digest
@@ -219,7 +226,7 @@ struct ApplyGuards {
                     .localEdit, host: host.name,
                     "\(file.path) has local edits; put them into the topology file, or discard them "
                         + "with --overwrite")
-                refusal.details = file.difference(from: found.text ?? "")
+                refusal.details = file.difference(from: found)
                 refusals.append(refusal)
             }
         }

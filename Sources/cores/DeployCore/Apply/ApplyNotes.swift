@@ -23,6 +23,18 @@ enum ApplyNotes {
         var notes = situation.cluster.nodes.filter { !known.contains($0.name) }.map {
             ApplyRemark(.unmanaged, "the node \($0.name) is not in the file, and is left as it is")
         }
+        let count = situation.topology.daemons(.node).count { !$0.daemon.isSpare } + notes.count
+        let needed = min(
+            situation.topology.controllerHosts.first?.controller?.setting("replicas.default")
+                .flatMap { Int($0) } ?? 3,
+            situation.topology.clusterSettings["replicas.min"].flatMap { Int($0) } ?? .max)
+        if situation.cluster.replicasMax == 0, count < needed {
+            notes.append(
+                ApplyRemark(
+                    .tooFewNodes,
+                    "the cluster serves nothing until it has \(needed) nodes; add hosts, or set "
+                        + "replicas.default to 1 under settings.controller"))
+        }
         for placed in situation.daemons(.node) {
             guard let node = situation.cluster.node(placed.daemon.name) else { continue }
             if situation.isStoppedForMaintenance(placed) {

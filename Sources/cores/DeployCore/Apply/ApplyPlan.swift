@@ -116,7 +116,7 @@ public enum HostAction: Equatable, Sendable {
     /// Runs `--check-config` on settings that are not installed yet.
     case validate(Topology.Daemon, settings: String)
     case setState(String, String?)
-    case write(DesiredFile, replacing: String?)
+    case write(DesiredFile, replacing: FileFacts?)
     case writeSecret(DesiredSecret)
     case removeFile(String)
     case reloadSystemd

@@ -49,7 +49,7 @@ public struct ApplyPlanner {
         plan.createsCluster = situation.isBootstrap
         plan.isPartial = situation.isSilent
         plan.completesCreation =
-            !plan.isPartial && !opening.members.contains { $0.phase == .joined }
+            !plan.isPartial && opening.isCreating
     }
 
     /// Adds before it removes, and removes dead members before it restarts live ones.
@@ -67,6 +67,7 @@ public struct ApplyPlanner {
         configure(others + new, as: situation.transitional)
         startControllers(current)
         join(others)
+        recordJoined(current + others)
         configureCluster()
         updateServices()
         retire(.router)
@@ -75,6 +76,7 @@ public struct ApplyPlanner {
         if situation.changesControllers {
             if !new.isEmpty { loadChanges(of: others) }
             changeControllers()
+            recordJoined(new)
             configure(others + new)
         }
         retire(.controller)
@@ -374,6 +376,13 @@ public struct ApplyPlanner {
             add(.backUp(to: destination))
         }
         record(closing)
+    }
+
+    /// From here on their data is protected, even if a later step keeps failing.
+    private mutating func recordJoined(_ daemons: [Placed]) {
+        var next = latest
+        for placed in daemons { next.markJoined(placed.daemon) }
+        record(next)
     }
 
     private mutating func record(_ inventory: Inventory) {

@@ -48,7 +48,13 @@ struct ApplySituation {
     /// No cluster exists yet, though an earlier run may have begun to start its controllers.
     var isBootstrap: Bool {
         observed.cluster == nil && inventory.clusterID == nil
-            && !daemons.contains { $0.member == nil && $0.facts.hasData(of: $0.daemon) }
+            && !daemons.contains {
+                // A daemon that was installed by hand may keep its data elsewhere than the file says.
+                let service = ManagedService($0.daemon)
+                return $0.member == nil
+                    && ($0.facts.hasData(of: $0.daemon) || service.isStarted(on: $0.facts)
+                        || service.isEnabled(on: $0.facts))
+            }
     }
 
     /// A cluster exists, but has no active controller.
@@ -150,6 +156,7 @@ struct ApplySituation {
     /// What to store before the first change: it covers both the old file and the new one.
     var openingInventory: Inventory {
         var next = inventory
+        if isBootstrap { next.isCreating = true }
         next.clusterID = observed.cluster?.id ?? inventory.clusterID
         next.settings = Set(inventory.settings + topology.clusterSettings.keys).sorted()
         for host in reachable { next.put(host) }
@@ -165,6 +172,8 @@ struct ApplySituation {
                 next.put(.init(placed.daemon, on: placed.host, .joining))
             } else if placed.member == nil {
                 next.put(.init(placed.daemon, on: placed.host, .joined))
+            } else if cluster.isConnected(placed.daemon) {
+                next.markJoined(placed.daemon)
             }
         }
         return next
@@ -173,6 +182,7 @@ struct ApplySituation {
     /// What to store after the last change.
     func closingInventory(after opening: Inventory) -> Inventory {
         var next = opening
+        next.isCreating = false
         let gone = next.members(removedFrom: topology)
         next.members.removeAll(where: gone.contains)
         next.hosts.removeAll { topology.host(named: $0.name) == nil }

@@ -7,7 +7,8 @@ extension DesiredFile {
 
     /// `-` marks what the host has, and `+` what replaces it. Settings are compared by meaning, and
     /// those that may be secrets are masked.
-    func difference(from old: String) -> [String] {
+    func difference(from found: FileFacts) -> [String] {
+        let old = found.text ?? ""
         var lines: [String] = []
         if let settings {
             guard let before = DaemonSettings(settings.role, text: old) else {
@@ -24,7 +25,12 @@ extension DesiredFile {
             let before = old.split(whereSeparator: \.isNewline)
             let after = content.split(whereSeparator: \.isNewline)
             let common = Set(before).intersection(after)
-            lines += before.filter { !common.contains($0) }.map { "- \($0)" }
+            lines += before.filter { !common.contains($0) }.map { line in
+                // A line that someone added may hold a password, as in `stats auth` or `Environment=`.
+                let keyword = line.drop { " \t-".contains($0) }.prefix { !" \t=:".contains($0) }
+                let isShown = found.origin == .deployed || kind == .socket
+                return isShown ? "- \(line)" : "- \(line[..<keyword.endIndex]) ***"
+            }
             lines += after.filter { !common.contains($0) }.map { "+ \($0)" }
         }
         let omitted = lines.count - Self.differenceLinesMax

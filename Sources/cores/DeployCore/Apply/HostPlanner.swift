@@ -69,7 +69,7 @@ struct HostPlanner {
             if old?.origin == .edited, effect == .nothing { effect = .restart }
             mark(service, effect, includesSocket: file.unit == RouterSocket.unit)
             if file.needsDaemonReload { setState(ManagedService.systemdMarker, "pending") }
-            let replaced = old?.origin == .packaged ? nil : old?.text
+            let replaced = old?.origin == .packaged ? nil : old
             actions.append(.write(file, replacing: replaced))
             facts.files[file.path] = FileFacts(text: file.content)
         }

@@ -47,6 +47,8 @@ public struct Inventory: Equatable, Codable, Sendable {
     public var name: String
     /// Nil until the controllers have answered for the first time.
     public var clusterID: String?
+    /// The run that creates the cluster has not completed yet.
+    public var isCreating = false
     public var hosts: [Host] = []
     public var members: [Member] = []
     /// The runtime settings to reset when they disappear from the file.
@@ -63,6 +65,12 @@ public struct Inventory: Equatable, Codable, Sendable {
     mutating func put(_ member: Member) {
         let index = members.firstIndex { $0.role == member.role && $0.name == member.name }
         if let index { members[index] = member } else { members.append(member) }
+    }
+
+    mutating func markJoined(_ daemon: Topology.Daemon) {
+        guard var member = member(daemon), member.phase == .joining else { return }
+        member.phase = .joined
+        put(member)
     }
 
     mutating func put(_ host: Topology.Host) {

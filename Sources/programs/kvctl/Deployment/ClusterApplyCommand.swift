@@ -56,6 +56,15 @@ private final class ApplyCommand {
         (self.invocation, self.topology, admin) = (invocation, topology, options.admin)
         request = try deploying { () throws(DeployError) in try .init(topology, options) }
         report = ApplyReport(invocation, topology)
+        if let name = invocation.string("context"), let saved = try Contexts.read().contexts[name],
+            !topology.controllerAddresses.contains(where: {
+                saved.controllers.contains($0.description)
+            })
+        {
+            throw Failure(
+                .refused,
+                "the context \(name) is for other controllers than \(invocation.topologyPath)")
+        }
         if invocation.has("password-file") {
             password = try PasswordInput.read(invocation, of: admin, isNew: false)
         }
@@ -69,6 +78,7 @@ private final class ApplyCommand {
         }
         defer { report.printDocument() }
         var apply = try planAndRun(fleet)
+        var code = ExitCode.ok
         if !invocation.has("dry-run") {
             if apply.plan.isPartial { apply = try planAndRun(fleet) }
             guard !apply.plan.isPartial else {
@@ -77,6 +87,7 @@ private final class ApplyCommand {
             }
             let cluster = try deploying { () throws(DeployError) in try apply.settle() }
             report.finish(apply.plan, cluster, context: logIn(apply))
+            if cluster.verdict == "unavailable" { code = .unhealthy }
         }
         guard apply.plan.unreachable.isEmpty else {
             throw Failure(
@@ -84,11 +95,11 @@ private final class ApplyCommand {
                 "skipped \(apply.plan.unreachable.joined(separator: ", ")); run the command again when "
                     + "all hosts are reachable, or remove lost hosts from the file")
         }
-        return .ok
+        return code
     }
 
     private func planAndRun(_ fleet: Fleet) throws(Failure) -> ClusterApply {
-        let apply = try deploying { () throws(DeployError) in try ClusterApply(request, fleet) }
+        var apply = try deploying { () throws(DeployError) in try ClusterApply(request, fleet) }
         let plan = apply.plan
         for (_, failure) in fleet.failures.sorted(by: { $0.key < $1.key }) {
             Terminal.say(failure.description)
@@ -106,7 +117,9 @@ private final class ApplyCommand {
             }
         }
         guard !invocation.has("dry-run"), !plan.steps.isEmpty else { return apply }
+        var hasPrompted = false
         if !invocation.has("yes"), plan.changesAnything {
+            hasPrompted = true
             let removed = plan.removals.joined(separator: ", ")
             try Command.confirm(
                 removed.isEmpty
@@ -115,7 +128,18 @@ private final class ApplyCommand {
                 word: removed.isEmpty ? "yes" : "remove")
         }
         if password == nil, let name = plan.newAdmin {
+            hasPrompted = true
             password = try PasswordInput.read(invocation, of: "the new user \(name)", isNew: true)
+        }
+        // A prompt can stay open for any time, and the lock stops only other deployment commands.
+        if hasPrompted {
+            apply = try deploying { () throws(DeployError) in try ClusterApply(request, fleet) }
+            guard apply.plan.rows == plan.rows else {
+                throw Failure(
+                    .refused,
+                    "the hosts or the cluster have changed since the plan was shown; run the command again"
+                )
+            }
         }
         report.hasStarted = true
         do throws(DeployError) {

@@ -37,38 +37,17 @@ struct HostActions: Sendable {
         }
     }
 
-    /// The daemon sees the credentials that its unit will get, in a private directory in memory.
     private func validate(_ settings: String, of daemon: Topology.Daemon, on session: HostSession)
         throws(DeployError)
     {
         let prefix = HostPaths.credential(daemon.role.program + ".")
         let secrets = topology.host(named: session.name).map { topology.desired($0).secrets } ?? []
-        let name = "\(daemon.role).ini"
-        let files =
-            [(name, Bytes(settings.utf8))]
-            + secrets.filter { $0.units.contains(daemon.unit) }.map {
-                (String($0.path.dropFirst(prefix.count)), request.secrets[$0.source])
-            }
-        var input = Bytes()
-        for (name, content) in files {
-            input += "\(name) ".utf8
-            Base64.append(content, to: &input)
-            input += "\n".utf8
+        var credentials: [String: Bytes] = [:]
+        for secret in secrets where secret.units.contains(daemon.unit) {
+            credentials[String(secret.path.dropFirst(prefix.count))] =
+                request.secrets[secret.source]
         }
-        try session.require(
-            "use the new settings of \(daemon.name)",
-            """
-            directory=$(mktemp -d -p /run)
-            trap 'rm -r "$directory"' EXIT
-            cd "$directory"
-            umask 077
-            for prefix in \(prefix) \(prefix + daemon.name + "."); do
-                for file in "$prefix"*; do [ ! -f "$file" ] || cp "$file" "./${file#"$prefix"}"; done
-            done
-            while read -r name content; do printf %s "$content" | base64 -d >"$name"; done
-            CREDENTIALS_DIRECTORY=$directory STATE_DIRECTORY=\(daemon.stateDirectory) \
-            /usr/sbin/\(daemon.role.program) --config \(name) --check-config >/dev/null
-            """, input: input)
+        try session.checkSettings(settings, credentials: credentials, of: daemon)
     }
 }
 

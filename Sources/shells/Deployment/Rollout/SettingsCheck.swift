@@ -1,6 +1,7 @@
 // Has a daemon's program validate its settings before the daemon is stopped.
 
 import DeployCore
+import KVBase
 
 extension HostSession {
     /// `EX_CONFIG`.
@@ -8,6 +9,24 @@ extension HostSession {
 
     func checkSettings(of daemon: Topology.Daemon) throws(DeployError) {
         try require("validate the settings of \(daemon.name)", "root=; \(Self.check(daemon))")
+    }
+
+    /// Validates `settings` and `credentials` (by name) that are not installed yet.
+    func checkSettings(_ settings: String, credentials: [String: Bytes], of daemon: Topology.Daemon)
+        throws(DeployError)
+    {
+        let file = "\(daemon.role).ini"
+        var input = Bytes()
+        for (name, content) in credentials.merging(
+            [file: Bytes(settings.utf8)], uniquingKeysWith: { $1 })
+        {
+            input += "\(name) ".utf8
+            Base64.append(content, to: &input)
+            input += "\n".utf8
+        }
+        try require(
+            "use the new settings of \(daemon.name)", "root=; \(Self.check(daemon, file: file))",
+            input: input)
     }
 
     /// Uses the program in a stored package. That may be unable to run before it is installed, so only a
@@ -27,8 +46,9 @@ extension HostSession {
             "version \(build.version) rejects the settings of \(daemon.name): \(result.cause)")
     }
 
-    /// Supplies the credentials and variables of the unit, on which the settings may depend.
-    private static func check(_ daemon: Topology.Daemon) -> Script {
+    /// Supplies the credentials and variables of the unit, on which the settings may depend. Each
+    /// line of input, `NAME BASE64`, adds a file to them.
+    private static func check(_ daemon: Topology.Daemon, file: String? = nil) -> Script {
         """
         shopt -s nullglob
         program=\(daemon.role.program)
@@ -39,7 +59,12 @@ extension HostSession {
             name=${file##*/} && name=${name#"$program".} && name=${name#\(daemon.name).}
             ln -sf "$file" "$CREDENTIALS_DIRECTORY/$name"
         done
-        "$root/usr/sbin/$program" --config \(daemon.settingsPath) --check-config
+        cd "$CREDENTIALS_DIRECTORY"
+        while read -r name content; do
+            rm -f "$name"
+            (umask 077; printf %s "$content" | base64 -d >"$name")
+        done
+        STATE_DIRECTORY=\(daemon.stateDirectory) "$root/usr/sbin/$program" --check-config --config \(file ?? daemon.settingsPath)
         """
     }
 }

@@ -55,7 +55,10 @@ struct ApplyModel {
         set { machines[host] = newValue }
     }
 
-    mutating func wipe(_ host: String) { machines[host] = Machine(facts: HostFacts(name: host)) }
+    mutating func wipe(_ host: String) {
+        machines[host] = Machine(facts: HostFacts(name: host))
+        self[host].facts.system.instance = host
+    }
 
     mutating func stop(_ unit: String, on host: String) {
         self[host].processes[unit] = nil

@@ -153,6 +153,44 @@ struct ApplyPlannerTests {
         #expect(refusals(topology) == [.controllers])
     }
 
+    @Test mutating func dataIsProtectedEvenIfTheFirstRunNeverCompletes() {
+        model = ApplyModel()
+        for step in model.plan(topology).steps.dropLast() { model.run(step) }
+        #expect(model.plan(topology).completesCreation)
+        #expect(
+            refusals(topology.changing(.controller) { $0.disks = ["/srv/b"] }) == [.diskRemoved])
+    }
+
+    @Test mutating func runningDaemonsWithDataElsewhereAreNotANewCluster() {
+        model.cluster = nil
+        model.options.overwritesEdits = true
+        for host in topology.hosts {
+            (model[host.name].inventory, model[host.name].facts.directories) = (nil, [:])
+        }
+        #expect(refusals(topology) == [.controllers])
+    }
+
+    @Test mutating func aMachineIsRecognizedUnderANewNameAndAddress() {
+        model["db4"] = model["db3"]
+        #expect(
+            refusals(ApplyModel.topology(hosts: [1, 2, 4], controllers: [1, 2, 4])) == [.renamed])
+    }
+
+    @Test mutating func editedLinesOfOtherFilesAreMasked() {
+        let path = "/etc/systemd/system/kvcontrollerd.service.d/directories.conf"
+        model["db1"].facts.files[path]?.text? += "Environment=KEY=hunter2\n"
+        model["db1"].facts.files[path]?.origin = .edited
+        #expect(model.plan(topology).refusals.map(\.details) == [["- Environment ***"]])
+    }
+
+    @Test func aClusterThatCannotFormGroupsGetsANote() {
+        let two = ApplyModel.topology(hosts: [1, 2], controllers: [1])
+        #expect(ApplyModel().plan(two).notes.map(\.code) == [.tooFewNodes])
+        #expect(
+            ApplyModel().plan(two.changing(.controller) { $0.settings["replicas.default"] = "1" })
+                .notes == [])
+    }
+
     @Test mutating func anotherVersionIsLeftToUpgrade() {
         model.version = "0.4.1"
         #expect(refusals(topology) == [.version])
