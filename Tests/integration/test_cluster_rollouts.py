@@ -114,11 +114,12 @@ def test_upgrade_and_rollback_behind_haproxy(lab, packages):
         lab["db3"].write("/etc/rangekeeper/controller.ini", controller + "[gray]\ndetection = off\n")
         lab.kvctl("cluster", "rollback", "--yes", code=7)
         lab["db3"].write("/etc/rangekeeper/controller.ini", controller)
-        lab.kvctl("config", "set", "upgrade.after", "30m")
+        kill_when(lab, lambda: markers(lab, "*restart*"), "rollback")
+        assert lab.json("upgrade", "status")["phase"] == "held"
         assert cluster(lab, "rollback")["outcome"] == "completed"
     load.check()
     assert_runs(lab, OLD)
-    assert lab.json("config", "get", "upgrade.hold")["settings"][0]["value"] == "on"
+    assert lab.json("config", "get", "upgrade.hold")["settings"][0]["isDefault"]
     assert lab["db1"].read("/etc/rangekeeper/router.ini") == settings
     assert cluster(lab, "rollback")["outcome"] == "unchanged"
 
@@ -149,7 +150,7 @@ def test_broken_packages_stop_at_the_first_host(lab, packages):
         result = cluster(lab, "upgrade", "--packages", "bad", *WATCH, code=code)
         assert (result["outcome"], result["stop"]["cause"]) == ("stopped", cause)
         assert {host for host, _ in restarted(lab, before)} <= {result["stop"]["host"]}
-        lab.operator.sh(result["rollback"] + " --yes")
+        lab.kvctl(*result["rollback"].split()[1:], "--yes")
         assert_runs(lab, OLD)
 
     with Load(lab) as load:
@@ -199,7 +200,7 @@ def test_restart(lab, packages):
     lab.use_packages(packages)
     lab.apply()
     before = processes(lab)
-    for flags in (["--host", "db9"], ["--host", ""], ["--role", "disk"], ["--watch", "soon"]):
+    for flags in (["--host", "db9"], ["--host", ""], ["--role", "disk"], ["--watch", "soon"], ["--context", "shop"]):
         lab.kvctl("cluster", "restart", "--yes", *flags, code=2)
     lab.kvctl("cluster", "restart", code=7)
     lab.kvctl("cluster", "rollback", "--yes", code=7)
@@ -236,6 +237,9 @@ def test_upgrade_from_apt_without_kept_packages(lab, packages):
         # As on a host that was installed by hand.
         host.sh(f"rm -r {STATE}/*/; echo 'deb [trusted=yes] file:{SHARED}/apt ./' > /etc/apt/sources.list")
     lab.kvctl("cluster", "upgrade", "--yes", "--to", "9.9.9", code=7)
+    lab["db3"].sh("apt-mark hold kvnode")
+    assert "apt-mark unhold kvnode" in lab.kvctl("cluster", "upgrade", "--yes", "--to", version, code=7).stderr
+    lab["db3"].sh("apt-mark unhold kvnode")
     holder = lab["db1"].start(
         "python3", "-c",
         "import fcntl, time; file = open('/var/lib/dpkg/lock-frontend', 'w'); fcntl.lockf(file, fcntl.LOCK_EX); time.sleep(20)")

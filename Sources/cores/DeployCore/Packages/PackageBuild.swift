@@ -75,6 +75,14 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
+extension HostFacts {
+    /// False for a host that `apply` has yet to set up.
+    public var hasPackages: Bool {
+        state[PackageBuild.stateKey] != nil
+            || PackageBuild.packageNames.contains { packages[$0] != nil }
+    }
+}
+
 extension Topology {
     /// The packages that must change together: those installed, and those that the host needs, which
     /// an interrupted dpkg may have left unconfigured.

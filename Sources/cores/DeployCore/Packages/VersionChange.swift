@@ -26,16 +26,13 @@ public struct RollbackPoint: Equatable, Sendable {
 /// From `kvctl upgrade status`.
 public struct FormatFacts: Equatable, Sendable {
     public var finalized: UInt8
-    /// Until the next format version is finalized; nil if that is not scheduled.
-    public var timeLeft: Nanoseconds?
+    /// A later format version is finalized automatically once all running daemons support it.
+    public var mayAdvance: Bool
 
-    public init(finalized: UInt8, timeLeft: Nanoseconds? = nil) {
+    public init(finalized: UInt8, mayAdvance: Bool = false) {
         self.finalized = finalized
-        self.timeLeft = timeLeft
+        self.mayAdvance = mayAdvance
     }
-
-    /// Finalization could overtake a rollback before its first restart.
-    public var needsHoldForRollback: Bool { timeLeft.map { $0 < .seconds(3_600) } ?? false }
 }
 
 public enum VersionChange {
@@ -90,6 +87,7 @@ public enum VersionChange {
         let blocksFinalization = hosts.values.contains { host in
             DaemonRole.allCases.contains { host.packages[$0.program] != nil }
                 && PackageBuild(installedOn: host)?.formatVersion == supported
+                && !host.units.values.contains(where: \.runsReplacedBinary)
         }
         guard !blocksFinalization, !allowsDowntime else { return }
         throw DeployError(

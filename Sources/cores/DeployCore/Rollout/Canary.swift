@@ -27,6 +27,15 @@ public struct HealthWindow: Sendable {
     var isComplete: Bool { intervals.count >= Self.intervalCount }
     var total: Traffic { intervals.reduce(into: Traffic()) { $0.add($1) } }
 
+    var summary: String {
+        if counters?.isEmpty != false {
+            return
+                "warning: no router's admin port responds, so errors and latency are not compared"
+        }
+        return total.requests == 0
+            ? "no requests" : "\(total.requests) requests, \(Baseline(self).summary)"
+    }
+
     public mutating func add(_ sample: HealthSample) {
         if let counters {
             var interval = Traffic()
@@ -87,14 +96,20 @@ public struct Baseline: Equatable, Sendable {
         (["\(errorsPerMillion)", "\(p99Bucket ?? -1)"] + codes).joined(separator: " ")
     }
 
-    public var summary: String {
+    fileprivate var summary: String {
         "\(Self.percent(errorsPerMillion)) errors, "
-            + (p99Bucket.map { "p99 \(Self.latency($0))" } ?? "too few requests to compare latency")
+            + (p99Bucket.map { "p99 \(Self.latency($0))" } ?? "too few to compare latency")
     }
 
     /// `p99Max` replaces the limit of four times the baseline's p99.
     public func regressions(in window: HealthWindow, p99Max: Nanoseconds?) -> [Regression] {
-        [health(window), errors(window), latency(window, p99Max)].compactMap { $0 }
+        [health(window), errors(window), latency(window, p99Max), traffic(window)].compactMap { $0 }
+    }
+
+    /// Clients that cannot connect cause no errors that a router counts.
+    private func traffic(_ window: HealthWindow) -> Regression? {
+        guard p99Bucket != nil, window.total.timed == 0 else { return nil }
+        return Regression(signal: .traffic, text: "the routers no longer report reads or writes")
     }
 
     private func health(_ window: HealthWindow) -> Regression? {

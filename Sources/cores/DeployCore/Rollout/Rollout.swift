@@ -10,6 +10,7 @@ public struct RolloutObservation: Sendable {
     public var cluster: ClusterFacts?
     /// The units of the probed host's daemons, by unit name.
     public var units: [String: UnitFacts] = [:]
+    public var running: [RolloutTarget] = []
     /// By node and group; without nodes that did not respond.
     public var positions: [String: [UInt32: ReplicaPosition]] = [:]
     /// Nil if the router did not respond.
@@ -21,7 +22,8 @@ public struct RolloutObservation: Sendable {
 
 public struct RolloutStop: Error, Equatable, Sendable {
     public enum Cause: String, Sendable {
-        case health, errors, latency, crash, quorum, recovery, install, settings, start, operation
+        case health, errors, latency, traffic, crash, quorum, recovery, install, settings, start,
+            operation
     }
 
     public var cause: Cause
@@ -33,6 +35,8 @@ public struct RolloutStop: Error, Equatable, Sendable {
 public struct Rollout {
     public enum Probe: Equatable, Sendable {
         case cluster
+        /// The cluster, and which of these daemons are running.
+        case daemons([RolloutTarget])
         /// The cluster, the host's units, and a node's positions or a router's readiness.
         case recovery(RolloutTarget)
         /// A health sample, and the host's units.
@@ -88,6 +92,7 @@ public struct Rollout {
         case .perform(let operation): .perform(operation)
         case .saveBaseline(let host):
             .perform(.setState(host: host, key: plan.request.baselineKey, value: baseline?.stored))
+        case .restart(let batch): .observe(.daemons(batch))
         case .measureBaseline: .observe(.health(host: nil))
         case .watch(let host): .observe(.health(host: host))
         case .awaitTolerance, .awaitLeadersMoved, .ensureLeader: .observe(.cluster)
@@ -103,7 +108,13 @@ public struct Rollout {
         steps.removeFirst()
         completedSteps += 1
         (delay, current) = (.zero, StepState(startedAt: now))
-        if case .ensureLeader(let node) = step, let group = groupToLead(by: node, seen.cluster) {
+        if case .restart(let batch) = step {
+            let sequence = RestartSequence(plan.survey, cluster: seen.cluster)
+            steps.insert(
+                contentsOf: sequence.steps(for: batch, running: seen.running), at: steps.startIndex)
+        } else if case .ensureLeader(let node) = step,
+            let group = groupToLead(by: node, seen.cluster)
+        {
             steps.insert(.perform(.transferLeader(group: group, to: node)), at: steps.startIndex)
         }
     }
@@ -117,12 +128,12 @@ public struct Rollout {
         case .perform(.restart(let targets)):
             for target in targets { restarted[target.host, default: []].insert(target.daemon.unit) }
             return true
-        case .perform, .saveBaseline, .ensureLeader:
+        case .perform, .saveBaseline, .restart, .ensureLeader:
             return true
         case .measureBaseline:
             guard sample(seen) else { return false }
             baseline = Baseline(current.window)
-            detail = baseline?.summary
+            detail = current.window.summary
             return true
         case .watch(let host):
             return try watch(host, seen)
@@ -171,7 +182,7 @@ public struct Rollout {
     {
         guard
             let obstacle = Tolerance.obstacle(
-                toStopping: targets, in: cluster, routerCount: plan.routerCount)
+                toStopping: targets, in: cluster, routerCount: plan.survey.routerCount)
         else { return true }
         detail = obstacle.description
         if plan.request.allowsDowntime { return elapsed >= Self.downtimePatience }
@@ -238,7 +249,7 @@ public struct Rollout {
         let regressions =
             baseline?.regressions(in: current.window, p99Max: plan.request.p99Max) ?? []
         guard let first = regressions.first else {
-            detail = Baseline(current.window).summary
+            detail = current.window.summary
             return true
         }
         if let confirmed = regressions.first(where: { current.suspected.contains($0.signal) }) {

@@ -8,7 +8,7 @@ public struct RolloutPlan: Sendable {
     /// It continues a run that was interrupted or has stopped.
     public let isResumed: Bool
     public private(set) var steps: [RolloutStep] = []
-    let routerCount: Int
+    let survey: RolloutSurvey
     /// The baseline of an earlier run.
     let baseline: Baseline?
 
@@ -25,12 +25,12 @@ public struct RolloutPlan: Sendable {
         installs = survey.installs
         warnings = survey.warnings
         isResumed = survey.isResumed || !survey.interrupted.isEmpty || !survey.unverified.isEmpty
-        routerCount = topology.daemons(.router).count
+        self.survey = survey
         baseline =
             survey.unverified.lazy.compactMap {
                 hosts[$0]?.state[request.baselineKey].flatMap(Baseline.init(stored:))
             }.first
-        addSteps(survey)
+        addSteps()
     }
 
     public static func hasUnfinishedWork(_ topology: Topology, _ hosts: [String: HostFacts]) -> Bool
@@ -39,17 +39,17 @@ public struct RolloutPlan: Sendable {
         return !survey.pending.isEmpty || !survey.interrupted.isEmpty
     }
 
-    private mutating func addSteps(_ survey: RolloutSurvey) {
+    private mutating func addSteps() {
         var uninstalled = installs
         func install(_ hosts: [String]) {
             let hosts = hosts.filter(uninstalled.contains)
             guard !hosts.isEmpty else { return }
             uninstalled.removeAll(where: hosts.contains)
-            mark(survey.pending.filter { hosts.contains($0.host) }, survey)
+            mark(survey.pending.filter { hosts.contains($0.host) })
             steps.append(.perform(.install(hosts: hosts)))
         }
         if let record = survey.selection {
-            mark(survey.pending, survey)
+            mark(survey.pending)
             set(RolloutSurvey.selectionKey, on: record.host, to: record.value)
         }
         defer {
@@ -66,17 +66,17 @@ public struct RolloutPlan: Sendable {
         var remaining = stages[...]
         if let stopped = stages.first?.batches.first, !stopped.contains(where: survey.isRunning) {
             install(remaining.removeFirst().hosts)
-            restart(stopped, survey)
+            steps.append(.restart(stopped))
         }
         for target in survey.interrupted where !survey.pending.contains(target) {
-            recover(target, survey)
+            steps += RestartSequence(survey).recovery(of: target)
         }
         if baseline == nil, remaining.contains(where: \.isCanary) { steps.append(.measureBaseline) }
         for stage in remaining {
             if stage.isCanary { steps += stage.hosts.map { .saveBaseline(host: $0) } }
             install(stage.hosts)
             steps += stage.batches.joined().map { .perform(.checkSettings($0)) }
-            for batch in stage.batches { restart(batch, survey) }
+            steps += stage.batches.map { .restart($0) }
             for host in stage.hosts where stage.isCanary || survey.unverified.contains(host) {
                 if stage.isCanary {
                     steps += (survey.topology.host(named: host)?.nodes ?? [])
@@ -91,37 +91,10 @@ public struct RolloutPlan: Sendable {
         }
     }
 
-    private mutating func mark(_ targets: [RolloutTarget], _ survey: RolloutSurvey) {
+    private mutating func mark(_ targets: [RolloutTarget]) {
         for target in targets where !survey.isMarked(target) {
             set(target.daemon.restartMarker, on: target.host, to: "rollout")
         }
-    }
-
-    private mutating func restart(_ batch: [RolloutTarget], _ survey: RolloutSurvey) {
-        let running = batch.filter(survey.isRunning)
-        if !running.isEmpty { steps.append(.awaitTolerance(running)) }
-        for target in batch where !survey.isInOperatorMaintenance(target) {
-            set(target.daemon.recoveryMarker, on: target.host, to: "pending")
-        }
-        let nodes = running.filter { $0.role == .node }
-        if !nodes.isEmpty {
-            steps += nodes.filter { !survey.isInOperatorMaintenance($0) }.map {
-                .perform(.beginMaintenance($0))
-            }
-            steps += nodes.map { .awaitLeadersMoved($0) }
-            // Moving leaders takes time, in which another node may have failed.
-            steps.append(.awaitTolerance(running))
-        }
-        steps.append(.perform(.restart(batch)))
-        for target in batch { set(target.daemon.restartMarker, on: target.host, to: nil) }
-        for target in batch { recover(target, survey) }
-    }
-
-    private mutating func recover(_ target: RolloutTarget, _ survey: RolloutSurvey) {
-        steps.append(.awaitRecovery(target))
-        guard !survey.isInOperatorMaintenance(target) else { return }
-        if target.role == .node { steps.append(.perform(.endMaintenance(target))) }
-        set(target.daemon.recoveryMarker, on: target.host, to: nil)
     }
 
     private mutating func set(_ key: String, on host: String, to value: String?) {

@@ -47,7 +47,7 @@ public enum RolloutOperation: Equatable, Sendable {
     case checkSettings(RolloutTarget)
     case beginMaintenance(RolloutTarget)
     case endMaintenance(RolloutTarget)
-    /// All at once.
+    /// All at once. Clears their restart markers.
     case restart([RolloutTarget])
     case transferLeader(group: UInt32, to: RolloutTarget)
 }
@@ -58,6 +58,8 @@ public enum RolloutStep: Equatable, Sendable {
     /// Stores the baseline on a canary host until its watch has passed. A later run must not take a
     /// new one, which would include the regression.
     case saveBaseline(host: String)
+    /// Expands into a `RestartSequence`.
+    case restart([RolloutTarget])
     case awaitTolerance([RolloutTarget])
     case awaitLeadersMoved(RolloutTarget)
     case awaitRecovery(RolloutTarget)
@@ -87,7 +89,7 @@ extension RolloutStep {
         case .perform(.transferLeader(let group, let node)):
             (node.host, "making \(node.name) lead group \(group)", true)
         case .watch(let host): (host, "watching health, errors and p99", true)
-        case .perform, .saveBaseline, .ensureLeader: nil
+        case .perform, .saveBaseline, .restart, .ensureLeader: nil
         }
     }
 }

@@ -12,6 +12,7 @@ struct RolloutSurvey {
     private(set) var installs: [String] = []
     /// The daemons to restart.
     private(set) var pending: [RolloutTarget] = []
+    private var skipped: [RolloutTarget] = []
     /// Daemons whose restart an earlier run began, without seeing them recover.
     private(set) var interrupted: [RolloutTarget] = []
     /// Canary hosts whose watch has not passed.
@@ -46,14 +47,33 @@ struct RolloutSurvey {
             wanted = isResumed ? selected.filter(isMarked) : selected
         case .upgrade(let build), .rollback(let build):
             installs = topology.hosts.filter { host in
-                guard let facts = hosts[host.name] else { return false }
+                guard let facts = hosts[host.name], facts.hasPackages else { return false }
                 return !build.isInstalled(topology.packageNames(on: facts), on: facts)
             }.map(\.name)
             wanted = all.filter {
                 installs.contains($0.host) || isMarked($0) || unit($0)?.runsReplacedBinary == true
             }
         }
-        pending = all.filter { wanted.contains($0) || isSuspect($0) && !isRunning($0) }
+        let due = all.filter { wanted.contains($0) || isSuspect($0) && !isRunning($0) }
+        skipped = due.filter(staysStopped)
+        pending = due.filter { !skipped.contains($0) }
+    }
+
+    var routerCount: Int {
+        topology.rolloutTargets.count { $0.role == .router && !staysStopped($0) }
+    }
+
+    /// A disabled unit was never set up, or was removed: starting a controller could found a second cluster.
+    /// A node that an operator has stopped for maintenance starts only if its host is named.
+    private func staysStopped(_ target: RolloutTarget) -> Bool {
+        guard hosts[target.host] != nil, !isRunning(target), !interrupted.contains(target) else {
+            return false
+        }
+        guard let unit = unit(target),
+            unit.isEnabled || isSuspect(target) && unit.activeState != "inactive"
+        else { return true }
+        if case .restart(let names, _) = request.goal, names.contains(target.host) { return false }
+        return isInOperatorMaintenance(target, in: cluster)
     }
 
     /// The hosts with the selection of another `restart`, if this run leaves no daemon marked.
@@ -88,18 +108,13 @@ struct RolloutSurvey {
         target.role == .controller && cluster?.controller(target.name)?.isActive == true
     }
 
-    func isInOperatorMaintenance(_ target: RolloutTarget) -> Bool {
+    func isInOperatorMaintenance(_ target: RolloutTarget, in cluster: ClusterFacts?) -> Bool {
         target.role == .node && cluster?.node(target.name)?.isInMaintenance == true
             && !interrupted.contains(target)
     }
 
     /// Refuses a rollout that would predictably stop halfway. A rollback goes as far as it safely can.
     func admit() throws(DeployError) {
-        if let absent = pending.first(where: { unit($0) == nil && !isMarked($0) }) {
-            throw DeployError(
-                .refused, host: absent.host,
-                "\(absent.name) is not installed; run kvctl cluster apply first")
-        }
         // Nothing is known about the groups that depend on such a node.
         if let cluster,
             let stranger = pending.first(where: {
@@ -127,11 +142,10 @@ struct RolloutSurvey {
         let recovering =
             interrupted
             + pending.filter {
-                isImpaired($0) && !isInOperatorMaintenance($0)
+                isImpaired($0) && !isInOperatorMaintenance($0, in: cluster)
                     && (request.build == nil || request.isRollback || isSuspect($0) || isMarked($0))
             }
         if cluster == nil, recovering.contains(where: { $0.role == .controller }) { return nil }
-        let routerCount = topology.daemons(.router).count
         for target in pending where isRunning(target) {
             if let obstacle = Tolerance.obstacle(
                 toStopping: [target], in: cluster, routerCount: routerCount, recovering: recovering)
@@ -144,14 +158,18 @@ struct RolloutSurvey {
 
     /// What the operator should know before confirming.
     var warnings: [String] {
-        var lines: [String] = []
+        var lines = skipped.map {
+            "\($0.name) stays stopped: it is "
+                + (unit($0)?.isEnabled == true
+                    ? "in maintenance" : "not enabled; see kvctl cluster apply")
+        }
         if request.allowsDowntime || request.isRollback, let intolerance {
             lines.append(
                 intolerance
                     + (request.allowsDowntime
                         ? "" : "; the rollback will wait there, unless you add --allow-downtime"))
         }
-        if pending.contains(where: { $0.role == .router }), topology.daemons(.router).count == 1 {
+        if pending.contains(where: { $0.role == .router }), routerCount == 1 {
             lines.append("there is one router, so clients wait while it restarts")
         }
         if pending.contains(where: { $0.role == .controller }), topology.controllerHosts.count < 3 {

@@ -81,6 +81,10 @@ struct RolloutCommand {
         guard !invocation.has("packages") || !invocation.has("to") else {
             throw invocation.usage("--packages and --to exclude each other")
         }
+        guard !invocation.has("context") else {
+            throw invocation.usage(
+                "--context does not apply: the topology file selects the cluster")
+        }
         (self.verb, self.invocation) = (verb, invocation)
         topology = try Topology(invocation)
         source =
@@ -120,7 +124,10 @@ struct RolloutCommand {
         let calls = ClusterCalls(topology, fleet)
         let executor = RolloutExecutor(topology, fleet, calls)
         let hosts = try deploying(executor.inspectHosts)
-        try deploying { () throws(DeployError) in try Inventory.requireOneCluster(topology, hosts) }
+        try deploying { () throws(DeployError) in
+            if let lost = required.compactMap({ fleet.failures[$0] }).first { throw lost }
+            try Inventory.requireOneCluster(topology, hosts)
+        }
         let change = try deploying { () throws(DeployError) in try packageChange(hosts, calls) }
         var request = request
         request.goal = change?.goal ?? request.goal
@@ -137,7 +144,7 @@ struct RolloutCommand {
             report.announce()
             if !isConfirmed {
                 try Command.confirm(
-                    "this restarts daemons of \(topology.name)", word: verb.rawValue)
+                    "daemons of \(topology.name) will restart", word: verb.rawValue)
             }
         }
         try deploying { () throws(DeployError) in try change?.prepare(plan, topology, fleet, calls)
@@ -155,6 +162,11 @@ struct RolloutCommand {
                     cause: .operation,
                     error: fleet.failures[skipped.name] ?? DeployError(.unreachable, skipped.name)))
             return .unreachable
+        }
+        if change != nil {
+            try deploying { () throws(DeployError) in
+                try PackageChange.releaseHold(executor.inspectHosts(), fleet, calls)
+            }
         }
         report.printCompletion(
             format: verb == .upgrade ? try? calls.call("upgrade status")["summary"].string : nil)

@@ -15,7 +15,7 @@ struct RolloutReport {
     func printPlan() {
         Command.print(document(plan.stages.isEmpty ? "unchanged" : "planned"), invocation) {
             _, palette in
-            plan.stages.isEmpty ? [unchanged] : planLines(palette)
+            plan.stages.isEmpty ? warnings + [unchanged] : planLines(palette)
         }
     }
 
@@ -23,8 +23,8 @@ struct RolloutReport {
 
     /// `format` is the summary of `kvctl upgrade status`.
     func printCompletion(format: String?) {
-        var lines = [unchanged]
-        if !plan.steps.isEmpty {
+        var lines = warnings + [unchanged]
+        if hasChanges {
             let count = Quantity.of(plan.stages.flatMap { $0.batches.joined() }.count, "daemon")
             lines = [
                 plan.request.build.map { "\(topology.name) runs \($0)" } ?? "restarted \(count)"
@@ -38,7 +38,7 @@ struct RolloutReport {
                 "\(invocation.topologyPath) names other packages; update it before the next kvctl cluster apply"
             )
         }
-        Command.print(document(plan.steps.isEmpty ? "unchanged" : "completed"), invocation) {
+        Command.print(document(hasChanges ? "completed" : "unchanged"), invocation) {
             _, _ in lines
         }
     }
@@ -47,7 +47,7 @@ struct RolloutReport {
         Terminal.say("kvctl: the \(verb) stopped: \(stop.error)")
         let override =
             switch stop.cause {
-            case .health, .errors, .latency: ", or add --watch 0 to accept the change"
+            case .health, .errors, .latency, .traffic: ", or add --watch 0 to accept the change"
             case .quorum: ", or add --allow-downtime"
             default: ""
             }
@@ -55,6 +55,9 @@ struct RolloutReport {
         if verb == .upgrade { Terminal.say("to roll back: \(rollbackCommand)") }
         if invocation.wantsJSON { Terminal.data(document("stopped", stop).encoded(pretty: true)) }
     }
+
+    private var hasChanges: Bool { !plan.stages.isEmpty || plan.isResumed }
+    private var warnings: [String] { plan.warnings.map { "warning: \($0)" } }
 
     private var unchanged: String {
         "nothing to do" + (plan.request.build.map { ": \(topology.name) already runs \($0)" } ?? "")
@@ -86,7 +89,7 @@ struct RolloutReport {
                 stage.isCanary ? "\(plan.request.watch.millisecondsRoundedUp / 1_000) s" : "-",
             ])
         }
-        return [title] + table.lines(palette) + plan.warnings.map { "warning: \($0)" }
+        return [title] + table.lines(palette) + warnings
     }
 
     private func document(_ outcome: String, _ stop: RolloutStop? = nil) -> JSONValue {

@@ -62,14 +62,14 @@ public final class ClusterCalls: Sendable {
     /// Throws only if no controller's host could run kvctl.
     public func reply(
         _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
-        timeout: Nanoseconds = .seconds(60)
+        timeout: Nanoseconds = .seconds(60), failsOver: Bool = true
     ) throws(DeployError) -> Reply {
         let words =
             command.split(separator: " ").map(String.init) + flags
             + ["-o", "json", "--controllers", addresses, "--"] + arguments
         var replies: [Reply] = []
         var failure = DeployError(.unreachable, "no controller's host is reachable")
-        for host in hosts.withLock({ $0 }) {
+        for host in hosts.withLock({ $0 }).prefix(failsOver ? .max : 1) {
             do throws(DeployError) {
                 let result = try fleet.session(host.name).run(
                     script(words, on: host), input: input, timeout: timeout)

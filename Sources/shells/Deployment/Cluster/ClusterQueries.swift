@@ -2,7 +2,6 @@
 
 import AdminAPI
 import DeployCore
-import Glibc
 import KVBase
 
 extension ClusterCalls {
@@ -24,10 +23,8 @@ extension ClusterCalls {
 
     func format() throws(DeployError) -> FormatFacts {
         let upgrade = try view("upgrade status", as: UpgradeView.self)
-        let now = UInt64(time(nil)) * 1_000
-        let due = upgrade.phase == "closing" ? now : upgrade.risesAt.value
         return FormatFacts(
-            finalized: upgrade.level, timeLeft: due.map { .milliseconds($0 - min($0, now)) })
+            finalized: upgrade.level, mayAdvance: !["held", "done"].contains(upgrade.phase))
     }
 
     func health(of routers: [String: String]) -> HealthSample {
@@ -61,7 +58,8 @@ extension ClusterCalls {
     }
 
     private func page(_ path: String, at address: String) -> Reply? {
-        try? reply("debug page", [address, path], flags: ["--request-timeout", "2s"])
+        try? reply(
+            "debug page", [address, path], flags: ["--request-timeout", "2s"], failsOver: false)
     }
 }
 
@@ -74,6 +72,13 @@ extension ClusterFacts {
         absentRouters = (status.routerMembers ?? []).map(\.name).filter { !routers.contains($0) }
         for view in status.routers { adminAddresses[.router, default: [:]][view.name] = view.admin }
         for view in status.nodes { adminAddresses[.node, default: [:]][view.name] = view.admin }
+        // From a controller's host, a loopback address would reach another daemon.
+        func isLoopback(_ address: String) -> Bool {
+            (try? SocketAddress.parse(address))?.isLoopback == true
+        }
+        if !status.nodes.allSatisfy({ isLoopback($0.rpc) }) {
+            adminAddresses = adminAddresses.mapValues { $0.filter { !isLoopback($1) } }
+        }
         controllers = status.controllers.map { view in
             var controller = Controller(name: view.name)
             (controller.rpc, controller.state, controller.lag) = (view.rpc, view.state, view.lag)

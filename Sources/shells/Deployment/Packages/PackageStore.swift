@@ -13,15 +13,20 @@ public struct PackageStore {
     private static let apt: Script = #"""
         export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 APT_LISTCHANGES_FRONTEND=none
         apt() { apt-get -qq -o DPkg::Lock::Timeout=300 -o APT::Sandbox::User=root -o Dpkg::Use-Pty=0 "$@" >&2; }
+        is_interrupted() {
+            [ -n "$(ls -A /var/lib/dpkg/updates)" ] || grep -qE '^Status: .* (half-|unpacked)' /var/lib/dpkg/status
+        }
+        repair() {
+            is_interrupted || return 0
+            apt check 2>/dev/null || true
+            dpkg --force-confdef --force-confold "$@" >&2 || true
+        }
         attempt() {
-            if [ -n "$(ls -A /var/lib/dpkg/updates; dpkg --audit)" ]; then
-                apt check 2>/dev/null || true
-                dpkg --force-confdef --force-confold --configure -a >&2 || true
-            fi
-            apt install --yes --no-remove --no-install-recommends \
+            repair --configure -a
+            apt install --yes --fix-broken --no-remove --no-install-recommends \
                 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
         }
-        apt_install() { attempt "$@" 2>/dev/null || { apt update || true; attempt "$@"; }; }
+        apt_install() { attempt "$@" || { apt update || true; attempt "$@"; }; }
         """#
 
     private let session: HostSession
@@ -71,14 +76,25 @@ public struct PackageStore {
 
     /// Fails if the packages cannot be installed, for example because they were built for another release.
     func fetchDependencies(_ names: [String], of build: PackageBuild) throws(DeployError) {
+        let held = try session.require("list held packages", "apt-mark showhold \(names)").split(
+            separator: "\n")
+        guard held.isEmpty else {
+            throw DeployError(
+                .refused, host: session.name,
+                "packages are on hold; run: apt-mark unhold " + held.joined(separator: " "))
+        }
         try run(
             "resolve the dependencies of \(build.version)",
-            "apt_install --download-only \(arguments(names, build))")
+            "is_interrupted || apt_install --download-only \(arguments(names, build))")
     }
 
     func install(_ names: [String], of build: PackageBuild) throws(DeployError) {
         try session.setState(PackageBuild.stateKey, PackageBuild.installing)
-        try run("install \(build.version)", "apt_install \(arguments(names, build))")
+        // apt cannot replace a half-installed package with an older one.
+        let files = names.map { Self.path($0, of: build) }
+        try run(
+            "install \(build.version)",
+            "repair --install \(files); apt_install \(arguments(names, build))")
         try session.setState(PackageBuild.stateKey, build.id)
     }
 

@@ -3,6 +3,9 @@
 import DeployCore
 
 public struct PackageChange: Sendable {
+    /// Host state: the hold on finalization is a rollback's, and not an operator's.
+    private static let holdKey = "hold"
+
     public let goal: RolloutRequest.Goal
     private let packages: PackageSet
     private let hosts: [String: HostFacts]
@@ -53,33 +56,45 @@ public struct PackageChange: Sendable {
                 }
             }
         } catch {
+            guard error.kind == .failed else { throw error }
             throw DeployError(
-                error.kind == .failed ? .refused : error.kind, host: error.host,
+                .refused, host: error.host,
                 error.message
                     + "\nnothing was installed; --packages DIR selects other package files")
         }
-        if plan.request.isRollback {
-            // A rollback installs on all hosts at once, so no daemon could start with settings that are too new.
-            try fleet.all(plan.installs) { (session) throws(DeployError) in
-                for daemon in topology.host(named: session.name)?.daemons ?? [] {
-                    try session.checkSettings(of: daemon, against: packages.build)
-                }
+        try fleet.all(plan.installs) { (session) throws(DeployError) in
+            for target in plan.stages.flatMap({ $0.batches.joined() })
+            where target.host == session.name {
+                try session.checkSettings(of: target.daemon, against: packages.build)
             }
+        }
+        if plan.request.isRollback, !plan.stages.isEmpty {
             try preventFinalization(plan.request, fleet, calls)
         }
         if let rollbackPoint, !plan.installs.isEmpty { try keep(rollbackPoint, topology, fleet) }
     }
 
-    /// Checks again, because the confirmation and the uploads may have taken long.
+    /// Call once all daemons run the requested version.
+    public static func releaseHold(
+        _ hosts: [String: HostFacts], _ fleet: Fleet, _ calls: ClusterCalls
+    ) throws(DeployError) {
+        let marked = hosts.filter { $1.state[holdKey] != nil }.keys.sorted()
+        guard !marked.isEmpty else { return }
+        try calls.call("config set", ["upgrade.hold", "default"])
+        try fleet.all(marked) { (session) throws(DeployError) in try session.setState(holdKey, nil)
+        }
+    }
+
+    /// If an interrupted rollback were overtaken by finalization, the installed programs could not start.
     private func preventFinalization(
         _ request: RolloutRequest, _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {
         var format = try? calls.format()
-        if format?.needsHoldForRollback == true {
+        if format?.mayAdvance == true {
+            try fleet.all(hosts.keys.sorted()) { (session) throws(DeployError) in
+                try session.setState(Self.holdKey, "rollback")
+            }
             try calls.call("upgrade hold")
-            fleet.progress.note(
-                "finalization was imminent and is on hold; after the next upgrade, run kvctl upgrade hold --end"
-            )
             format = try calls.format()
         }
         try VersionChange.checkRollback(
@@ -91,7 +106,8 @@ public struct PackageChange: Sendable {
     private func keep(_ point: RollbackPoint, _ topology: Topology, _ fleet: Fleet)
         throws(DeployError)
     {
-        let isKept = try fleet.all(hosts.keys.sorted()) { (session) throws(DeployError) in
+        let isKept = try fleet.all(hosts.filter(\.value.hasPackages).keys.sorted()) {
+            (session) throws(DeployError) in
             let store = PackageStore(session)
             try session.setState(RollbackPoint.stateKey, point.stored)
             try store.removeAll(except: [point.build, packages.build])

@@ -88,6 +88,11 @@ struct RolloutActions: Sendable {
         let addresses = seen.cluster?.adminAddresses ?? [:]
         switch probe {
         case .cluster: break
+        case .daemons(let targets):
+            for target in targets
+            where try units(on: target.host)[target.daemon.unit]?.isActive == true {
+                seen.running.append(target)
+            }
         case .health(let host):
             seen.health = calls.health(of: addresses[.router] ?? [:])
             if let host { seen.units = try units(on: host) }

@@ -42,7 +42,9 @@ struct CanaryTests {
 
     @Test func idleClusterHasNoLatencyLimit() {
         let (idle, slow) = (window(requests: 0), window(buckets: [12, 12, 12, 12, 12]))
-        #expect(worse(idle, than: idle) == [] && worse(idle) == [] && worse(slow, than: idle) == [])
+        #expect(
+            worse(idle, than: idle) == [] && worse(idle) == [.traffic]
+                && worse(slow, than: idle) == [])
         #expect(worse(slow, than: idle, p99Max: .milliseconds(50)) == [.latency])
         #expect(worse(window(requests: 1, errors: [1, 1, 1, 1, 1]), than: idle) == [.errors])
     }

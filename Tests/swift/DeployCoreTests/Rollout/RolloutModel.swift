@@ -26,6 +26,7 @@ struct RolloutModel {
     var processes: [String: Process] = [:]
     var groups: [ClusterFacts.Group] = []
     var maintenance: Set<String> = []
+    var disabled: Set<String> = []
     var active = ""
     /// Of the new version's nodes.
     var defect: Defect?
@@ -120,7 +121,9 @@ struct RolloutModel {
     private func units(on host: String?) -> [String: UnitFacts] {
         var units: [String: UnitFacts] = [:]
         for target in targets where target.host == host {
-            var unit = UnitFacts(activeState: isRunning(target.name) ? "active" : "failed")
+            var unit = UnitFacts(
+                activeState: isRunning(target.name) ? "active" : "failed",
+                isEnabled: !disabled.contains(target.name))
             unit.runsReplacedBinary =
                 unit.isActive && processes[target.name]!.version != installed[target.host]
             if has(.crashes, target.name) {
@@ -132,7 +135,7 @@ struct RolloutModel {
         return units
     }
 
-    private var cluster: ClusterFacts? {
+    var cluster: ClusterFacts? {
         var facts = ClusterFacts()
         for target in targets {
             switch target.role {
@@ -170,6 +173,7 @@ struct RolloutModel {
         seen.cluster = cluster
         switch probe {
         case .cluster: break
+        case .daemons(let batch): seen.running = batch.filter { isRunning($0.name) }
         case .recovery(let target):
             seen.units = units(on: target.host)
             seen.isRouterReady = isServing(target.name)
@@ -222,7 +226,11 @@ struct RolloutModel {
             recoversAt: now
                 + .milliseconds(1 + random.below(target.role == .node ? 12_000 : 3_000)),
             starts: processes[name]!.starts + 1)
-        if has(.failsToStart, name) { processes[name]!.isRunning = false }
+        if has(.failsToStart, name) {
+            processes[name]!.isRunning = false
+        } else {
+            state[target.host]?[target.daemon.restartMarker] = nil
+        }
         if has(.neverCatchesUp, name) { processes[name]!.recoversAt = .distantFuture }
         if name == active,
             let next = targets.first(where: { $0.role == .controller && isServing($0.name) })

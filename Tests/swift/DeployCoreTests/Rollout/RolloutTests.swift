@@ -136,6 +136,34 @@ struct RolloutTests {
         #expect(model.processes.filter { $1.starts > 0 }.map(\.key) == ["node-h1"])
     }
 
+    @Test func daemonsThatCameUpSinceThePlanRestartOneByOne() throws {
+        var model = RolloutModel(seed: 9, hosts: 3)
+        let late = ["node-h0", "node-h1"]
+        for name in late { model.processes[name]!.isRunning = false }
+        model.disturb = { for name in late { $0.processes[name]!.isRunning = true } }
+        try model.run(restart)
+        #expect(model.violations == [] && model.isClean)
+    }
+
+    @Test func deliberatelyStoppedDaemonsStayStopped() throws {
+        var model = RolloutModel(seed: 10, hosts: 3)
+        (model.disabled, model.maintenance) = (["router-h0"], ["node-h1"])
+        for name in ["router-h0", "node-h1"] { model.processes[name]!.isRunning = false }
+        var forced = restart
+        forced.allowsDowntime = true
+        #expect(try model.plan(forced).stages.flatMap { $0.batches.joined() }.count == 7)
+        try model.run(RolloutRequest(.restart(hosts: ["h1"], roles: [.node])))
+        #expect(model.processes["node-h1"]!.isRunning)
+    }
+
+    @Test func upgradeSkipsAHostThatIsNotSetUp() throws {
+        let model = RolloutModel(seed: 11, hosts: 4)
+        var hosts = model.hosts
+        hosts["h3"] = HostFacts(name: "h3")
+        let plan = try RolloutPlan(upgrade, model.topology, hosts: hosts, cluster: model.cluster)
+        #expect(plan.stages.flatMap(\.hosts).sorted() == ["h0", "h1", "h2"])
+    }
+
     @Test func rollsBackACompleteOutage() throws {
         var model = RolloutModel(seed: 7)
         try model.run(upgrade)
