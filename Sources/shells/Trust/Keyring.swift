@@ -404,6 +404,11 @@ public final class Keyring {
                 return wait(for: error.message, Self.restInterval)
             }
             credentials.unsaved.formUnion([.state, .host, .certificate])
+            // Connections that began without the certificate may still fail. A renewal would then be
+            // refused, since a new controller is not a member yet, and it would discard its key.
+            if before.certificate == nil, identity.kind == .controller, let transport {
+                nextComplaint = loop.now + transport.helloTimeout
+            }
             problem = nil
             log.notice(
                 before.certificate == nil

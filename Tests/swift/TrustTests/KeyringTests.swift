@@ -80,6 +80,21 @@ private final class FullAtFirst: Sendable {
         #expect(anew.step(at: wallClock()) == .rest)
     }
 
+    @Test func aNewControllerIgnoresARefusalFromBeforeItsCertificate() throws {
+        let controller = try AdmittingController(authorities, loop: loop) { [authorities] in
+            .success(try authorities.admission($0, at: wallClock()))
+        }
+        let keyring = try keyring(
+            directory.settings(Identity(.controller, "controller-2"), token: authorities.token()))
+        let transport = RPCTransport(loop: loop)
+        keyring.secure(transport)
+        keyring.start { [controller.address] }
+        run { keyring.certificate != nil }
+        transport.wasRefused(controller.address, DatabaseError(.unauthenticated, "unknown CA"))
+        #expect(keyring.certificate != nil && !keyring.credentials.isOutside)
+        keyring.close()
+    }
+
     @Test func whoeverDiesMeanwhileTheSameKeyAsksAgain() throws {
         let controller = try AdmittingController(authorities, loop: loop) { _ in nil }
         controller.answer = { [authorities, unowned controller] request in
