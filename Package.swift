@@ -164,6 +164,10 @@ package.targets += libraries(
         "BTreeEngine": ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
+        "SessionCore": [
+            "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
+            "WireProtocol",
+        ],
         "AdminAPI": ["KVBase", "SecurityCore"],
         "MetadataStore": [
             "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
@@ -221,7 +225,7 @@ package.targets += libraries(
         ],
         "RouterRuntime": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "Trust", "QuorumCore",
-            "ShardCore", "ValueCore", "RouterCore", "WireProtocol", "RESP", "EventLoop", "RPC",
+            "ShardCore", "RouterCore", "SessionCore", "WireProtocol", "EventLoop", "RPC",
             "Metrics",
             "Daemon", "TelemetryCore",
             "AdminHTTP", "Configuration", "SystemdSupport",
@@ -344,8 +348,12 @@ package.targets += tests([
         "Metrics",
         "SystemdSupport", "NodeRuntime", "TestKit",
     ],
+    "SessionCoreTests": [
+        "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
+        "WireProtocol", "SessionCore",
+    ],
     "RouterRuntimeTests": [
-        "KVBase", "ValueCore", "SecurityCore", "Cryptography", "RESP", "EventLoop", "RouterRuntime",
+        "KVBase", "SecurityCore", "Cryptography", "SessionCore", "EventLoop", "RouterRuntime",
         "ShardCore",
     ],
     "ControllerRuntimeTests": [

@@ -6,6 +6,7 @@ import KVBase
 import RPC
 import RouterCore
 import SecurityCore
+import SessionCore
 import ShardCore
 import SystemdSupport
 import TelemetryCore
@@ -16,7 +17,8 @@ import WireProtocol
 /// matter which of them acts. Table requests go to the one that acts in the highest term, and on to the next
 /// when that one refuses without having done anything.
 final class ControllerLink {
-    fileprivate unowned let router: RouterLoop
+    fileprivate unowned let host: RouterLoop
+    private let router: Router
     private var ends: [ControllerEnd] = []
     /// The one that table requests go to.
     private var preferred = 0
@@ -27,8 +29,6 @@ final class ControllerLink {
     private var term = Term.none
     private var requests: [UInt32: PendingTableRequest] = [:]
     private var lastRequestID: UInt32 = 0
-    /// Sessions that wait for a table of that name to be created.
-    private var creations: [Bytes: [(DatabaseError?) -> Void]] = [:]
     private var lastRefresh = Instant.origin
     /// That no other process ever gets; nil until one was asked for.
     private(set) var number: NodeID?
@@ -48,13 +48,14 @@ final class ControllerLink {
         var end: Int?
     }
 
-    init(router: RouterLoop, addresses: [SocketAddress]) {
-        self.router = router
+    init(host: RouterLoop, addresses: [SocketAddress]) {
+        self.host = host
+        router = host.router
         for address in addresses {
             ends.append(ControllerEnd(place: ends.count, address: address, link: self))
         }
-        router.keyring.whenReady { [unowned self] in
-            for end in ends { end.start(self.router) }
+        host.keyring.whenReady { [unowned self] in
+            for end in ends { end.start(self.host) }
         }
     }
 
@@ -107,13 +108,13 @@ final class ControllerLink {
     /// Compares clocks with the active controller.
     func ping() {
         guard let acting else { return }
-        ends[acting].connection?.ping(clockOffset: router.status.clockOffset.value(at: router.now))
+        ends[acting].connection?.ping(clockOffset: host.status.clockOffset.value(at: router.now))
     }
 
     fileprivate func didMeasure(_ trip: RoundTrip, from place: Int, _ name: String) {
         guard place == acting else { return }
-        router.status.clockOffset.record(
-            trip, from: name, now: router.loop.now, wallClock: EventLoop.wallClockNanoseconds())
+        host.status.clockOffset.record(
+            trip, from: name, now: host.loop.now, wallClock: EventLoop.wallClockNanoseconds())
     }
 
     /// A controller acts: its clock is asked for at once when that is news.
@@ -131,11 +132,11 @@ final class ControllerLink {
     }
 
     fileprivate func endDidOpen(_ place: Int, cluster: UInt64) {
-        router.learn(cluster: cluster)
+        host.learn(cluster: cluster)
         if connection(to: preferred) == nil { preferred = place }
         ends[place].watch(from: router.core.map.revision)
         // A controller that begins waits for every node, unless it is told that one is gone.
-        for node in router.lostNodes {
+        for node in host.lostNodes {
             ends[place].connection?.send(.unreachable) { $0.write(node) }
         }
         sendWaiting()
@@ -156,7 +157,7 @@ final class ControllerLink {
             }
         case .standing:
             let standing = try ControllerStanding(from: &reader)
-            if let levels = standing.levels { router.hear(levels) }
+            if let levels = standing.levels { router.raiseLevel(to: levels.inForce) }
             ends[place].takesClientHeat = standing.takesClientHeat
             guard standing.isActing else {
                 ends[place].isWatched = false
@@ -169,11 +170,11 @@ final class ControllerLink {
             acts(place, in: standing.levels?.term ?? term)
             if !ends[place].isWatched { ends[place].watch(from: router.core.map.revision) }
             sendWaiting()
-        case .security: router.keyring.learn(try SecurityState(from: &reader))
+        case .security: host.keyring.learn(try SecurityState(from: &reader))
         case .quotaShares:
             var shares: [QuotaShare] = []
             while !reader.isAtEnd { shares.append(try QuotaShare(from: &reader)) }
-            if place == acting { router.quotas.apply(shares, now: router.loop.now) }
+            if place == acting { router.quotas.apply(shares, now: host.loop.now) }
         case .tableResponse:
             let id = try reader.readUInt32()
             let error = try reader.readError()
@@ -212,7 +213,7 @@ final class ControllerLink {
         _ completion: @escaping (DatabaseError?) -> Void
     ) {
         guard requests.count < Self.requestsMax else {
-            router.loop.schedule(after: .zero) {
+            host.loop.schedule(after: .zero) {
                 completion(DatabaseError(.overloaded, "too many table requests are in progress"))
             }
             return
@@ -223,26 +224,7 @@ final class ControllerLink {
             deadline: router.now + router.core.tuning.requestDeadline, completion: completion,
             end: nil)
         send(lastRequestID)
-        router.wakeForControllers()
-    }
-
-    /// Has a table of that name created as the defaults say, or of the inline hash that has it,
-    /// once for all who ask meanwhile.
-    func ensureTable(
-        _ name: Bytes, isHash: Bool = false, _ completion: @escaping (DatabaseError?) -> Void
-    ) {
-        if creations[name] != nil {
-            creations[name]!.append(completion)
-            return
-        }
-        creations[name] = [completion]
-        let text = String(decoding: name, as: UTF8.self)
-        let create = TableRequest.create(
-            name: text, partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
-            ifMissing: true)
-        request(isHash ? .grow(name: text) : create) { [unowned self] error in
-            for waiter in creations.removeValue(forKey: name) ?? [] { waiter(error) }
-        }
+        host.wakeForControllers()
     }
 
     /// Tries again what waits, and ends what is over its deadline. True while something waits.
@@ -354,11 +336,11 @@ private final class ControllerEnd: RPCConnectionDelegate {
 
     var connection: RPCConnection? { client?.connection }
 
-    func start(_ router: RouterLoop) {
+    func start(_ host: RouterLoop) {
         guard !isClosed else { return }
-        let hello: () -> Hello = { [unowned router] in router.hello(expecting: .none) }
+        let hello: () -> Hello = { [unowned host] in host.hello(expecting: .none) }
         client = RPCClient(
-            transport: router.transport, address: address, hello: hello, delegate: self)
+            transport: host.transport, address: address, hello: hello, delegate: self)
     }
 
     func watch(from revision: Revision) {
@@ -367,7 +349,7 @@ private final class ControllerEnd: RPCConnectionDelegate {
         connection.send(.watchMap) { $0.write(revision) }
     }
 
-    func sendTelemetry() { link.router.telemetry.send(on: connection, after: &telemetryCursor) }
+    func sendTelemetry() { link.host.telemetry.send(on: connection, after: &telemetryCursor) }
 
     func close() {
         isClosed = true
@@ -394,7 +376,7 @@ private final class ControllerEnd: RPCConnectionDelegate {
         term = .none
         // What repeats with every attempt is said once.
         if let reason, reason != lastError, !isClosed {
-            link.router.log.warning(
+            link.host.log.warning(
                 "controller connection closed",
                 [LogField("address", address), LogField("reason", reason.message)],
                 event: .controllerLost)

@@ -5,6 +5,7 @@ import KVBase
 import QuorumCore
 import RPC
 import RouterCore
+import SessionCore
 import ShardCore
 import WireProtocol
 
@@ -12,7 +13,8 @@ import WireProtocol
 final class NodeClient: RPCConnectionDelegate {
     let node: NodeID
     let address: String
-    private unowned let router: RouterLoop
+    private unowned let host: RouterLoop
+    private let router: Router
     private var client: RPCClient?
     private var isClosed = false
     /// When the node last answered.
@@ -20,13 +22,14 @@ final class NodeClient: RPCConnectionDelegate {
     /// The last thing that was seen of the node is a connection refused or broken.
     private(set) var isLost = false
 
-    init(node: NodeID, address: SocketAddress, text: String, router: RouterLoop) {
+    init(node: NodeID, address: SocketAddress, text: String, host: RouterLoop) {
         self.node = node
         self.address = text
-        self.router = router
-        let hello: () -> Hello = { [unowned router] in router.hello(expecting: node) }
+        self.host = host
+        router = host.router
+        let hello: () -> Hello = { [unowned host] in host.hello(expecting: node) }
         client = RPCClient(
-            transport: router.transport, address: address, hello: hello, delegate: self)
+            transport: host.transport, address: address, hello: hello, delegate: self)
     }
 
     var isOpen: Bool { client?.connection != nil }
@@ -69,7 +72,7 @@ final class NodeClient: RPCConnectionDelegate {
         client?.close()
     }
 
-    private func didHear() { heardAt = router.loop.now }
+    private func didHear() { heardAt = host.loop.now }
 
     func connectionDidOpen(_ connection: RPCConnection) {
         isLost = false

@@ -8,6 +8,7 @@ import KVBase
 import Metrics
 import RouterCore
 import SecurityCore
+import SessionCore
 import SystemdSupport
 import Trust
 
@@ -151,8 +152,8 @@ extension KeyringSettings {
 
 extension RouterOptions {
     init(_ settings: Settings, adminPort: UInt16?) throws(DatabaseError) {
-        name = settings.string("name")
-        zone = settings.string("zone")
+        core.name = settings.string("name")
+        core.zone = settings.string("zone")
         guard let address = try settings.address("listen.resp") else {
             throw DatabaseError(
                 .invalidRequest, "listen.resp is empty: set it to the host:port to listen on")
@@ -160,8 +161,7 @@ extension RouterOptions {
         listen = address
         announced = try settings.address("announce.resp")
         controllers = try settings.addresses("controllers")
-        clientsMax = 0
-        redactsKeys = settings.boolean("log.redact-keys")
+        core.redactsKeys = settings.boolean("log.redact-keys")
         advertisedAdmin = try settings.adminAddress(port: adminPort)
         for text in settings.list("proxy.from") where HostNetwork(text) == nil {
             throw DatabaseError(
@@ -174,18 +174,18 @@ extension RouterOptions {
 
     /// Takes over what a running router follows.
     mutating func follow(_ settings: Settings) {
-        clientsMax = settings.integer("clients.max")
-        loginTimeout = settings.duration("clients.login-timeout")
-        inputBytesMax = settings.integer("clients.input-max")
+        core.clientsMax = settings.integer("clients.max")
+        core.loginTimeout = settings.duration("clients.login-timeout")
+        core.inputBytesMax = settings.integer("clients.input-max")
         let own = settings.optionalString("auth.password").map { Bytes($0.utf8) }
         let former = settings.former.optionalString("auth.password").map { Bytes($0.utf8) }
-        formerPassword = former == own || former?.isEmpty == true ? nil : former
+        core.formerPassword = former == own || former?.isEmpty == true ? nil : former
         // Where all of it is taken for a remark, nobody gets in by saying nothing.
-        password = own?.isEmpty == true ? formerPassword ?? own : own
-        takesOnlyTLS = settings.boolean("clients.tls-only")
+        core.password = own?.isEmpty == true ? core.formerPassword ?? own : own
+        core.takesOnlyTLS = settings.boolean("clients.tls-only")
         proxies = settings.list("proxy.from").compactMap(HostNetwork.init)
-        tuning.requestDeadline = settings.duration("request.deadline")
-        slowRequest = settings.duration("slow.request")
+        core.tuning.requestDeadline = settings.duration("request.deadline")
+        core.slowRequest = settings.duration("slow.request")
         stopDelay = settings.duration("stop.delay")
     }
 }

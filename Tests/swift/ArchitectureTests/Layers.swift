@@ -13,7 +13,13 @@ struct Layers {
     /// What tests of several targets need: it sees the base and the toolchain's own modules.
     static let testKit = "TestKit"
 
-    func isCore(_ target: String) -> Bool { folders[target] == "cores" }
+    /// Cores that are in `parts` because they use these codecs. All other rules for cores apply to them.
+    static let protocolCores = ["SessionCore"]
+    static let codecs = ["RESP", "WireProtocol"]
+
+    func isCore(_ target: String) -> Bool {
+        folders[target] == "cores" || Self.protocolCores.contains(target)
+    }
 
     /// Whether nothing but the toolchain's pure modules may be used there.
     func isPure(_ target: String) -> Bool {
@@ -32,6 +38,9 @@ struct Layers {
         if module == Self.testKit { return isTest }
         guard let moduleHeight = height(of: module) else { return nil }
         if Self.worlds.contains(target) { return isPure(module) }
+        if Self.protocolCores.contains(target) {
+            return isPure(module) || Self.codecs.contains(module)
+        }
         if target == Self.testKit { return folders[module] == Self.order[0] }
         guard let height = height(of: target) else { return isTest }
         return moduleHeight <= height

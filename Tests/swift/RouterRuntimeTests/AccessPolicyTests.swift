@@ -6,6 +6,7 @@ import SecurityCore
 import Testing
 
 @testable import RouterRuntime
+@testable import SessionCore
 
 @Suite struct AccessPolicyTests {
     private let signer = Signer(seal: Bytes(repeating: 3, count: 32), number: 1)
@@ -110,10 +111,11 @@ import Testing
         #expect(book([[1]], revoked: 6).successor(of: login) == nil)
     }
 
-    private func certificate(_ identity: Identity, _ signer: Signer? = nil) -> Certificate {
-        (signer ?? self.signer).sign(
-            identity, publicKey: PrivateKey().publicKey,
-            serial: CertificateSerial.make(at: 1_000, drawn: 1), validity: 0...4_000_000_000)
+    private func certificate(_ identity: Identity, _ signer: Signer? = nil) -> PeerCertificate {
+        PeerCertificate(
+            (signer ?? self.signer).sign(
+                identity, publicKey: PrivateKey().publicKey,
+                serial: CertificateSerial.make(at: 1_000, drawn: 1), validity: 0...4_000_000_000))
     }
 
     @Test func certificatesLogIn() throws {
@@ -137,7 +139,7 @@ import Testing
         later.authorities = [
             CertificateAuthority(number: 2, .signing, certificate: next.certificate.der)
         ]
-        book = AccessPolicy(later, formerAuthorities: [signer.certificate])
+        book = AccessPolicy(later, formerAuthorities: [signer.certificate.der])
         #expect(throws: DatabaseError.self) { try book.account(of: app) }
         #expect(try book.account(of: certificate(Identity(.user, "app"), next))?.name == "app")
     }

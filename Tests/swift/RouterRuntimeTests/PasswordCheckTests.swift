@@ -6,6 +6,7 @@ import KVBase
 import Testing
 
 @testable import RouterRuntime
+@testable import SessionCore
 
 @Suite struct PasswordCheckTests {
     private let loop: EventLoop

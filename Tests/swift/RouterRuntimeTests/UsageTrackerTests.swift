@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import RouterRuntime
+@testable import SessionCore
 
 @Suite struct UsageTrackerTests {
     private static let hour: UInt64 = 3_600_000
@@ -14,11 +15,13 @@ import Testing
         let (cart, other) = (
             ClientKey(name: "cart", user: "", host: ""), ClientKey(name: "", user: "u", host: "")
         )
-        // More than are gathered at a time.
+        // More than are tracked.
         for table in 1...UInt32(5_000) {
             var usage = Usage()
             usage.add(operations: UInt64(table))
-            books.add(usage, of: TableID(table), by: table == 4_999 ? other : cart)
+            books.add([
+                UsageKey(client: table == 4_999 ? other : cart, table: TableID(table)): usage
+            ])
         }
         books.turn(now: .origin, busy: 0)
         let report = books.report(now: .origin, busy: 0) { "t\($0.rawValue)" }
@@ -32,7 +35,10 @@ import Testing
         var books = UsageTracker(now: .origin)
         var usage = Usage()
         usage.add(operations: 1)
-        books.add(usage, of: TableID(6), by: ClientKey(name: "cart", user: "default", host: ""))
+        books.add([
+            UsageKey(client: ClientKey(name: "cart", user: "default", host: ""), table: TableID(6)):
+                usage
+        ])
         books.turn(now: .origin, busy: 0)
         for name in ["orders", nil, nil] {
             let report = books.report(now: .origin, busy: 0) { _ in name }

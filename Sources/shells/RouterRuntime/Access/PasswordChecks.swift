@@ -4,32 +4,15 @@ import Cryptography
 import EventLoop
 import KVBase
 import SecurityCore
+import SessionCore
 import Threads
 
 /// Belongs to the loop's thread. What was found out once needs no second look; new guesses of the same user and address
 /// wait ever longer, but never so long that somebody who knows the password is locked out.
 final class PasswordChecks {
-    /// What a password is held to.
-    enum Secret: Equatable, Sendable {
-        /// As `Password` writes them.
-        case verifiers([Bytes])
-        /// Itself, from this router's settings, in one or more forms.
-        case texts([Bytes])
-        /// There is none: the user does not exist, or has no password. That takes as long to say.
-        case none
-
-        fileprivate func encode(into writer: inout ByteWriter) {
-            switch self {
-            case .verifiers(let all):
-                writer.write(UInt8(1))
-                writer.write(list: all) { writer, verifier in writer.write(verifier) }
-            case .texts(let all):
-                writer.write(UInt8(2))
-                writer.write(list: all) { writer, text in writer.write(text) }
-            case .none: writer.write(UInt8(3))
-            }
-        }
-    }
+    typealias Secret = PasswordCheck.Secret
+    typealias Asker = PasswordCheck.Asker
+    typealias Verdict = PasswordCheck.Verdict
 
     /// Who says a password.
     struct Source: Hashable, Sendable {
@@ -41,21 +24,6 @@ final class PasswordChecks {
             self.user = user
             address = SocketAddress(host: LoginThrottle.network(of: host), port: 0)
         }
-    }
-
-    /// Somebody who waits for an answer. One that does not want it any more costs no look.
-    struct Asker {
-        var isWaiting: () -> Bool
-        /// `match`: the entry of the secret that the password matched; nil if it is wrong.
-        var answer: (_ match: Bytes?) -> Void
-    }
-
-    enum Verdict: Equatable {
-        case accepted(match: Bytes)
-        /// The asker is answered later.
-        case pending
-        /// The caller refuses the client after `overloadDelay`, and closes its connection.
-        case overloaded
     }
 
     /// One password from one source.
@@ -80,8 +48,6 @@ final class PasswordChecks {
         var thread: WorkerThread
     }
 
-    /// Those that wait are held.
-    static let passwordBytesMax = 4_096
     private static let threadsMax = 4
     private static let delayMax = Nanoseconds.seconds(10)
     /// Before a password is called wrong that was wrong before. It is no guess, and holds up nobody else.
@@ -92,7 +58,6 @@ final class PasswordChecks {
     static let waitingPerAddressMax = 512
     /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
     private static let waitingReserve = 4_096
-    static let overloadDelay = Nanoseconds.seconds(1)
 
     private let loop: EventLoop
     /// Of this process: what it remembers says nothing to anybody else.
@@ -285,6 +250,20 @@ final class PasswordChecks {
             if wrong.count >= Self.memoryMax { wrong = [] }
             wrong.insert(question.code)
             brake.failed(source.user, from: source.address, now: loop.now)
+        }
+    }
+}
+
+extension PasswordCheck.Secret {
+    fileprivate func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .verifiers(let all):
+            writer.write(UInt8(1))
+            writer.write(list: all) { writer, verifier in writer.write(verifier) }
+        case .texts(let all):
+            writer.write(UInt8(2))
+            writer.write(list: all) { writer, text in writer.write(text) }
+        case .none: writer.write(UInt8(3))
         }
     }
 }

@@ -4,6 +4,7 @@
 
 import KVBase
 import Metrics
+import SessionCore
 
 struct ResponseHistory: Sendable {
     /// Of `troubles`, in milliseconds.

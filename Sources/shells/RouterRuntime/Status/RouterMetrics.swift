@@ -5,6 +5,7 @@ import KVBase
 import Metrics
 import RPC
 import RouterCore
+import SessionCore
 import ShardCore
 
 enum RouterMetrics {

@@ -6,6 +6,7 @@ import EventLoop
 import KVBase
 import Metrics
 import RouterCore
+import SessionCore
 import ShardCore
 import Synchronization
 

@@ -1,19 +1,8 @@
 // A router's usage by table and client over the last minute or two.
 
 import KVBase
+import SessionCore
 import ShardCore
-
-/// Whom operators know connections by.
-struct ClientKey: Hashable, Comparable, Sendable {
-    /// As CLIENT SETNAME has said; empty for none.
-    var name: String
-    var user: String
-    var host: String
-
-    static func < (left: ClientKey, right: ClientKey) -> Bool {
-        (left.user, left.name, left.host) < (right.user, right.name, right.host)
-    }
-}
 
 struct UsageTracker {
     private static let linesMax = 50
@@ -22,23 +11,11 @@ struct UsageTracker {
 
     /// That are told of a client.
     private static let tablesOfClientMax = 16
-    private static let usesMax = 4_000
-
-    private struct Use: Hashable, Comparable {
-        var client: ClientKey
-        var table: TableID
-
-        static func < (left: Use, right: Use) -> Bool {
-            (left.table, left.client) < (right.table, right.client)
-        }
-    }
 
     private var tables = UsageTotals<TableID>()
     private var clients = UsageTotals<ClientKey>(countMax: 1_000)
     private var users = UsageTotals<String>(countMax: 1_000)
-    private var uses = UsageTotals<Use>(countMax: UsageTracker.usesMax)
-    /// Not in the books yet: a client that changes its table with each request pays one look-up for all of them.
-    private var gathered: [Use: Usage] = [:]
+    private var uses = UsageTotals<UsageKey>(countMax: UsageKey.countMax)
     private var span: UsageSpan
     /// Of the lines of the last report: a table that is dropped keeps its name for as long as it has a line.
     private var toldNames: [TableID: String] = [:]
@@ -46,24 +23,17 @@ struct UsageTracker {
 
     init(now: Instant) { span = UsageSpan(now: now) }
 
-    mutating func add(_ usage: Usage, of table: TableID, by client: ClientKey) {
-        gathered[Use(client: client, table: table), default: Usage()] += usage
-        if gathered.count >= Self.usesMax { enter() }
-    }
-
-    private mutating func enter() {
-        for (use, usage) in gathered {
+    mutating func add(_ batch: [UsageKey: Usage]) {
+        for (use, usage) in batch {
             tables.add(usage, to: use.table)
             clients.add(usage, to: use.client)
             users.add(usage, to: use.client.user)
             uses.add(usage, to: use)
         }
-        gathered.removeAll(keepingCapacity: true)
     }
 
     /// Before each report.
     mutating func turn(now: Instant, busy: UInt64) {
-        enter()
         guard span.turn(now: now, busy: busy) else { return }
         tables.turn()
         clients.turn()
@@ -82,7 +52,7 @@ struct UsageTracker {
         let lines = named(tables.lines, former: toldNames)
         toldNames = Dictionary(uniqueKeysWithValues: lines.map { ($0.id, $0.name) })
         var used: [ClientKey: [String]] = [:]
-        for use in uses.busiest(Self.usesMax).lines.map(\.key)
+        for use in uses.busiest(UsageKey.countMax).lines.map(\.key)
         where used[use.client]?.count ?? 0 < Self.tablesOfClientMax {
             if let table = name(use.table) { used[use.client, default: []].append(table) }
         }

@@ -1,0 +1,140 @@
+// Identifies clients from the cluster's users and this router's settings.
+
+import KVBase
+import SecurityCore
+
+/// An immutable access policy, rebuilt for each security state.
+struct AccessPolicy {
+    /// The outcome of a login with a name and password.
+    enum Claim {
+        /// No password is wanted.
+        case welcome(Account)
+        /// The password has to be right.
+        case password(PasswordCheck.Secret, Account)
+        /// No password is.
+        case nobody
+    }
+
+    /// The credential that a session logged in with.
+    struct PasswordLogin {
+        fileprivate let user: String
+        /// Nil for `auth.password`.
+        fileprivate let verifier: Bytes?
+        /// The user's latest revocation at the time. Comparing revocations needs no synchronized clocks.
+        fileprivate let revokedThrough: UInt64
+    }
+
+    let state: SecurityState
+    /// `auth.password`, as it is meant and as the first release read it; empty when it is not set.
+    private let ownPasswords: [Bytes]
+    private let accounts: [String: Account]
+    /// By user name.
+    private let revokedThrough: [String: UInt64]
+    /// The CAs that are no longer trusted, in DER.
+    let formerAuthorities: [Bytes]
+    /// Used if there is no user `default`. Has the permissions of a cluster without users.
+    private let everybody = Account(free: User.defaultName)
+
+    init(
+        _ state: SecurityState = SecurityState(), ownPasswords: [Bytes] = [],
+        formerAuthorities: [Bytes] = []
+    ) {
+        self.state = state
+        self.ownPasswords = ownPasswords
+        self.formerAuthorities = formerAuthorities
+        revokedThrough = Dictionary(
+            state.revocations.filter { $0.identity.kind == .user }.map {
+                ($0.identity.name, $0.through)
+            },
+            uniquingKeysWith: max)
+        accounts = Dictionary(
+            state.users.filter(\.isEnabled).map { ($0.name, Account($0)) }, uniquingKeysWith: { $1 }
+        )
+    }
+
+    /// This router just joined a cluster that requires authentication, and has not received its
+    /// users yet.
+    var isUntold: Bool { state.number == 0 && state.mode == .require }
+
+    private var hasDefaultUser: Bool { state.user(named: User.defaultName) != nil }
+
+    /// Until there is a user for clients names mean nothing: a new cluster has one for its operator.
+    private var hasClients: Bool { state.users.contains { $0.role != .admin } }
+
+    /// What a new client is that has shown nothing; nil: it must.
+    var stranger: Account? { hasDefaultUser || ownPasswords.isEmpty ? formerStranger : nil }
+
+    /// The same for one that came before this router wanted a password.
+    var formerStranger: Account? {
+        guard state.mode != .require else { return nil }
+        guard let user = state.user(named: User.defaultName) else { return everybody }
+        return user.passwords.isEmpty ? accounts[user.name] : nil
+    }
+
+    /// `match`: the entry of the account's secret that the password matched.
+    func login(as account: Account, matching match: Bytes) -> PasswordLogin {
+        PasswordLogin(
+            user: account.name, verifier: account.isUser ? match : nil,
+            revokedThrough: revokedThrough[account.name] ?? 0)
+    }
+
+    /// The current account of an earlier login; nil if the session must end.
+    func successor(of login: PasswordLogin) -> Account? {
+        guard revokedThrough[login.user] ?? 0 <= login.revokedThrough else { return nil }
+        guard let verifier = login.verifier else {
+            // `auth.password` holds one password, so rotating it relies on sessions surviving a reload.
+            // It counts for nothing once the cluster has a user `default`.
+            return hasDefaultUser ? formerStranger : everybody
+        }
+        return accounts[login.user].flatMap { $0.verifiers.contains(verifier) ? $0 : nil }
+    }
+
+    static let untold = DatabaseError(
+        .unavailable, "this router has not loaded the cluster's users yet: try again")
+
+    func claim(_ name: String) -> Claim {
+        if let user = state.user(named: name) {
+            guard let account = accounts[name] else { return .nobody }
+            guard user.passwords.isEmpty else {
+                return .password(.verifiers(user.passwords), account)
+            }
+            // Others without a password have a certificate.
+            return name == User.defaultName && state.mode != .require ? .welcome(account) : .nobody
+        }
+        guard ownPasswords.isEmpty || hasDefaultUser else {
+            return name == User.defaultName ? .password(.texts(ownPasswords), everybody) : .nobody
+        }
+        // Client libraries send a configured user name even where none is required.
+        guard !hasDefaultUser, name == User.defaultName || !hasClients, let stranger else {
+            return .nobody
+        }
+        return .welcome(stranger)
+    }
+
+    /// The account of a certificate; nil for daemons, which are not clients. Throws
+    /// `.unauthenticated` if the user may not log in.
+    func account(of certificate: any ClientCertificate) throws(DatabaseError) -> Account? {
+        guard let identity = certificate.identity else { return nil }
+        func refuse(_ why: String) -> DatabaseError {
+            DatabaseError(
+                .unauthenticated, "the certificate of \(identity) is no longer valid: \(why)")
+        }
+        guard !certificate.isRevoked(in: state) else {
+            throw refuse("it was revoked")
+        }
+        guard !formerAuthorities.contains(where: certificate.isSigned) else {
+            throw refuse("its CA is no longer trusted")
+        }
+        switch identity.kind {
+        case .user where isUntold: throw Self.untold
+        case .user:
+            guard let account = accounts[identity.name] else {
+                throw refuse("no such user, or the user is disabled")
+            }
+            return account
+        // Root on a controller's machine, who can make any user.
+        case .controller: return Account(free: "controller/\(identity.name)")
+        case .node, .router: return nil
+        }
+    }
+}

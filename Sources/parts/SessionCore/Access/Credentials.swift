@@ -1,0 +1,51 @@
+// Passwords and certificates, whose cryptography is left to the host.
+
+import KVBase
+import SecurityCore
+
+/// A certificate that the TLS handshake has verified.
+public protocol ClientCertificate {
+    var der: Bytes { get }
+    var identity: Identity? { get }
+    /// The last second of its validity, since 1970.
+    var notAfter: Int64 { get }
+    func isRevoked(in state: SecurityState) -> Bool
+    /// `authority`: a CA certificate in DER.
+    func isSigned(by authority: Bytes) -> Bool
+}
+
+extension ClientCertificate {
+    /// `wallClock`: in nanoseconds since 1970.
+    func hasExpired(at wallClock: UInt64) -> Bool { notAfter < Int64(wallClock / 1_000_000_000) }
+}
+
+public enum PasswordCheck {
+    /// Passwords stay in memory while they wait for their check.
+    static let bytesMax = 4_096
+    static let overloadDelay = Nanoseconds.seconds(1)
+
+    /// What a password is compared with.
+    public enum Secret: Equatable, Sendable {
+        /// As `Password` writes them.
+        case verifiers([Bytes])
+        /// The forms of the password in this router's settings.
+        case texts([Bytes])
+        /// The user does not exist, or has no password. The check must take as long as any other.
+        case none
+    }
+
+    /// A client that waits for a check. The check is skipped if nobody waits for it any more.
+    public struct Asker {
+        public var isWaiting: () -> Bool
+        /// `match`: the entry of the secret that the password matched; nil if it is wrong.
+        public var answer: (_ match: Bytes?) -> Void
+    }
+
+    public enum Verdict: Equatable, Sendable {
+        case accepted(match: Bytes)
+        /// The asker is answered later.
+        case pending
+        /// The session refuses the client after `overloadDelay`, and closes its connection.
+        case overloaded
+    }
+}

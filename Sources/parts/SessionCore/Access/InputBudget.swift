@@ -1,0 +1,28 @@
+// The memory that all clients together hold in input that cannot be executed yet.
+
+/// Unauthenticated clients have a budget of their own, so that they cannot displace the commands of users.
+struct InputBudget {
+    /// The bytes that one client holds.
+    struct Share: Equatable {
+        /// An incomplete or deferred command, the commands queued by MULTI, and watched keys.
+        var unfinished = 0
+        /// Everything sent before authentication, such as a pipeline behind an AUTH that is being verified.
+        var unauthenticated = 0
+    }
+
+    static let unauthenticatedBytesMax = 32 << 20
+
+    private(set) var total = Share()
+
+    mutating func replace(_ old: Share, with new: Share) {
+        total.unfinished += new.unfinished - old.unfinished
+        total.unauthenticated += new.unauthenticated - old.unauthenticated
+        assert(total.unfinished >= 0 && total.unauthenticated >= 0)
+    }
+
+    /// Whether an unauthenticated client holds too much. An ordinary login always fits.
+    func refuses(_ share: Share) -> Bool {
+        share.unauthenticated > LoginAllowance.bytesMax
+            && total.unauthenticated > Self.unauthenticatedBytesMax
+    }
+}

@@ -1,0 +1,316 @@
+// Commands about tables.
+
+import KVBase
+import QuorumCore
+import RESP
+import RouterCore
+import SecurityCore
+import ShardCore
+
+extension CommandTable {
+    static let tableCommands: [CommandSpec] = [
+        .init(
+            id: .kvCreate, name: "kv.create", arity: -2, group: .rangekeeper,
+            access: .names(.create),
+            keyPosition: 1, isBarrier: true,
+            form:
+                "table [PARTITION RANGE|HASH] [ENGINE LSM|BTREE] [REPLICAS n] [VRANGES n] "
+                + "[ACKS LEADER|MAJORITY|ALL] [CONSISTENCY LEADER|QUORUM] [WRITE w] [READ r] "
+                + "[CONFLICTS LAST|KEEP] [SLOPPY] [WEAK] [SPLIT key [key ...]] [IFMISSING]",
+            summary: "create a table"
+        ) { $0.create($1) },
+        .init(
+            id: .kvDrop, name: "kv.drop", arity: 2, group: .rangekeeper, access: .names(.drop),
+            keyPosition: 1, isBarrier: true, form: "table",
+            summary: "drop a table with all its records"
+        ) { $0.dropOne($1) },
+        .init(
+            id: .kvDescribe, name: "kv.describe", arity: 2, group: .rangekeeper,
+            access: .names(.read), keyPosition: 1,
+            form: "table",
+            summary: "describe a table: partitioning, engine, replicas, shards, groups"
+        ) { $0.describe($1) },
+        .init(
+            id: .kvTables, name: "kv.tables", arity: 1, group: .rangekeeper, access: .allNames,
+            summary: "list the names of all tables"
+        ) { $0.listTables($1) },
+    ]
+}
+
+extension ClientSession {
+    /// Replies as for a table that does not exist, once that is certain: this router's map may be
+    /// behind a table that another router's client already uses, or not have come yet. An inline
+    /// hash is made a table.
+    func missing(_ command: ParsedCommand, _ body: (inout RESPWriter) -> Void) {
+        if isMapConfirmed { reply(body) } else { lookUpTable(command) }
+    }
+
+    /// Executes a command again that needs a table: of an inline hash one is made.
+    func lookUpTable(_ command: ParsedCommand) {
+        guard isKnownHash(command) else { return lookUpName(command) }
+        guard checkTableName(command[1]) else { return }
+        awaitOwnTable(command)
+    }
+
+    /// Executes the command again when it is known what its first name is, which no table of the map has. The group
+    /// that holds the record of the name can tell. Where there is none, and for a transaction, which may have many such
+    /// names, a controller is asked.
+    func lookUpName(_ command: ParsedCommand) {
+        guard !transaction.isPlanning, let route = router.core.map.route(ofName: command[1]) else {
+            return confirmMap(command)
+        }
+        router.statistics.unknownTables += 1
+        postpone(command, .waitingForTable)
+        let slot = openSlot(.nameLook)
+        submit(
+            .look, .withoutValue, nil, route, command[1], Self.nothing,
+            Destination(client, slot, 0))
+    }
+
+    var readableTables: [ClusterMap.NamedTable] {
+        router.core.map.clientTables.filter { mayRead($0.name) }
+    }
+
+    fileprivate func listTables(_ command: ParsedCommand) {
+        guard isMapConfirmed else { return confirmMap(command) }
+        let tables = readableTables
+        reply { writer in
+            writer.array(count: tables.count)
+            for table in tables { writer.bulk(table.name) }
+        }
+    }
+
+    // MARK: Creating
+
+    fileprivate func create(_ command: ParsedCommand) {
+        guard checkTableName(command[1]) else { return }
+        var partition: String?
+        var ranges: UInt16?
+        var isLed = true
+        var quorum = QuorumTableOptions()
+        var engine = EngineKind.lsm
+        var replicas: UInt8?
+        var acks = WriteAcks.majority
+        var hasAcks = false
+        var splits: [Bytes] = []
+        var ifMissing = false
+        var place = 2
+        func refuse(_ message: String) { reply(DatabaseError(.invalidRequest, message)) }
+        while place < command.count {
+            if command.argument(place, is: "IFMISSING") {
+                ifMissing = true
+                place += 1
+                continue
+            }
+            do throws(DatabaseError) {
+                let taken = try quorum.read(command, at: place)
+                place += taken
+                if taken > 0 { continue }
+            } catch {
+                return reply(error)
+            }
+            guard place + 1 < command.count else { return refuse("syntax error; see KV.HELP") }
+            let value = place + 1
+            if command.argument(place, is: "PARTITION") {
+                partition = command.text(value).uppercased()
+                guard partition == "HASH" || partition == "RANGE" else {
+                    return refuse("PARTITION must be RANGE or HASH")
+                }
+            } else if command.argument(place, is: "CONSISTENCY") {
+                isLed = command.argument(value, is: "LEADER")
+                guard isLed || command.argument(value, is: "QUORUM") else {
+                    return refuse("CONSISTENCY must be LEADER or QUORUM")
+                }
+            } else if command.argument(place, is: "ENGINE") {
+                engine = command.argument(value, is: "BTREE") ? .btree : .lsm
+                guard engine == .btree || command.argument(value, is: "LSM") else {
+                    return refuse("ENGINE must be LSM or BTREE")
+                }
+            } else if command.argument(place, is: "REPLICAS") {
+                guard let count = command.integer(value), [1, 3, 5].contains(count) else {
+                    return refuse("REPLICAS must be 1, 3 or 5")
+                }
+                replicas = UInt8(count)
+            } else if command.argument(place, is: "ACKS") {
+                guard let given = WriteAcks(name: command.text(value)) else {
+                    return refuse("ACKS must be LEADER, MAJORITY or ALL")
+                }
+                acks = given
+                hasAcks = true
+            } else if command.argument(place, is: "VRANGES") {
+                let bounds = Partitioning.virtualRangeBounds
+                guard let count = command.integer(value).flatMap({ UInt16(exactly: $0) }),
+                    bounds.contains(count)
+                else {
+                    return refuse(
+                        "VRANGES must be from \(bounds.lowerBound) to \(bounds.upperBound)")
+                }
+                ranges = count
+            } else if command.argument(place, is: "SPLIT") {
+                // All that follows is split keys, except a last word IFMISSING.
+                place += 1
+                while place < command.count {
+                    if place == command.count - 1, command.argument(place, is: "IFMISSING") {
+                        ifMissing = true
+                    } else {
+                        splits.append(command.bytes(place))
+                    }
+                    place += 1
+                }
+                continue
+            } else {
+                return refuse("unknown option '\(command.text(place).prefix(64))'; see KV.HELP")
+            }
+            place += 2
+        }
+        let isHash = partition.map { $0 == "HASH" } ?? !isLed
+        guard isLed || isHash else {
+            return refuse("CONSISTENCY QUORUM requires PARTITION HASH")
+        }
+        guard isLed || !hasAcks else {
+            return refuse(
+                "ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE"
+            )
+        }
+        guard !isLed || quorum == QuorumTableOptions() else {
+            return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK require CONSISTENCY QUORUM")
+        }
+        guard isHash || ranges == nil else { return refuse("VRANGES requires PARTITION HASH") }
+        guard !isHash || splits.isEmpty else { return refuse("SPLIT requires PARTITION RANGE") }
+        if !isLed, let replicas {
+            do throws(DatabaseError) {
+                _ = try quorum.terms(copies: Int(replicas))
+            } catch {
+                return reply(error)
+            }
+        }
+        splits.sort { compareBytes($0, $1) < 0 }
+        guard splits.first?.isEmpty != true,
+            zip(splits, splits.dropFirst()).allSatisfy({ $0 != $1 })
+        else { return refuse("split keys must be distinct and not empty") }
+        func refuseSize(_ message: String) { reply(DatabaseError(.tooLarge, message)) }
+        guard splits.count < Limits.initialShardsMax else {
+            return refuseSize(
+                "too many split keys: \(splits.count) given, but a table starts with at most"
+                    + " \(Limits.initialShardsMax) shards"
+            )
+        }
+        guard splits.allSatisfy({ $0.count <= Limits.keyBytesMax }) else {
+            return refuseSize("key too large: at most \(Limits.keyBytesMax) bytes are allowed")
+        }
+        let splitBytes = splits.reduce(0) { $0 + $1.count }
+        guard splitBytes <= Limits.splitBytesMax else {
+            return refuseSize(
+                "the split keys total \(splitBytes) bytes; at most \(Limits.splitBytesMax) are allowed"
+            )
+        }
+        // A controller that does not know the form would end the connection over it.
+        guard acks == .majority || router.knowsRequestLevels else {
+            return reply(Self.levelsAreNotThere)
+        }
+        guard isLed || router.knowsQuorumTables else { return reply(Self.quorumTablesAreNotThere) }
+        let partitioning: Partitioning =
+            isHash ? .hash(virtualRanges: ranges ?? Partitioning.virtualRangesDefault) : .range
+        ask(
+            .kvCreate,
+            .create(
+                name: command.text(1), partitioning: partitioning, engine: engine,
+                replicas: replicas, splitPoints: splits, ifMissing: ifMissing, acks: acks,
+                quorum: isLed ? nil : quorum)
+        ) { $0.ok() }
+    }
+
+    private static let quorumTablesAreNotThere = DatabaseError(
+        .unavailable, "this feature requires cluster format version 5: see kvctl upgrade status")
+
+    // MARK: Dropping
+
+    fileprivate func dropOne(_ command: ParsedCommand) {
+        guard !ClusterMap.isOfSystem(command[1]) else {
+            return reply(DatabaseError(.tableNotFound, "no such table"))
+        }
+        ask(.kvDrop, .drop(name: command.text(1))) { $0.ok() }
+    }
+
+    /// One request to the controller, with nothing else on this connection meanwhile.
+    private func ask(
+        _ id: CommandID, _ request: TableRequest,
+        _ success: @escaping (inout RESPWriter) -> Void
+    ) {
+        if let late = lateForControllers { return reply(late) }
+        let slot = openSlot(id)
+        beginBarrier()
+        router.host.request(request, for: origin) { [weak self] error in
+            guard let self, isWaiting(for: Destination(client, slot, 0)) else { return }
+            let told = error.map {
+                id == .kvCreate ? self.failure(ofCreation: $0) : self.failure(ofRequest: $0)
+            }
+            end(slot, told, success)
+        }
+    }
+
+    /// What a controller refuses while an operation works on the table it takes later.
+    static func refusal(_ error: DatabaseError) -> DatabaseError {
+        error.code == .refused ? DatabaseError(.overloaded, error.message) : error
+    }
+
+    private func end(
+        _ slot: UInt32, _ error: DatabaseError?, _ success: (inout RESPWriter) -> Void
+    ) {
+        count(.table, error?.code, slot: slot)
+        finish(slot) { writer in
+            if let error { writer.error(error) } else { success(&writer) }
+        }
+    }
+
+    // MARK: Looking
+
+    fileprivate func describe(_ command: ParsedCommand) {
+        guard let named = router.core.map.clientTable(named: command[1]) else {
+            guard isMapConfirmed else { return confirmMap(command) }
+            return reply(DatabaseError(.tableNotFound, "no such table"))
+        }
+        var groups: [GroupID] = []
+        named.index.forEachLocation { groups.append($0.group) }
+        groups.sort()
+        var distinct: [GroupID] = []
+        for group in groups where distinct.last != group { distinct.append(group) }
+        let table = named.table
+        reply { writer in
+            let wasSwapped = table.renamedAt != 0
+            writer.map(
+                pairs: (wasSwapped ? 9 : 8) + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
+            writer.bulk("name")
+            writer.bulk(table.name)
+            writer.bulk("id")
+            writer.integer(Int64(table.id.rawValue))
+            writer.bulk("partition")
+            writer.bulk(table.partitioning.description)
+            writer.bulk("vranges")
+            if case .hash(let count) = table.partitioning {
+                writer.integer(Int64(count))
+            } else {
+                writer.null()
+            }
+            writer.bulk("engine")
+            writer.bulk(table.engine.description)
+            writer.bulk("replicas")
+            writer.integer(Int64(table.replicas))
+            writer.bulk("shards")
+            writer.integer(Int64(named.index.count))
+            writer.bulk("groups")
+            writer.array(count: distinct.count)
+            for group in distinct { writer.integer(Int64(group.rawValue)) }
+            if let quorum = table.quorum {
+                writer.pairs(of: quorum)
+            } else {
+                writer.bulk("acks")
+                writer.bulk(table.acks.description)
+            }
+            if wasSwapped {
+                writer.bulk("swapped-at")
+                writer.integer(Int64(clamping: table.renamedAt))
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+// The router's sessions, and the limits that they share.
+
+import KVBase
+import SecurityCore
+
+public final class ClientRegistry {
+    /// How often the host must call `enforceDeadlines`.
+    public static let deadlineInterval = Nanoseconds.seconds(1)
+
+    /// By client number.
+    @exclusivity(unchecked) private var sessions: [ClientSession?] = []
+    public private(set) var count = 0
+    /// Sessions that have replies to send in this turn, and those that can run commands again.
+    @exclusivity(unchecked) private var unflushed: [ClientSession] = []
+    @exclusivity(unchecked) private var resumable: [ClientSession] = []
+    private var pendingLogins = PendingLogins<ClientSession>()
+    private(set) var inputBudget = InputBudget()
+    /// As of the last `measureUnreadReplies`.
+    private(set) var isFullOfReplies = false
+
+    /// Nil if the client has left.
+    subscript(client: UInt32) -> ClientSession? { sessions[Int(client)] }
+
+    var all: [ClientSession] { sessions.compactMap { $0 } }
+
+    func insert(_ session: ClientSession) {
+        while sessions.count <= Int(session.client) { sessions.append(nil) }
+        precondition(self[session.client] == nil)
+        sessions[Int(session.client)] = session
+        count += 1
+    }
+
+    func remove(_ session: ClientSession) {
+        precondition(self[session.client] === session)
+        sessions[Int(session.client)] = nil
+        count -= 1
+        assert(count > 0 || pendingLogins.count == 0 && inputBudget.total == InputBudget.Share())
+    }
+
+    /// Releases the sessions, which refer to the router. No event may follow.
+    public func removeAll() {
+        (sessions, unflushed, resumable) = ([], [], [])
+        pendingLogins = PendingLogins()
+    }
+
+    // MARK: The end of the turn
+
+    var hasUnflushed: Bool { !unflushed.isEmpty }
+    var hasResumable: Bool { !resumable.isEmpty }
+
+    func scheduleFlush(_ session: ClientSession) { unflushed.append(session) }
+    func scheduleResume(_ session: ClientSession) { resumable.append(session) }
+
+    func resume() {
+        guard hasResumable else { return }
+        var current: [ClientSession] = []
+        swap(&current, &resumable)
+        for session in current { session.resume() }
+    }
+
+    func flush() {
+        for session in unflushed { session.flush() }
+        unflushed.removeAll(keepingCapacity: true)
+    }
+
+    // MARK: Logins
+
+    func beginLogin(of session: ClientSession, now: Instant) {
+        pendingLogins.insert(
+            session, host: session.address.host, protectedUntil: now + LoginAllowance.gracePeriod)
+    }
+
+    func endLogin(of session: ClientSession) { pendingLogins.remove(session) }
+
+    func addressDidChange(of session: ClientSession) {
+        pendingLogins.move(session, to: session.address.host)
+    }
+
+    /// Makes room for a client from `host` by closing an unauthenticated connection. False if none has to give way.
+    func evictPendingLogin(for host: String, now: Instant) -> Bool {
+        while let session = pendingLogins.evict(for: host, now: now) {
+            session.classifySilentClient()
+            guard session.authentication.isLoginPending else { continue }
+            session.noteRefusal(
+                .login,
+                "it had not authenticated, and its connection slot was needed for a new client")
+            session.disconnect()
+            return true
+        }
+        return false
+    }
+
+    /// Closes the sessions with an overdue login or an expired certificate. `wallClock`: in nanoseconds since 1970.
+    public func enforceDeadlines(wallClock: UInt64) {
+        for session in sessions {
+            session?.enforceDeadlines(interval: Self.deadlineInterval, wallClock: wallClock)
+        }
+    }
+
+    /// Reports the clients that requiring authentication would lock out.
+    public func reportUnauthenticated() {
+        for session in sessions { session?.reportIfUnauthenticated() }
+    }
+
+    // MARK: Load
+
+    func replaceInputShare(_ old: InputBudget.Share, with new: InputBudget.Share) {
+        inputBudget.replace(old, with: new)
+    }
+
+    /// Closes the clients with the most unfinished input until the rest fits.
+    func enforceInputBudget(bytesMax: Int) {
+        while inputBudget.total.unfinished > bytesMax,
+            let largest = all.max(by: { $0.inputShare.unfinished < $1.inputShare.unfinished })
+        {
+            let error = DatabaseError(
+                .overloaded, "the buffered input of all clients exceeds clients.input-max")
+            largest.router.host.log(
+                .inputBudgetExceeded(
+                    error, user: largest.userName, largest.address,
+                    bytes: largest.inputShare.unfinished))
+            largest.discardInput(error)
+        }
+    }
+
+    var unreadBytes: Int { sessions.reduce(0) { $0 + ($1?.transport.pendingWriteBytes ?? 0) } }
+
+    func measureUnreadReplies() { isFullOfReplies = unreadBytes > FlowControl.totalUnreadBytesMax }
+
+    /// Reads and writes in flight for longer than `time`.
+    public func requestsWaiting(over time: Nanoseconds) -> UInt64 {
+        sessions.reduce(0) { $0 + ($1?.requestsWaiting(over: time) ?? 0) }
+    }
+}

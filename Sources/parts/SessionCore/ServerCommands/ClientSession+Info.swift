@@ -1,0 +1,205 @@
+// INFO: this router's figures under the names by which exporters and libraries look for them.
+
+import KVBase
+import RESP
+import RouterCore
+import ShardCore
+
+extension CommandTable {
+    static let infoCommands: [CommandSpec] = [
+        .init(
+            name: "info", arity: -1, group: .server, access: .allNames,
+            form: "[section [section ...]]",
+            summary: "return statistics of this router"
+        ) { $0.tellInfo($1) },
+        .init(
+            name: "time", arity: 1, group: .server, access: .nothing,
+            summary: "return the server time as Unix seconds and microseconds"
+        ) { session, _ in
+            let time = session.router.host.wallClock / 1_000
+            session.reply { writer in
+                writer.array(count: 2)
+                writer.bulk(String(time / 1_000_000))
+                writer.bulk(String(time % 1_000_000))
+            }
+        },
+    ]
+}
+
+/// One part of INFO.
+private struct InfoSection: Sendable {
+    var name: String
+    /// Told when no section is asked for.
+    var isDefault = true
+    var lines: @Sendable (ClientSession) -> [(String, String)]
+
+    static let all = [
+        InfoSection(name: "Server", lines: \.router.serverInfo),
+        InfoSection(name: "Clients", lines: \.router.clientsInfo),
+        InfoSection(name: "Memory", lines: \.router.memoryInfo),
+        InfoSection(name: "Persistence") { _ in
+            // What is written is on disks before it is answered.
+            [
+                ("loading", "0"), ("rdb_changes_since_last_save", "0"),
+                ("rdb_bgsave_in_progress", "0"), ("rdb_last_bgsave_status", "ok"),
+                ("aof_enabled", "1"), ("aof_rewrite_in_progress", "0"),
+                ("aof_last_bgrewrite_status", "ok"), ("aof_last_write_status", "ok"),
+            ]
+        },
+        InfoSection(name: "Stats", lines: \.router.statsInfo),
+        InfoSection(name: "Replication") { _ in [("role", "master"), ("connected_slaves", "0")] },
+        InfoSection(name: "CPU") { session in
+            let usage = session.router.host.processUsage
+            return [
+                ("used_cpu_sys", decimal(usage.systemTime)),
+                ("used_cpu_user", decimal(usage.userTime)),
+            ]
+        },
+        InfoSection(name: "Commandstats", isDefault: false, lines: \.router.commandInfo),
+        InfoSection(name: "Errorstats", lines: \.router.errorInfo),
+        InfoSection(name: "Cluster") { _ in [("cluster_enabled", "0")] },
+        InfoSection(name: "Keyspace", lines: \.keyspaceInfo),
+    ]
+
+    private static func decimal(_ time: Nanoseconds) -> String {
+        fixed(time.count / 1_000, digits: 6)
+    }
+}
+
+/// A number with so many digits behind the point.
+private func fixed(_ value: UInt64, digits: Int) -> String {
+    var text = String(value)
+    text = String(repeating: "0", count: max(0, digits + 1 - text.count)) + text
+    text.insert(".", at: text.index(text.endIndex, offsetBy: -digits))
+    return text
+}
+
+extension ClientSession {
+    /// Of the tables that its user may read.
+    fileprivate var keyspaceInfo: [(String, String)] {
+        let tables = readableTables
+        var lines = [("tables", String(tables.count))]
+        if !tables.isEmpty { lines.append(("db0", "keys=\(tables.count),expires=0,avg_ttl=0")) }
+        for named in tables.prefix(100) {
+            lines.append(
+                (
+                    "table_\(Self.infoName(named.table.name))",
+                    "id=\(named.table.id),partition=\(named.table.partitioning),"
+                        + "engine=\(named.table.engine),shards=\(named.index.count)"
+                ))
+        }
+        return lines
+    }
+
+    /// A table's name without the characters that part lines of INFO, which stand as `%3A`.
+    private static func infoName(_ name: String) -> String {
+        var text = ""
+        for character in name {
+            if ":,=%".contains(character) {
+                text += "%" + hex(UInt64(character.asciiValue!), count: 2).uppercased()
+            } else {
+                text.append(character)
+            }
+        }
+        return text
+    }
+
+    fileprivate func tellInfo(_ command: ParsedCommand) {
+        let wanted = (1..<command.count).map { command.text($0).lowercased() }
+        let isAll = wanted.contains("all") || wanted.contains("everything")
+        let isDefault = wanted.isEmpty || wanted.contains("default")
+        var text = ""
+        for section in InfoSection.all
+        where isAll || section.isDefault && isDefault || wanted.contains(section.name.lowercased())
+        {
+            text += (text.isEmpty ? "" : "\r\n") + "# \(section.name)\r\n"
+            for (key, value) in section.lines(self) { text += "\(key):\(value)\r\n" }
+        }
+        reply { $0.bulk(text) }
+    }
+}
+
+extension Router {
+    fileprivate var serverInfo: [(String, String)] {
+        let process = host.processIdentity
+        let uptime = (now - startTime).count / 1_000_000_000
+        return [
+            ("redis_version", ClientSession.compatibleVersion), ("redis_mode", "standalone"),
+            ("server_name", "rangekeeper"), ("rangekeeper_version", process.version),
+            ("router_name", settings.name), ("os", "Linux"), ("arch_bits", "64"),
+            ("process_id", String(process.processID)), ("run_id", process.runID),
+            ("tcp_port", String(host.localAddress.port)), ("uptime_in_seconds", String(uptime)),
+            ("uptime_in_days", String(uptime / 86_400)),
+        ]
+    }
+
+    fileprivate var clientsInfo: [(String, String)] {
+        [
+            ("connected_clients", String(clients.count)),
+            ("maxclients", String(settings.clientsMax)),
+            ("blocked_clients", "0"), ("tracking_clients", "0"),
+        ]
+    }
+
+    fileprivate var memoryInfo: [(String, String)] {
+        let usage = host.processUsage
+        let memory = String(usage.residentBytes)
+        return [
+            ("used_memory", memory), ("used_memory_rss", memory),
+            ("used_memory_peak", String(usage.peakBytes)),
+            ("maxmemory", "0"), ("maxmemory_policy", "noeviction"),
+        ]
+    }
+
+    fileprivate var statsInfo: [(String, String)] {
+        let counters = core.counters
+        let errors = errorCounts.reduce(0) { $0 + $1.count }
+        return [
+            ("total_connections_received", String(statistics.acceptedClients)),
+            ("rejected_connections", String(statistics.refusedClients)),
+            ("total_commands_processed", String(statistics.commandCount)),
+            ("total_net_input_bytes", String(statistics.receivedBytes)),
+            ("total_net_output_bytes", String(statistics.sentBytes)),
+            ("total_error_replies", String(errors)), ("evicted_keys", "0"),
+            ("operations_submitted", String(counters.submitted)),
+            ("operations_sent", String(counters.sent)), ("frames_sent", String(counters.frames)),
+            ("operations_pending", String(core.pendingOperations)),
+            ("map_revision", core.map.revision.ofMap),
+        ]
+    }
+
+    /// By kind of operation, as the router's metrics have it.
+    fileprivate var commandInfo: [(String, String)] {
+        OperationClass.allCases.compactMap { operation in
+            let results = CommandResult.allCases.map { statistics[operation, $0] }
+            let calls = results.reduce(0, +)
+            guard calls > 0 else { return nil }
+            let refused = statistics[operation, .invalid] + statistics[operation, .overloaded]
+            let took = latencies(of: operation).sum.count / 1_000
+            return (
+                "cmdstat_\(operation.name)",
+                "calls=\(calls),usec=\(took),usec_per_call=\(fixed(took * 100 / calls, digits: 2)),"
+                    + "rejected_calls=\(refused),"
+                    + "failed_calls=\(calls - refused - statistics[operation, .ok])"
+            )
+        }
+    }
+
+    /// By the word that an error begins with.
+    private var errorCounts: [(word: String, count: UInt64)] {
+        let words: [(String, [CommandResult])] = [
+            ("ERR", [.invalid, .failed]), ("CONDITION", [.condition]), ("TRYAGAIN", [.overloaded]),
+            ("UNAVAILABLE", [.unavailable]), ("UNKNOWN", [.unknown]),
+        ]
+        return words.map { word, results in
+            let counts = OperationClass.allCases.flatMap { operation in
+                results.map { statistics[operation, $0] }
+            }
+            return (word, counts.reduce(0, +))
+        }
+    }
+
+    fileprivate var errorInfo: [(String, String)] {
+        errorCounts.filter { $0.count > 0 }.map { ("errorstat_\($0.word)", "count=\($0.count)") }
+    }
+}

@@ -1,0 +1,301 @@
+// MULTI, EXEC and related commands.
+//
+// Commands after MULTI are queued verbatim. EXEC runs them as usual, but collects their operations
+// in a `TransactionPlan` and sends them as one. Each command has its own slot and reply, after
+// EXEC's array header. If one cannot be planned yet, for example because a table must be created,
+// planning is undone and EXEC is retried.
+
+import KVBase
+import RESP
+import RouterCore
+import SecurityCore
+import ShardCore
+import ValueCore
+
+extension CommandTable {
+    static let transactionCommands: [CommandSpec] = [
+        .init(
+            id: .multi, name: "multi", arity: 1, group: .transactions, access: .nothing,
+            summary: "start a transaction: queue commands until EXEC"
+        ) { session, _ in
+            session.transaction.begin()
+            session.reply { $0.ok() }
+        },
+        .init(
+            id: .exec, name: "exec", arity: 1, group: .transactions, access: .nothing,
+            isBarrier: true,
+            summary: "run the queued commands atomically"
+        ) { $0.executeTransaction($1) },
+        .init(
+            id: .discard, name: "discard", arity: 1, group: .transactions, access: .nothing,
+            summary: "discard the queued commands"
+        ) { session, _ in
+            guard session.transaction.isOpen else {
+                return session.reply(DatabaseError(.invalidRequest, "DISCARD without MULTI"))
+            }
+            session.transaction.reset()
+            session.reply { $0.ok() }
+        },
+        .init(
+            id: .watch, name: "watch", arity: -2, group: .transactions, access: .names(.read),
+            keyPosition: 1,
+            lastKeyPosition: -1, isOfSecondLevel: true, isBarrier: true, form: "key [key ...]",
+            summary: "abort the next EXEC if one of the keys changes"
+        ) { $0.watch($1) },
+        .init(
+            name: "unwatch", arity: 1, group: .transactions, access: .nothing,
+            summary: "stop watching all keys"
+        ) { session, _ in
+            // Within a transaction EXEC does it.
+            if !session.transaction.isOpen { session.transaction.reset() }
+            session.reply { $0.ok() }
+        },
+    ]
+}
+
+extension ParsedCommand {
+    func encode(into bytes: inout Bytes) {
+        CommandEncoder.appendHeader(count, to: &bytes)
+        for place in 0..<count { CommandEncoder.append(argument: self[place], to: &bytes) }
+    }
+}
+
+extension ClientSession {
+    // MARK: Queueing
+
+    /// Takes a command behind MULTI.
+    func queue(_ command: ParsedCommand) {
+        guard let spec = findSpec(command) else {
+            transaction.refuse()
+            return
+        }
+        func refuse(_ error: DatabaseError) {
+            transaction.refuse()
+            reply(error)
+        }
+        switch spec.id {
+        case .exec, .discard, .quit, .reset: carryOut(command, spec)
+        case .multi: reply(DatabaseError(.invalidRequest, "MULTI calls can not be nested"))
+        case .watch: reply(DatabaseError(.invalidRequest, "WATCH inside MULTI is not allowed"))
+        // Until the level is known, what depends on it is queued: EXEC waits for it.
+        case _
+        where spec.isBarrier && !readsInlineHash(command, spec)
+            && (router.knowsLevel || !spec.id.readsWholeHash):
+            refuse(Self.isRefusedWithin(spec))
+        case .del where command.names.contains { isTable(command[$0]) }: refuse(Self.keepsTables)
+        // MULTI was taken all the same: a library that sees it refused may go on with what it wants done at once.
+        case _ where router.knowsLevel && !router.hasPlainKeys: refuse(Self.needsSecondLevel)
+        default:
+            guard transaction.append(command) else {
+                return refuse(Self.tooMuchAtOnce)
+            }
+            reply { $0.simple("QUEUED") }
+        }
+    }
+
+    static func isRefusedWithin(_ spec: CommandSpec) -> DatabaseError {
+        DatabaseError(
+            .refused,
+            "\(spec.name.uppercased()) is not allowed within a transaction: send it before"
+                + " MULTI or after EXEC")
+    }
+
+    static let lacksTableOfNames = DatabaseError(
+        .unavailable,
+        "string keys are not available yet: their internal table is not in the cluster map; nothing was applied"
+    )
+
+    static let keepsTables = DatabaseError(
+        .refused,
+        "a table cannot be dropped within a transaction: send DEL before MULTI or after EXEC")
+
+    private static let tooMuchAtOnce = DatabaseError(
+        .tooLarge,
+        "transaction too large: a transaction has at most \(Limits.atomicOperationsMax)"
+            + " requests and \(Limits.atomicBytesMax >> 20) MiB: send less at once, or without MULTI"
+            + " (redis-py: pipeline(transaction=False))")
+
+    // MARK: Watching
+
+    fileprivate func watch(_ command: ParsedCommand) {
+        let names = command.names
+        guard transaction.canWatch(command) else { return reply(Self.tooMuchAtOnce) }
+        guard checkSizes(command) else { return }
+        guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
+        beginBarrier()
+        let slot = openSlot(.watch, parts: names.count)
+        let start = transaction.beginWatch(command)
+        replies[slot].tally = UInt32(start)
+        for (part, place) in names.enumerated() {
+            look(
+                at: command[place], [.withoutValue, .watches],
+                Destination(client, slot, UInt32(start + part)))
+        }
+    }
+
+    func watchDidEnd(_ slot: ReplyRing.Slot, _ error: DatabaseError?) {
+        transaction.endWatch(from: Int(slot.tally), succeeded: error == nil)
+    }
+
+    // MARK: Waiting for tables
+
+    /// Whether the command's name, which is no table, is known to be an inline hash.
+    func isKnownHash(_ command: ParsedCommand) -> Bool {
+        transaction.isPlanning ? transaction.isHash(command.bytes(1)) : isHashFound
+    }
+
+    /// Waits until the command's name is a table, which is created or converted from an inline
+    /// hash.
+    func awaitOwnTable(_ command: ParsedCommand) {
+        let name = command.bytes(1)
+        guard !transaction.isPlanning || transaction.beginTableRequest(for: name) else {
+            return endTransaction(
+                DatabaseError(.unavailable, "a table could not be created; nothing was applied"))
+        }
+        awaitTable(command, name, isHash: isKnownHash(command))
+        // It was refused at once, and planning goes on.
+        if transaction.isPlanning { transaction.cancelTableRequest() }
+    }
+
+    // MARK: Carrying out
+
+    fileprivate func executeTransaction(_ command: ParsedCommand) {
+        guard transaction.isOpen else {
+            return reply(DatabaseError(.invalidRequest, "EXEC without MULTI"))
+        }
+        guard !transaction.isRefused else {
+            transaction.reset()
+            return reply {
+                $0.error("EXECABORT", "Transaction discarded because of previous errors.")
+            }
+        }
+        guard router.hasPlainKeys || transaction.count == 0 else {
+            refuseLevel(command)
+            if mode != .waitingForTable { transaction.reset() }
+            return
+        }
+        guard !transaction.hasFailedWatch else {
+            transaction.reset()
+            router.statistics.count(.other, CommandResult(.conditionFailed))
+            return reply { $0.nullArray() }
+        }
+        guard let watches = transaction.watchPlan(in: router.core.map) else {
+            // The router has asked for the whole map again.
+            return reject(Self.lacksTableOfNames)
+        }
+        postpone(command, .working)
+        let slot = openSlot(.exec)
+        transaction.beginPlan(watches, foundHash: isHashFound)
+        let commands = transaction.commands
+        do throws(DatabaseError) {
+            try commands.withRawBytes { (bytes) throws(DatabaseError) in
+                var reader = CommandReader()
+                try reader.receive(bytes) { command in
+                    if case .command(let command) = command { execute(command) }
+                    return transaction.isPlanning
+                }
+            }
+        } catch {
+            return endTransaction(error)
+        }
+        // Else a command waits for a table.
+        guard let plan = transaction.endPlan() else { return }
+        guard plan.route != nil else { return transactionDidEnd([]) }
+        if plan.obstacle == nil {
+            for (charge, table) in transaction.takeRequestCharges() {
+                chargeQuotas(charge, table: table)
+            }
+        }
+        submit(plan, Destination(client, slot, 0))
+    }
+
+    /// Sends what is to take effect at once, or answers why not.
+    func submit(_ plan: TransactionPlan, _ destination: Destination) {
+        switch plan.obstacle {
+        case .tooLarge: return answer(destination, Self.tooMuchAtOnce)
+        case .apart(let first, let second):
+            return answer(
+                destination,
+                DatabaseError(
+                    .refused,
+                    "\(describe(first)) and \(describe(second)) are in different groups, and a"
+                        + " transaction cannot span groups. Keys with the same prefix up to the first"
+                        + " } stay together, as {cart:7}:a and {cart:7}:b; or send the commands"
+                        + " without MULTI (redis-py: pipeline(transaction=False))"))
+        case .leaderless(let place):
+            return answer(
+                destination,
+                Self.needsLeader("a transaction with \(describe(place))"))
+        case nil: break
+        }
+        plan.encode().withUnsafeBytes {
+            submit(.transact, [], nil, plan.route!, Self.nothing, $0, destination)
+        }
+    }
+
+    private func describe(_ place: TransactionPlan.Place) -> String {
+        let key = "'\(String(decoding: place.key.prefix(64), as: UTF8.self))'"
+        guard let table = router.core.map.tables[place.table]?.name,
+            Bytes(table.utf8) != ClusterMap.namesTable
+        else { return key }
+        return "\(key) of table \(table)"
+    }
+
+    func transactionDidEnd(_ answer: OperationAnswer) {
+        switch answer.error {
+        case nil: break
+        case .staleEpoch: return startOver()
+        case .isTable: return awaitTableOfHash(answer.databaseError?.table ?? .none)
+        case .conditionFailed:
+            // Another client was faster with what WATCH named.
+            return endTransaction(nil)
+        default: return endTransaction(answer.databaseError)
+        }
+        do throws(DatabaseError) {
+            let parts = try answer.parts()
+            guard parts.count == transaction.destinations.count else {
+                throw DatabaseError(
+                    .malformed,
+                    "protocol error: received \(parts.count) responses to \(transaction.destinations.count) requests"
+                )
+            }
+            transactionDidEnd(parts)
+        } catch {
+            endTransaction(error)
+        }
+    }
+
+    /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
+    /// may have it.
+    private func awaitTableOfHash(_ table: TableID) {
+        router.host.schedule(after: Self.tablePatience) { [weak self] in
+            guard let self, mode == .working, transaction.isOpen else { return }
+            if isAppearing(table), lateAnswer(since: openedAt) == nil {
+                awaitTableOfHash(table)
+            } else {
+                startOver()
+            }
+        }
+    }
+
+    private func transactionDidEnd(_ answers: [OperationAnswer]) {
+        let (slot, count, destinations) = (ring.head, transaction.count, transaction.destinations)
+        let responses = transaction.responseCharges(sizes: answers.lazy.map { $0.payload.count })
+        for (charge, table) in responses { chargeQuotas(charge, table: table) }
+        transaction.reset()
+        self.count(.other, nil, slot: slot)
+        finish(slot) { $0.array(count: count) }
+        for (destination, answer) in zip(destinations, answers) { self.answer(destination, answer) }
+    }
+
+    /// Nothing was done, or nobody knows; nil: since a watched key has changed.
+    func endTransaction(_ error: DatabaseError?) {
+        count(.other, error?.code ?? .conditionFailed, slot: ring.head)
+        takeBack()
+        transaction.reset()
+        reply { writer in
+            if let error { writer.error(error) } else { writer.nullArray() }
+        }
+        maybeResume()
+    }
+}

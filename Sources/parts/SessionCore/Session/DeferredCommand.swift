@@ -1,0 +1,61 @@
+// The command that a session runs again before it reads on.
+
+import KVBase
+import RESP
+
+struct DeferredCommand {
+    private static let attemptsMax = 3
+
+    /// Encoded; empty for none.
+    private(set) var command: Bytes = []
+    /// When it began to wait for a table, which counts towards its latency.
+    private(set) var waitingSince: Instant?
+    /// The next run may rely on a table's absence from the map.
+    private(set) var isMapConfirmed = false
+    /// The next run may rely on its first key being an inline hash.
+    private(set) var isHashFound = false
+    /// The table that it last asked for, and how often.
+    private var table: Bytes = []
+    private var attempts = 0
+
+    var isEmpty: Bool { command.isEmpty }
+
+    mutating func store(_ command: ParsedCommand) {
+        self.command = []
+        command.encode(into: &self.command)
+    }
+
+    mutating func discard() { command = [] }
+
+    // MARK: Waiting for a table
+
+    mutating func beginWait(now: Instant) { waitingSince = waitingSince ?? now }
+    mutating func confirmMap() { isMapConfirmed = true }
+    mutating func learn(isHash: Bool) { isHashFound = isHash }
+
+    /// Counts a request to create the table. False after too many.
+    mutating func attemptCreation(of name: Bytes) -> Bool {
+        if name != table { (table, attempts) = (name, 0) }
+        attempts += 1
+        if attempts <= Self.attemptsMax { return true }
+        resetAttempts()
+        return false
+    }
+
+    mutating func resetAttempts() { attempts = 0 }
+
+    // MARK: Running again
+
+    /// Removes the command. If there is one, the caller must run it and call `endRun`.
+    mutating func beginRun() -> Bytes? {
+        defer { command = [] }
+        if isEmpty { waitingSince = nil }
+        return isEmpty ? nil : command
+    }
+
+    /// What was learned holds for one run, even if that deferred the command again.
+    mutating func endRun() {
+        (isMapConfirmed, isHashFound) = (false, false)
+        if isEmpty { waitingSince = nil }
+    }
+}

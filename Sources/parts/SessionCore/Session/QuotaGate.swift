@@ -1,0 +1,62 @@
+// Presents the commands of one connection to the router's quotas.
+
+import KVBase
+import RESP
+import RouterCore
+import SecurityCore
+import ShardCore
+
+/// A command is admitted once, before it has any effect, so it is never refused halfway.
+struct QuotaGate {
+    private var isDelaying = false
+
+    /// A transaction is admitted or refused as a whole, at EXEC. After `.delay` the caller defers the command.
+    mutating func admit(
+        _ command: ParsedCommand, in transaction: TransactionState, of account: Account?,
+        hasPendingReplies: Bool, router: Router
+    ) -> QuotaLimiter.Admission {
+        guard let account else { return .run }
+        var scope = QuotaScope(user: account.name)
+        func add(_ command: ParsedCommand) {
+            guard let keys = Self.recordKeys(of: command, account) else { return }
+            scope.add(keys: keys, in: router.core.map)
+        }
+        if transaction.isOpen {
+            guard command.count == 1, command.argument(0, is: "EXEC") else { return .run }
+            CommandReader.read(transaction.commands, add)
+        } else {
+            add(command)
+        }
+        let admission = router.quotas.admit(
+            scope, hasPendingReplies: hasPendingReplies, now: router.now)
+        isDelaying = admission == .delay
+        return admission
+    }
+
+    /// Call when the deferred command runs again. Returns whether it was admitted before it was deferred.
+    mutating func resumeDeferred() -> Bool {
+        defer { isDelaying = false }
+        return !isDelaying
+    }
+
+    /// Nil for a command that uses no records. That includes a malformed or forbidden one, which gets its own error.
+    private static func recordKeys(of command: ParsedCommand, _ account: Account)
+        -> [UnsafeRawBufferPointer]?
+    {
+        guard let spec = CommandTable.find(command), spec.usesRecords, spec.accepts(command.count)
+        else { return nil }
+        let keys = (spec.keyPositions(in: command.count) ?? []).map { command[$0] }
+        let isPermitted =
+            account.isFree
+            || keys.enumerated().allSatisfy {
+                account.rights.cover(spec.rights(onName: $0), on: $1)
+            }
+        return isPermitted ? keys : nil
+    }
+}
+
+extension CommandSpec {
+    fileprivate var usesRecords: Bool {
+        id.isWalk || keyPosition > 0 && id.operationClass != .table && id != .kvDescribe
+    }
+}

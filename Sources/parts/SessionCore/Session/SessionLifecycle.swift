@@ -1,0 +1,84 @@
+// Whether a session runs commands, what it waits for, and how far it has closed.
+
+import KVBase
+
+struct SessionLifecycle {
+    enum Mode {
+        /// The only mode in which commands are read.
+        case open
+        /// Waits for free slots, or for the client to read its replies.
+        case congested
+        /// Waits until all earlier commands are answered.
+        case waitingForEarlier
+        /// The deferred command waits for a new table, a confirmed map, or the type of its key.
+        case waitingForTable
+        /// A barrier runs. It is also the deferred command if it may have to start over.
+        case working
+        /// Closes after the outstanding replies.
+        case closing
+    }
+
+    private(set) var mode = Mode.open
+    /// Reads no more, and closes when all complete commands are answered.
+    private(set) var isDraining = false
+    /// The transport has reported its end.
+    private(set) var isClosed = false
+    /// In the router's lists for the end of the turn.
+    private(set) var isFlushScheduled = false
+    private var isResumeScheduled = false
+    /// Closed by the router; `isClosed` follows.
+    private var isDisconnected = false
+    /// The unflushed replies include one to a data command.
+    private var hasServed = false
+    private var flushedAt: Instant
+
+    init(now: Instant) { flushedAt = now }
+
+    var wantsInput: Bool { mode == .open && !isDraining }
+
+    func idleTime(now: Instant) -> Nanoseconds { now - flushedAt }
+
+    mutating func enter(_ mode: Mode) {
+        assert(mode != .congested || self.mode == .open, "congestion must not end another wait")
+        self.mode = mode
+    }
+
+    mutating func drain() { isDraining = true }
+    mutating func disconnect() { (mode, isDisconnected) = (.closing, true) }
+
+    mutating func didClose() {
+        precondition(!isClosed, "the client number may belong to another session by now")
+        (mode, isClosed) = (.closing, true)
+    }
+
+    // MARK: The end of the turn
+
+    /// True if the caller must add the session to the router's list.
+    mutating func scheduleResume() -> Bool {
+        guard !isResumeScheduled, !isClosed else { return false }
+        isResumeScheduled = true
+        return true
+    }
+
+    /// False if buffered commands must not run any more.
+    mutating func beginResume() -> Bool {
+        assert(isResumeScheduled)
+        isResumeScheduled = false
+        return !isClosed && !isDisconnected
+    }
+
+    mutating func didServe() { hasServed = true }
+
+    /// True if the caller must add the session to the router's list.
+    mutating func scheduleFlush() -> Bool {
+        defer { isFlushScheduled = true }
+        return !isFlushScheduled
+    }
+
+    /// Returns whether a data command is among those answered. `isPartial`: the last reply continues in the next turn.
+    mutating func beginFlush(isPartial: Bool, now: Instant) -> Bool {
+        assert(isFlushScheduled)
+        defer { (isFlushScheduled, hasServed, flushedAt) = (false, isPartial, now) }
+        return hasServed
+    }
+}

@@ -1,0 +1,62 @@
+// Latencies on their way to the host's histograms, and back.
+
+import KVBase
+import ShardCore
+
+/// The latencies of one turn. Pipelined requests share their start and end times, so a run of them costs one update
+/// of a histogram.
+public struct LatencySamples: Sendable {
+    public struct Run: Sendable {
+        public let operation: OperationClass
+        public let duration: Nanoseconds
+        public fileprivate(set) var count: UInt64 = 1
+    }
+
+    /// From reading a command to its reply.
+    public private(set) var commands: [Run] = []
+    /// From submitting an operation to the node's response. Anything but a get, put or delete counts as a list.
+    public private(set) var upstream: [Run] = []
+
+    var isEmpty: Bool { commands.isEmpty && upstream.isEmpty }
+
+    mutating func add(command operation: OperationClass, took duration: Nanoseconds) {
+        Self.add(operation, duration, to: &commands)
+    }
+
+    mutating func add(upstream code: OperationCode, took duration: Nanoseconds) {
+        let operation: OperationClass =
+            switch code {
+            case .get: .get
+            case .put: .put
+            case .delete: .delete
+            default: .list
+            }
+        Self.add(operation, duration, to: &upstream)
+    }
+
+    mutating func removeAll() {
+        commands.removeAll(keepingCapacity: true)
+        upstream.removeAll(keepingCapacity: true)
+    }
+
+    private static func add(
+        _ operation: OperationClass, _ duration: Nanoseconds, to runs: inout [Run]
+    ) {
+        if let last = runs.last, last.operation == operation, last.duration.count == duration.count
+        {
+            runs[runs.count - 1].count += 1
+        } else {
+            runs.append(Run(operation: operation, duration: duration))
+        }
+    }
+}
+
+public struct LatencySummary: Sendable {
+    /// Includes the commands that exceeded the last bound.
+    public var count: UInt64 = 0
+    public var sum = Nanoseconds.zero
+    /// By ascending upper bound, not cumulative.
+    public var buckets: [(bound: Nanoseconds, count: UInt64)] = []
+
+    public init() {}
+}

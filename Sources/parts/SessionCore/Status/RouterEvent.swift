@@ -1,0 +1,18 @@
+// What the connection core reports for the log.
+
+import KVBase
+import ShardCore
+
+public enum RouterEvent {
+    /// The log is rate-limited per `site`, so that a flood of one refusal does not hide the others.
+    case refused(
+        why: String, user: String, SocketAddress, site: (file: StaticString, line: UInt))
+    case credentialsWithdrawn(user: String, SocketAddress)
+    case formerPasswordUsed(SocketAddress)
+    case httpRequest(SocketAddress)
+    case inputBudgetExceeded(DatabaseError, user: String, SocketAddress, bytes: Int)
+    case outputLimitExceeded(DatabaseError, SocketAddress)
+    case hashNotConverted(DatabaseError)
+    case invalidMap(Revision)
+    case slowRequest(SlowLog.Entry)
+}

@@ -1,0 +1,92 @@
+// What a router counts.
+
+import KVBase
+
+/// The kinds of commands that metrics tell apart.
+public enum OperationClass: Int, CaseIterable, Sendable {
+    case get, put, delete, list, table, other
+
+    public var name: String { "\(self)" }
+}
+
+/// How a command ended, as metrics tell it.
+public enum CommandResult: Int, CaseIterable, Sendable {
+    case ok, invalid, unknown, unavailable, overloaded, condition, failed
+
+    public var name: String { "\(self)" }
+
+    init(_ code: ErrorCode) {
+        switch code {
+        case .invalidRequest, .tooLarge, .tableNotFound, .tableExists, .unauthenticated, .refused,
+            .wrongKind, .isTable:
+            self = .invalid
+        case .conditionFailed: self = .condition
+        case .unknownOutcome: self = .unknown
+        case .notLeader, .staleEpoch, .unavailable, .deadlineExceeded: self = .unavailable
+        case .overloaded: self = .overloaded
+        case .storageFailed, .fenced, .malformed: self = .failed
+        }
+    }
+}
+
+/// Why somebody was refused, or something that somebody wanted.
+public enum AccessRefusal: Int, CaseIterable, Sendable {
+    /// The TLS handshake came to nothing.
+    case handshake
+    /// A certificate that is void here.
+    case certificate
+    /// Plain text, where only TLS is taken.
+    case plainText
+    case password
+    /// Nobody has said who it is.
+    case login
+    /// The user may not do that.
+    case rights
+
+    public var name: String { self == .plainText ? "plain_text" : "\(self)" }
+}
+
+/// Counters of the loop's thread, copied out now and then.
+public struct RouterStatistics: Sendable {
+    private var commands = [UInt64](
+        repeating: 0, count: OperationClass.allCases.count * CommandResult.allCases.count)
+    public var acceptedClients: UInt64 = 0
+    public var refusedClients: UInt64 = 0
+    /// Of clients whose connection is TLS.
+    public var handshakes: UInt64 = 0
+    public var certificateLogins: UInt64 = 0
+    public var passwordLogins: UInt64 = 0
+    private var refusals = [UInt64](repeating: 0, count: AccessRefusal.allCases.count)
+    /// Of clients and to them.
+    public var receivedBytes: UInt64 = 0
+    public var sentBytes: UInt64 = 0
+    public var mapUpdates: UInt64 = 0
+    /// Turns in which operations were sent or replies written.
+    public var busyTurns: UInt64 = 0
+    /// Commands for a table that the map does not have.
+    public var unknownTables: UInt64 = 0
+    /// They are also counted as `overloaded`.
+    public var quotaRefusals: UInt64 = 0
+    /// Requests whose client timed out and disconnected. They never get a `CommandResult`.
+    public var abandonedRequests: UInt64 = 0
+    private var slow = [UInt64](repeating: 0, count: OperationClass.allCases.count)
+
+    public init() {}
+
+    mutating func count(_ refusal: AccessRefusal) { refusals[refusal.rawValue] += 1 }
+    public subscript(refusal: AccessRefusal) -> UInt64 { refusals[refusal.rawValue] }
+
+    mutating func countSlow(_ operation: OperationClass) { slow[operation.rawValue] += 1 }
+    public func slowCount(_ operation: OperationClass) -> UInt64 { slow[operation.rawValue] }
+
+    mutating func count(_ operation: OperationClass, _ result: CommandResult, by amount: UInt64 = 1)
+    {
+        commands[operation.rawValue * CommandResult.allCases.count + result.rawValue] += amount
+    }
+
+    public subscript(operation: OperationClass, result: CommandResult) -> UInt64 {
+        commands[operation.rawValue * CommandResult.allCases.count + result.rawValue]
+    }
+
+    public var commandCount: UInt64 { commands.reduce(0, +) }
+}

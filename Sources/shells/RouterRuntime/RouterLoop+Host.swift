@@ -1,0 +1,98 @@
+// The real clocks, connections and process behind the connection core.
+
+import BuildInfo
+import EventLoop
+import Glibc
+import KVBase
+import Metrics
+import QuorumCore
+import RPC
+import RouterCore
+import SessionCore
+import ShardCore
+import Synchronization
+import WireProtocol
+
+extension RouterLoop: RouterHost {
+    // MARK: Time
+
+    var now: Instant { loop.now }
+    var wallClock: UInt64 { EventLoop.wallClockNanoseconds() }
+
+    var clusterTime: Timestamp {
+        Timestamp(milliseconds: status.clockOffset.reference(wallClock, at: now) / 1_000_000)
+    }
+
+    func schedule(after delay: Nanoseconds, _ body: @escaping () -> Void) {
+        loop.schedule(after: delay, body)
+    }
+
+    // MARK: Nodes and controllers
+
+    func send(_ requests: UnsafeRawBufferPointer, to node: NodeID) { nodes[node]?.send(requests) }
+    func send(_ inquiry: WriteInquiry, to node: NodeID) { nodes[node]?.send(inquiry) }
+    func send(_ requests: [QuorumRequest], to node: NodeID) { nodes[node]?.send(requests) }
+
+    func request(
+        _ request: TableRequest, for origin: RequestOrigin?,
+        _ completion: @escaping (DatabaseError?) -> Void
+    ) {
+        controllers.request(request, for: origin, completion)
+    }
+
+    func requestSequencerID(_ completion: @escaping (NodeID?) -> Void) {
+        controllers.request(.number) { [unowned self] _ in completion(controllers.number) }
+    }
+
+    var controllersSilentSince: Instant? { controllers.silentSince }
+    func refreshMap() { controllers.refresh(now: router.now) }
+    func reportUnreachable(_ node: NodeID) { controllers.reportUnreachable(node) }
+
+    // MARK: Clients
+
+    func checkPassword(
+        _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
+        _ asker: PasswordCheck.Asker
+    ) -> PasswordCheck.Verdict {
+        passwords.check(
+            password, secret, from: PasswordChecks.Source(user: user, host: host), asker)
+    }
+
+    func checkReadiness() -> String? {
+        checkedAt = router.now
+        return uselessness
+    }
+
+    // MARK: Observability
+
+    func log(_ event: RouterEvent) { event.write(to: log) }
+    func record(_ batch: [UsageKey: Usage]) { usage.add(batch) }
+
+    func recordUnauthenticatedClient(host: String, user: String) {
+        let time = wallClock / 1_000_000
+        status.unprovenClients.withLock { $0.note(host, user, at: time) }
+    }
+
+    private static let runID = (0..<5).map { _ in
+        hex(UInt64(UInt32.random(in: 0 ... .max)), count: 8)
+    }
+    .joined()
+
+    var processIdentity: ProcessIdentity {
+        ProcessIdentity(version: BuildInfo.version, processID: getpid(), runID: Self.runID)
+    }
+
+    var processUsage: ProcessUsage {
+        func duration(_ time: timeval) -> Nanoseconds {
+            .microseconds(UInt64(time.tv_sec) * 1_000_000 + UInt64(time.tv_usec))
+        }
+        var resources = rusage()
+        getrusage(RUSAGE_SELF.rawValue, &resources)
+        var usage = ProcessUsage()
+        usage.residentBytes = Int(ProcessMetrics.residentBytes() ?? 0)
+        usage.peakBytes = resources.ru_maxrss * 1_024
+        usage.systemTime = duration(resources.ru_stime)
+        usage.userTime = duration(resources.ru_utime)
+        return usage
+    }
+}

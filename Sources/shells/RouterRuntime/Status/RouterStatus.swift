@@ -1,0 +1,67 @@
+// What other threads see of a router.
+
+import KVBase
+import RPC
+import RouterCore
+import SessionCore
+import ShardCore
+import Synchronization
+
+/// A router's state at one moment.
+struct RouterSnapshot: Sendable {
+    /// Why it is not ready; empty when it is.
+    var problems: [String] = ["starting"]
+    var statistics = RouterStatistics()
+    var core = RouterCounters()
+    var quorum = QuorumCounters()
+    var revision = Revision.none
+    var clients = 0
+    var nodesOpen = 0
+    var nodes = 0
+    var controllerIsConnected = false
+    var pendingOperations = 0
+    var pendingBytes = 0
+    /// Groups without a known leader, or without a connection to it.
+    var groupsUnroutable = 0
+    /// By node, in order.
+    var links: [NodePicture] = []
+    /// The last slow commands.
+    var slow: [SlowLog.Entry] = []
+
+    struct NodePicture: Sendable {
+        var node: NodeID
+        var name: String
+        var isOpen: Bool
+        var unsentBytes: Int
+    }
+
+    /// What the problem begins with of a router that lacks a certificate.
+    static let waitsForAdmission = "waiting to join the cluster: "
+
+    /// One line for `systemctl status`.
+    var sentence: String {
+        guard revision != .none else {
+            return problems.first { $0.hasPrefix(Self.waitsForAdmission) }
+                ?? "waiting for the cluster map: no controller has answered yet"
+        }
+        var text = "serving \(clients) client\(clients == 1 ? "" : "s")"
+        text += ", \(nodesOpen) of \(nodes) nodes connected, map \(revision.ofMap)"
+        if let problem = problems.first { text += "; \(problem)" }
+        return text
+    }
+}
+
+/// The last snapshot, for the threads that scrape and probe.
+final class RouterStatus: Sendable {
+    let clockOffset = ClockOffset()
+    let unprovenClients = Mutex(UnauthenticatedClients())
+    let quotas = Mutex<[QuotaLimiter.Statistics]>([])
+    private let snapshot = Mutex(RouterSnapshot())
+    private let report = Mutex(UsageReport())
+
+    func publish(_ snapshot: RouterSnapshot) { self.snapshot.withLock { $0 = snapshot } }
+    var current: RouterSnapshot { snapshot.withLock { $0 } }
+
+    func publish(_ usage: UsageReport) { report.withLock { $0 = usage } }
+    var usage: UsageReport { report.withLock { $0 } }
+}
