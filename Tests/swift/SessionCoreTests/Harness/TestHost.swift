@@ -1,0 +1,227 @@
+// Runs the production `Router` on a virtual clock, with two nodes and a controller.
+
+import KVBase
+import QuorumCore
+import RouterCore
+import SecurityCore
+import ShardCore
+import Testing
+import WireProtocol
+
+@testable import SessionCore
+
+/// Table `t` has the keys below "m" on node 1 and the others on node 2. Plain keys are on node 1.
+final class TestHost: RouterHost {
+    private(set) var router: Router!
+    private(set) var store = TestStore()
+    var generator: SeededRandom
+    /// Nodes apply a request at once, and its response waits here.
+    private(set) var responses: [(node: NodeID, bytes: Bytes)] = []
+    /// Controller requests and password checks.
+    private var completions: [() -> Void] = []
+    /// While true, `run` delivers neither of them.
+    var isHolding = false
+    /// Nodes reject the next requests with these errors.
+    var nodeErrors: [ErrorCode] = []
+    var controllerError: DatabaseError?
+    private(set) var sentFrames: [Bytes] = []
+    private(set) var tableRequests: [TableRequest] = []
+    private(set) var commandLatencies: [Nanoseconds] = []
+    private var clients: [TestClient] = []
+    private var timers: [(at: Instant, body: () -> Void)] = []
+    private var tables = ["t", Table.ofNames]
+
+    init(seed: UInt64 = 1, _ configure: (inout RouterSettings) -> Void = { _ in }) {
+        generator = SeededRandom(seed: seed)
+        var settings = RouterSettings()
+        configure(&settings)
+        router = Router(host: self, settings: settings, security: SecurityState(), seed: seed)
+        router.raiseLevel(to: .sixth)
+        publishMap()
+        for node in 1...UInt32(2) { router.nodeDidOpen(NodeID(node)) }
+    }
+
+    deinit {
+        for client in clients { client.session = nil }
+        router.clients.removeAll()
+    }
+
+    private func publishMap() {
+        var changes: [MapChange] = []
+        for id in 1...UInt32(2) {
+            let node = Node(
+                id: NodeID(id), name: "node-\(id)", rpcAddress: "", adminAddress: "", zone: "",
+                isSpare: false, diskCount: 1)
+            let group = Group(id: GroupID(id), engine: .lsm, placements: [], state: .active)
+            let leader = GroupLeader(group: group.id, term: Term(1), node: node.id)
+            changes += [.node(node), .group(group), .leader(leader)]
+        }
+        for (id, name) in zip(UInt32(1)..., tables) {
+            let table = Table(
+                id: TableID(id), name: name, partitioning: .range, engine: .lsm, replicas: 3,
+                state: .active)
+            changes.append(.table(table))
+            let ranges =
+                name == "t"
+                ? [KeyRange(start: [], end: [0x6D]), KeyRange(start: [0x6D], end: nil)]
+                : [KeyRange(start: [], end: nil)]
+            for (group, range) in zip(UInt32(1)..., ranges) {
+                let shard = Shard(
+                    id: ShardID(2 * id + group), table: table.id, range: range,
+                    group: GroupID(group), epoch: Epoch(1), state: .active)
+                changes.append(.shard(shard))
+            }
+        }
+        let revision = Revision(UInt64(tables.count))
+        #expect(router.take(MapUpdate(isFull: true, from: .none, to: revision, changes: changes)))
+    }
+
+    // MARK: Driving
+
+    func connect(_ configure: (TestClient) -> Void = { _ in }) -> TestClient {
+        let client = TestClient()
+        configure(client)
+        client.session = router.openSession(on: client)
+        clients.append(client)
+        return client
+    }
+
+    /// Sends a pipeline, runs, and returns the client's new replies.
+    func exchange(_ client: TestClient, _ commands: String...) -> [String] {
+        client.send(commands)
+        run()
+        return client.takeReplies()
+    }
+
+    /// Runs turns until only the passing of time can make progress.
+    func run(fragmented: Bool = false) { while turn(fragmented: fragmented) {} }
+
+    /// Delivers input, and some of the responses in any order. Returns whether more can happen.
+    func turn(fragmented: Bool) -> Bool {
+        var hasPolled = false
+        for client in clients {
+            if client.poll() { hasPolled = true }
+            let fragment = 1 + Int(generator.below(1 << generator.below(11)))
+            client.deliverInput(atMost: fragmented ? fragment : 64 << 10)
+        }
+        if !isHolding {
+            for _ in 0..<generator.below(UInt64(responses.count + 1)) {
+                deliverResponse(Int(generator.below(UInt64(responses.count))))
+            }
+            if !completions.isEmpty, generator.chance(1, in: 2) { completions.removeFirst()() }
+        }
+        router.endTurn()
+        for violation in router.clients.all.compactMap(\.violatedInvariant) {
+            Issue.record("\(violation)")
+        }
+        for client in clients where client.poll() { hasPolled = true }
+        return hasPolled || clients.contains(where: \.canSend)
+            || !isHolding && !(responses.isEmpty && completions.isEmpty)
+    }
+
+    func deliverResponse(_ index: Int) {
+        let (node, bytes) = responses.remove(at: index)
+        do {
+            try bytes.withUnsafeBytes { try router.receiveResponses(from: node, $0) }
+        } catch {
+            Issue.record(error)
+        }
+    }
+
+    /// Advances the clock in steps of 10 ms.
+    func wait(_ time: Nanoseconds) {
+        let end = now + time
+        while now < end {
+            now = now + .milliseconds(10)
+            router.tick()
+            let due = timers.filter { $0.at <= now }
+            timers.removeAll { $0.at <= now }
+            for timer in due { timer.body() }
+            if router.nextWake <= now { router.advance() }
+            if wallClock % ClientRegistry.deadlineInterval.count == 0 {
+                router.clients.enforceDeadlines(wallClock: wallClock)
+            }
+            run()
+        }
+    }
+
+    // MARK: RouterHost
+
+    private(set) var now = Instant.origin + .seconds(1)
+    var wallClock: UInt64 { (now - Instant.origin).count }
+    var clusterTime: Timestamp { Timestamp(milliseconds: wallClock / 1_000_000) }
+    let controllersSilentSince: Instant? = nil
+    let localAddress = SocketAddress(host: "192.0.2.9", port: 6_379)
+    let processIdentity = ProcessIdentity(version: "test", processID: 1, runID: "run")
+    let processUsage = ProcessUsage()
+
+    func schedule(after delay: Nanoseconds, _ body: @escaping () -> Void) {
+        timers.append((now + delay, body))
+    }
+
+    func send(_ requests: UnsafeRawBufferPointer, to node: NodeID) {
+        sentFrames.append(Bytes(requests))
+        var reader = ByteReader(requests)
+        do {
+            while !reader.isAtEnd {
+                let token = try reader.readUInt32()
+                let operation = try ClientOperation(from: &reader)
+                let result =
+                    nodeErrors.isEmpty
+                    ? store.apply(operation, at: clusterTime)
+                    : TestStore.Result(error: nodeErrors.removeFirst())
+                responses.append((node, result.response(token: token)))
+            }
+        } catch {
+            Issue.record(error)
+        }
+    }
+
+    func request(
+        _ request: TableRequest, for origin: RequestOrigin?,
+        _ completion: @escaping (DatabaseError?) -> Void
+    ) {
+        tableRequests.append(request)
+        completions.append { [unowned self] in
+            if controllerError == nil, case .create(let name, _, _, _, _, _, _, _) = request,
+                !tables.contains(name)
+            {
+                tables.append(name)
+                publishMap()
+            }
+            completion(controllerError)
+        }
+    }
+
+    /// A verifier is the password itself.
+    func checkPassword(
+        _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
+        _ asker: PasswordCheck.Asker
+    ) -> PasswordCheck.Verdict {
+        let isRight = secret == .texts([password]) || secret == .verifiers([password])
+        completions.append { if asker.isWaiting() { asker.answer(isRight ? password : nil) } }
+        return .pending
+    }
+
+    func record(_ latencies: LatencySamples) {
+        for run in latencies.commands {
+            commandLatencies += repeatElement(run.duration, count: Int(run.count))
+        }
+    }
+
+    func send(_ inquiry: WriteInquiry, to node: NodeID) { Issue.record("leaders never change") }
+    func send(_ requests: [QuorumRequest], to node: NodeID) { Issue.record("no quorum tables") }
+    func requestSequencerID(_ completion: @escaping (NodeID?) -> Void) {
+        Issue.record("no quorum tables")
+    }
+
+    func mapDidChange() {}
+    func refreshMap() {}
+    func reportUnreachable(_ node: NodeID) {}
+    func checkReadiness() -> String? { nil }
+    func log(_ event: RouterEvent) {}
+    func publishStatus() {}
+    func record(_ usage: [UsageKey: Usage]) {}
+    func recordUnauthenticatedClient(host: String, user: String) {}
+    func latencies(of operation: OperationClass) -> LatencySummary { LatencySummary() }
+}

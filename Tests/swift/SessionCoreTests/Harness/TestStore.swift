@@ -1,0 +1,105 @@
+// Stands in for the nodes: applies point operations and transactions to a dictionary.
+
+import KVBase
+import ShardCore
+import ValueCore
+import WireProtocol
+
+struct TestStore {
+    struct Result {
+        var error: ErrorCode?
+        var found = false
+        var sequencer = Sequencer.zero
+        var payload: Bytes = []
+
+        func response(token: UInt32) -> Bytes {
+            var writer = ByteWriter()
+            payload.withUnsafeBytes {
+                writer.writeResponse(
+                    token: token, error: error, flags: found ? .found : [], sequencer: sequencer,
+                    payload: $0)
+            }
+            return writer.take()
+        }
+    }
+
+    private struct Key: Hashable {
+        var shard: ShardID
+        var bytes: Bytes
+    }
+
+    private var records: [Key: (value: NewValue, sequencer: Sequencer)] = [:]
+    private(set) var writeCount: UInt64 = 0
+
+    mutating func apply(_ operation: ClientOperation, at time: Timestamp) -> Result {
+        do throws(DatabaseError) {
+            return try execute(operation, at: time)
+        } catch {
+            return Result(error: error.code, payload: Bytes(error.message.utf8))
+        }
+    }
+
+    private mutating func execute(_ operation: ClientOperation, at time: Timestamp)
+        throws(DatabaseError) -> Result
+    {
+        let key = Key(shard: operation.shard, bytes: Bytes(operation.key))
+        let record = records[key]
+        var result = Result(found: record != nil, sequencer: record?.sequencer ?? .zero)
+        var payload = ByteWriter()
+        switch operation.code {
+        case .get: record?.value.content.withUnsafeBytes { payload.writeRaw($0) }
+        case .put: result.sequencer = write(NewValue(content: Bytes(operation.value)), to: key)
+        case .delete: result.sequencer = write(nil, to: key)
+        case .look:
+            try record?.value.withStored {
+                payload.write($0.flags)
+                $0.write(into: &payload)
+            }
+        case .updateName:
+            let update = try RecordUpdate(operation.value)
+            func apply(to value: StoredValue?) throws(DatabaseError) -> ValueOutcome {
+                try update.apply(to: value, at: time)
+            }
+            let outcome =
+                if let record { try record.value.withStored(apply) } else { try apply(to: nil) }
+            switch outcome.effect {
+            case .unchanged: break
+            case .removed: result.sequencer = write(nil, to: key)
+            case .put(let value): result.sequencer = write(value, to: key)
+            }
+            outcome.answer.encode(into: &payload)
+            payload.write(list: outcome.fields) { $1.encode(into: &$0) }
+        case .transact, .lookMany:
+            var reader = ByteReader(operation.value)
+            return execute(try Transaction(from: &reader), at: time)
+        case .list, .update: throw DatabaseError(.malformed, "TestStore lacks \(operation.code)")
+        }
+        result.payload = payload.take()
+        return result
+    }
+
+    private mutating func execute(_ transaction: Transaction, at time: Timestamp) -> Result {
+        for watch in transaction.watched {
+            let record = records[Key(shard: watch.shard, bytes: Bytes(watch.key))]
+            if record?.sequencer ?? .zero != watch.sequencer {
+                return Result(error: .conditionFailed)
+            }
+        }
+        var payload = ByteWriter()
+        payload.write(list: transaction.operations.map { apply($0, at: time) }) { writer, part in
+            part.payload.withUnsafeBytes {
+                TransactionAnswer(
+                    error: part.error, found: part.found, sequencer: part.sequencer, payload: $0
+                ).encode(into: &writer)
+            }
+        }
+        return Result(payload: payload.take())
+    }
+
+    private mutating func write(_ value: NewValue?, to key: Key) -> Sequencer {
+        writeCount += 1
+        let sequencer = Sequencer(time: writeCount, counter: 0, node: NodeID(1))
+        records[key] = value.map { ($0, sequencer) }
+        return sequencer
+    }
+}

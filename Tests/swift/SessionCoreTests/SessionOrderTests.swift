@@ -1,0 +1,102 @@
+// Pipelines, waiting commands and transactions.
+
+import KVBase
+import Testing
+
+@testable import SessionCore
+
+@Suite struct SessionOrderTests {
+    private let host = TestHost()
+
+    @Test func repliesWaitForTheOldestCommand() throws {
+        let client = host.connect()
+        host.isHolding = true
+        #expect(host.exchange(client, "HSET t a 1", "PING", "HGET t z", "HGET t a") == [])
+        #expect(host.sentFrames.count == 2, "one frame per node")
+        try #require(host.responses.count == 3)
+        for index in [2, 1] { host.deliverResponse(index) }
+        #expect(host.exchange(client) == [])
+        host.deliverResponse(0)
+        #expect(host.exchange(client) == ["1", "PONG", "nil", "1"])
+    }
+
+    @Test func eachCommandHasItsOwnLatency() {
+        let client = host.connect()
+        host.isHolding = true
+        #expect(host.exchange(client, "GET a", "GET b") == [])
+        host.wait(.milliseconds(20))
+        #expect(host.exchange(client, "GET c") == [])
+        while !host.responses.isEmpty { host.deliverResponse(0) }
+        host.run()
+        #expect(host.commandLatencies == [.milliseconds(20), .milliseconds(20), .zero])
+    }
+
+    @Test func silentNodesTimeOutAndLateResponsesAreDropped() {
+        let client = host.connect()
+        host.isHolding = true
+        client.send(["GET a", "SET b 1", "PING"])
+        host.wait(.seconds(6))
+        #expect(client.takeReplies() == ["-UNAVAILABLE", "-UNKNOWN", "PONG"])
+        host.isHolding = false
+        #expect(host.exchange(client, "GET b") == ["1"])
+    }
+
+    @Test func clientsShareTheCreationOfATable() {
+        host.isHolding = true
+        let clients = ["a", "b"].map { key in
+            host.connect { $0.send(["HSET new \(key) \(key)", "HGET new \(key)"]) }
+        }
+        host.run()
+        while !host.responses.isEmpty { host.deliverResponse(0) }
+        host.run()
+        host.isHolding = false
+        #expect(clients.map { host.exchange($0) } == [["1", "a"], ["1", "b"]])
+        #expect(host.tableRequests.count == 1)
+    }
+
+    @Test func aFailedCreationFailsOnlyItsCommand() {
+        host.controllerError = DatabaseError(.unknownOutcome, "no response")
+        #expect(host.exchange(host.connect(), "HSET new a 1", "PING") == ["-UNAVAILABLE", "PONG"])
+    }
+
+    @Test func repliesCanBeTurnedOff() {
+        let replies = host.exchange(
+            host.connect(), "INCR a", "CLIENT REPLY OFF", "INCR a", "CLIENT REPLY ON", "INCR a")
+        #expect(replies == ["1", "OK", "3"])
+    }
+
+    @Test func anotherClientsWriteAbortsOneExec() {
+        let client = host.connect()
+        #expect(host.exchange(client, "WATCH a", "MULTI", "INCR a") == ["OK", "OK", "QUEUED"])
+        #expect(host.exchange(host.connect(), "SET a 5") == ["OK"])
+        #expect(host.exchange(client, "EXEC") == ["nil"])
+        #expect(host.exchange(client, "MULTI", "INCR a", "EXEC").last == "[6]")
+    }
+
+    @Test func aFailedWatchAbortsExec() {
+        host.nodeErrors = [.storageFailed]
+        #expect(host.exchange(host.connect(), "WATCH a", "MULTI", "INCR a", "EXEC").last == "nil")
+        #expect(host.store.writeCount == 0)
+    }
+
+    @Test func execStartsOverAfterAnEpochChange() {
+        host.nodeErrors = [.staleEpoch]
+        let client = host.connect { $0.send(["MULTI", "PING", "INCR a", "EXEC", "GET a"]) }
+        host.wait(.seconds(1))
+        #expect(client.takeReplies() == ["OK", "QUEUED", "QUEUED", "[PONG 1]", "1"])
+    }
+
+    @Test func execStartsOverAfterCreatingATable() {
+        let replies = host.exchange(
+            host.connect(), "MULTI", "INCR a", "KV.PUT new k v", "EXEC", "GET a", "HGET new k")
+        #expect(replies.dropFirst(4) == ["1", "v"])
+        #expect(host.store.writeCount == 2)
+    }
+
+    @Test func aTransactionAcrossGroupsSendsNothing() {
+        let replies = host.exchange(
+            host.connect(), "MULTI", "HSET t a 1", "HSET t z 1", "EXEC", "PING")
+        #expect(replies == ["OK", "QUEUED", "QUEUED", "-ERR", "PONG"])
+        #expect(host.sentFrames.isEmpty)
+    }
+}
