@@ -164,9 +164,10 @@ package.targets += libraries(
         "BTreeEngine": ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
+        "RedisCommands": ["KVBase", "SecurityCore", "ShardCore", "ValueCore", "RESP"],
         "SessionCore": [
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
-            "WireProtocol",
+            "WireProtocol", "RedisCommands",
         ],
         "AdminAPI": ["KVBase", "SecurityCore"],
         "MetadataStore": [
@@ -326,6 +327,7 @@ package.targets += tests([
     ],
     "WireProtocolTests": ["KVBase", "ReplicationCore", "ShardCore", "WireProtocol"],
     "RESPTests": ["KVBase", "RESP"],
+    "RedisCommandsTests": ["KVBase", "ShardCore", "ValueCore", "RESP", "RedisCommands"],
     "CompressionTests": ["KVBase", "Compression", "Deflate"],
     "RecordFilesTests": ["KVBase", "RecordFiles", "TestKit"],
     "MetadataStoreTests": [
@@ -350,7 +352,7 @@ package.targets += tests([
     ],
     "SessionCoreTests": [
         "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
-        "WireProtocol", "SessionCore",
+        "WireProtocol", "SessionCore", "RedisCommands",
     ],
     "RouterRuntimeTests": [
         "KVBase", "SecurityCore", "Cryptography", "SessionCore", "EventLoop", "RouterRuntime",

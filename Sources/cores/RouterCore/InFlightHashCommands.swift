@@ -30,12 +30,10 @@ public struct InFlightHashCommands: Sendable {
     private var byteCount = 0
     /// Some may have to be executed again.
     public private(set) var hasRefused = false
-    /// Atomic multi-key commands, which also may be sent again and must not be overtaken.
-    public var multiKey = MultiKeyQueue()
 
     public init() {}
 
-    public var isEmpty: Bool { entries.isEmpty && multiKey.isEmpty }
+    public var isEmpty: Bool { entries.isEmpty }
 
     /// Tracks the command in the newest slot of `ring`.
     public mutating func track(

@@ -11,7 +11,7 @@ public struct ReplyRing: Sendable {
     /// One command that waits for its reply.
     public struct Slot: Sendable {
         /// What the owner makes of it: which command it is.
-        public var kind: UInt8
+        public var kind: UInt16
         /// The command is one operation on a name, whatever its kind, and kept meanwhile (`InFlightHashCommands`).
         public var isKept = false
         /// Operations of the command that are not answered.
@@ -46,7 +46,7 @@ public struct ReplyRing: Sendable {
     public var isEmpty: Bool { count == 0 }
 
     /// A new youngest slot; returns its serial.
-    public mutating func open(kind: UInt8, remaining: Int = 1, weight: Int = 0, now: Instant)
+    public mutating func open(kind: UInt16, remaining: Int = 1, weight: Int = 0, now: Instant)
         -> UInt32
     {
         if count == slots.count { grow() }

@@ -14,7 +14,7 @@ struct Layers {
     static let testKit = "TestKit"
 
     /// Cores that are in `parts` because they use these codecs. All other rules for cores apply to them.
-    static let protocolCores = ["SessionCore"]
+    static let protocolCores = ["RedisCommands", "SessionCore"]
     static let codecs = ["RESP", "WireProtocol"]
 
     func isCore(_ target: String) -> Bool {

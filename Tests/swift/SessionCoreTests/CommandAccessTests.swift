@@ -2,6 +2,7 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import SecurityCore
 import Testing
 
@@ -10,17 +11,20 @@ import Testing
 @Suite struct CommandAccessTests {
     /// The compiler wants `access` of each command; here it has to fit what else the command says.
     @Test func whoNamesSomethingSaysWhatItDoesWithIt() {
-        for spec in CommandTable.specs {
+        for id in CommandTable.ids {
+            let spec = id.spec
             switch spec.access {
             case .names(let rights, let perhaps):
                 #expect(spec.keyPosition > 0 && !rights.isEmpty, "\(spec.name)")
                 #expect(rights.isDisjoint(with: perhaps), "\(spec.name)")
             case .pair(let first, let second):
-                #expect(spec.keyPositions(in: 3) == [1, 2], "\(spec.name)")
+                #expect(spec.keyPositions(in: 3).map(Array.init) == [1, 2], "\(spec.name)")
                 #expect(!first.isEmpty && !second.isEmpty, "\(spec.name)")
             case .nothing, .allNames, .clients, .role:
                 #expect(spec.keyPosition == 0, "\(spec.name) names something")
-                #expect(!spec.id.isWalk || spec.access == .allNames, "\(spec.name) looks at all")
+                #expect(
+                    id.traits.handler != .scan || spec.access == .allNames,
+                    "\(spec.name) looks at all")
             }
             // Whoever has not said who it is may do nothing that rights are about.
             #expect(!spec.isOpen || spec.access == .nothing, "\(spec.name)")
@@ -33,25 +37,17 @@ import Testing
             guard case .names(let rights, let perhaps) = spec.access else { continue }
             #expect(rights == .read && perhaps.isEmpty, "\(spec.name)")
         }
-        for spec in CommandTable.specs where spec.id.operationClass == .get {
-            #expect(!spec.isWrite, "\(spec.name)")
-        }
-        for spec in CommandTable.specs where spec.id.answersFormerValue {
-            #expect(spec.rights(onName: 0).isSuperset(of: [.read, .write]), "\(spec.name)")
-        }
-        for spec in CommandTable.specs where spec.id.makesHash {
-            guard case .names(_, let perhaps) = spec.access else { continue }
-            #expect(perhaps.contains(.create), "\(spec.name)")
+        let variants = CommandTable.ids.flatMap { $0.definition.variantIDs.map(CommandID.init) }
+        for id in CommandTable.ids + variants where id.traits.usesRecords {
+            let (spec, traits) = (id.spec, id.traits)
+            #expect(
+                spec.isWrite == [.put, .delete].contains(traits.operationClass), "\(spec.name)")
+            #expect(!traits.returnsValues || spec.rights(onName: 0).contains(.read), "\(spec.name)")
         }
     }
 
-    @Test func theDataPathAsksForEnough() {
-        let names = [
-            "hset", "hget", "kv.put", "kv.get", "hdel", "hexists", "kv.del", "get", "set", "incr",
-        ]
-        for name in names {
-            let rights = CommandTable.find(name)?.rights(onName: 0)
-            #expect(rights?.isSubset(of: CommandTable.dataPathRights) == true, "\(name)")
-        }
+    @Test func commandsThatCanAddAFieldMayCreateTheHash() {
+        let names = CommandTable.ids.filter { $0.traits.createsHash }.map { $0.spec.name }
+        #expect(names == ["hset", "hmset", "hsetnx", "hincrby", "hincrbyfloat", "hsetex"])
     }
 }

@@ -2,6 +2,7 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import Testing
 
 @testable import SessionCore
@@ -29,14 +30,28 @@ func withCommand<Result>(_ text: String, _ body: (ParsedCommand) throws -> Resul
         ("nonsense", nil),
     ])
     func subcommandsAreFoundBehindTheirCommand(text: String, name: String?) throws {
-        #expect(try withCommand(text) { CommandTable.find($0)?.name } == name)
+        #expect(try withCommand(text) { CommandTable.find($0)?.spec.name } == name)
+    }
+
+    @Test(arguments: [
+        "", "\0get", "get\0", "ge", "kv\u{0E}get", "xxxxxxxxhpexpiretime",
+        "xxcommand|getkeysandflags",
+    ])
+    func aSimilarNameIsNotFound(name: String) { #expect(CommandTable.find(name) == nil) }
+
+    @Test func missingCommandsHaveAnAdviceOfTheirOwn() {
+        let general = MissingCommand.advice(for: "nonsense")
+        for name in ["lpush", "SADD", "zadd", "XADD", "eval", "publish", "SETBIT", "FLUSHDB"] {
+            #expect(MissingCommand.advice(for: name) != general)
+            #expect(CommandTable.find(name) == nil)
+        }
     }
 
     @Test func everyNameStandsForOneCommandWhichIsFound() {
         var names: Set<String> = []
         for spec in CommandTable.specs {
             #expect(names.insert(spec.name).inserted, "\(spec.name)")
-            #expect(CommandTable.find(spec.name)?.name == spec.name)
+            #expect(CommandTable.find(spec.name)?.spec.name == spec.name)
         }
     }
 
@@ -47,7 +62,7 @@ func withCommand<Result>(_ text: String, _ body: (ParsedCommand) throws -> Resul
     ])
     func keysAreWhereTheTableSays(text: String, places: [Int]) throws {
         let found = try withCommand(text) { command in
-            CommandTable.find(command)?.keyPositions(in: command.count).map(Array.init) ?? []
+            CommandTable.find(command)?.spec.keyPositions(in: command.count).map(Array.init) ?? []
         }
         #expect(found == places)
     }

@@ -6,6 +6,7 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 import WireProtocol
@@ -213,12 +214,6 @@ extension ClientSession {
     static let needsTLS =
         "this router accepts clients over TLS only: redis-cli --tls, rediss://, ssl=True"
 
-    /// Whether nothing that the data path does with that name can be refused.
-    func mayReadAndWrite(_ command: ParsedCommand) -> Bool {
-        guard let account, command.count > 1 else { return false }
-        return account.rights.cover(CommandTable.dataPathRights, on: command[1])
-    }
-
     func mayRead(_ name: Bytes) -> Bool { isFree || may(.read, name) }
 
     private func may(_ rights: TablePermissions, _ name: Bytes) -> Bool {
@@ -229,16 +224,17 @@ extension ClientSession {
     func has(_ role: OperatorRole) -> Bool { account?.role.map { $0 >= role } ?? false }
 
     /// Checks the client's permissions for a command. Returns false after replying with an error.
-    func checkPermissions(_ command: ParsedCommand, _ spec: CommandSpec) -> Bool {
-        switch spec.access {
+    func checkPermissions(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        switch id.definition.spec.access {
         case .nothing, .allNames, .clients: return true
         case .role(let role):
-            if !has(role) { refuseCommand(spec.name) }
+            if !has(role) { refuseCommand(id.definition.spec.name) }
             return has(role)
         case .names, .pair:
             return isFree
-                || spec.keyPositions(in: command.count)!.enumerated().allSatisfy { number, place in
-                    checkPermissions(spec.rights(onName: number), on: command[place])
+                || id.definition.spec.keyPositions(in: command.count)!.enumerated().allSatisfy {
+                    number, place in
+                    checkPermissions(id.definition.spec.rights(onName: number), on: command[place])
                 }
         }
     }

@@ -155,7 +155,7 @@ public final class Router {
     }
 
     func sessionDidClose(_ session: ClientSession) {
-        if !session.ring.isEmpty {
+        if !session.replies.ring.isEmpty {
             tick()
             statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
         }
@@ -389,7 +389,8 @@ public final class Router {
         for table in current.unknownTables { ask(about: table) }
         for failure in current.failures {
             // The client may have left since.
-            clients[failure.destination.client]?.answer(failure.destination, failure.error)
+            clients[failure.destination.client]?.responses.receive(
+                failure.destination, failure.error)
         }
     }
 

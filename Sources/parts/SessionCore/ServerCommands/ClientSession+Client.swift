@@ -2,82 +2,83 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 
 extension CommandTable {
-    static let clientCommands: [CommandSpec] =
+    static let clientCommands: [CommandDefinition] =
         container("client", .connection, "inspect and manage client connections") + [
-            CommandSpec(
+            CommandDefinition(
                 name: "client|id", arity: 2, group: .connection, access: .nothing,
                 summary: "return the id of this connection"
             ) { session, _ in session.reply { $0.integer(Int64(session.serial)) } },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|info", arity: 2, group: .connection, access: .nothing,
                 summary: "return details of this connection"
             ) { session, _ in session.reply { $0.bulk(session.listEntry + "\n") } },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|list", arity: -2, group: .connection, access: .clients(.viewer),
                 form: "[TYPE type] [ID id [id ...]]",
                 summary: "list the client connections of this router"
             ) { $0.listClients($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|getname", arity: 2, group: .connection, access: .nothing,
                 summary: "return the name of this connection, or nil"
             ) { session, _ in
                 let name = session.profile.name
                 session.reply { name.isEmpty ? $0.null() : $0.bulk(name) }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|setname", arity: 3, group: .connection, access: .nothing,
                 form: "name",
                 summary: "set the name of this connection"
             ) { $0.setName($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|setinfo", arity: 4, group: .connection, access: .nothing,
                 form: "LIB-NAME|LIB-VER text",
                 summary: "set the client library's name or version"
             ) { $0.setLibrary($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|kill", arity: -3, group: .connection, access: .clients(.operator),
                 form: "[ID id [id ...]] [ADDR address] [LADDR address] [TYPE type] [USER user] "
                     + "[MAXAGE seconds] [SKIPME YES|NO]",
                 summary: "close connections of this router; returns how many"
             ) { $0.killClients($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|reply", arity: 3, group: .connection, access: .nothing,
                 isBarrier: true,
                 form: "ON|OFF|SKIP", summary: "turn replies on or off"
             ) { $0.chooseReplies($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|no-evict", arity: 3, group: .connection, access: .nothing,
                 form: "ON|OFF",
                 summary: "accepted for Redis compatibility, but has no effect"
             ) { $0.acceptSwitch($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|no-touch", arity: 3, group: .connection, access: .nothing,
                 form: "ON|OFF",
                 summary: "accepted, but has no effect: key access times are not tracked"
             ) { $0.acceptSwitch($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|tracking", arity: -3, group: .connection, access: .nothing,
                 form: "OFF",
                 summary: "client-side caching is not supported"
             ) { $0.switchTracking($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|trackinginfo", arity: 2, group: .connection, access: .nothing,
                 summary: "report the client-side caching state, which is always off"
             ) { session, _ in session.reply { Self.writeNoTracking(&$0) } },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|caching", arity: 3, group: .connection, access: .nothing,
                 form: "YES|NO",
                 summary: "not supported: client-side caching is not available"
             ) { session, _ in session.refuseTracking() },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|getredir", arity: 2, group: .connection, access: .nothing,
                 summary: "always returns -1: client-side caching is not supported"
             ) { session, _ in session.reply { $0.integer(-1) } },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|pause", arity: -3, group: .connection, access: .nothing,
                 form: "milliseconds [WRITE|ALL]",
                 summary: "not supported: pausing one router would not stop clients of other routers"
@@ -88,11 +89,11 @@ extension CommandTable {
                         "CLIENT PAUSE is not supported: clients could still write through other routers"
                     ))
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|unpause", arity: 2, group: .connection, access: .nothing,
                 summary: "accepted, but has no effect: clients are never paused"
             ) { session, _ in session.reply { $0.ok() } },
-            CommandSpec(
+            CommandDefinition(
                 name: "client|unblock", arity: -3, group: .connection, access: .nothing,
                 form: "id [TIMEOUT|ERROR]",
                 summary: "always returns 0: there are no blocking commands to unblock"
@@ -118,7 +119,9 @@ extension ClientSession {
         let name = command.bytes(2)
         guard checkWord(name, "Client names") else { return }
         // What was asked for before is answered, and counted, under the name before.
-        if !ring.isEmpty, !transaction.isPlanning { return postpone(command, .waitingForEarlier) }
+        if !replies.ring.isEmpty, !transaction.isPlanning {
+            return postpone(command, .waitingForEarlier)
+        }
         rename(name)
         reply { $0.ok() }
     }

@@ -2,10 +2,11 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import SecurityCore
 
 extension CommandTable {
-    static let connectionCommands: [CommandSpec] = [
+    static let connectionCommands: [CommandDefinition] = [
         .init(
             name: "ping", arity: -1, group: .connection, access: .nothing, form: "[text]",
             summary: "test the connection; returns PONG, or the given text"
@@ -33,17 +34,17 @@ extension CommandTable {
             summary: "select a database; only 0 exists"
         ) { $0.select($1) },
         .init(
-            id: .quit, name: "quit", arity: -1, group: .connection, access: .nothing,
+            name: "quit", arity: -1, group: .connection, access: .nothing,
             isBarrier: true, isOpen: true,
-            summary: "close the connection"
+            summary: "close the connection", afterMulti: .run
         ) { session, _ in
             session.reply { $0.ok() }
             session.closeAfterReplies()
         },
         .init(
-            id: .reset, name: "reset", arity: 1, group: .connection, access: .nothing,
+            name: "reset", arity: 1, group: .connection, access: .nothing,
             isBarrier: true, isOpen: true,
-            summary: "reset the connection's state"
+            summary: "reset the connection's state", afterMulti: .run
         ) { session, _ in session.reset() },
         .init(
             name: "kv.ready", arity: 1, group: .rangekeeper, access: .nothing, isOpen: true,

@@ -2,11 +2,12 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import ShardCore
 
 extension CommandTable {
-    static let infoCommands: [CommandSpec] = [
+    static let infoCommands: [CommandDefinition] = [
         .init(
             name: "info", arity: -1, group: .server, access: .allNames,
             form: "[section [section ...]]",

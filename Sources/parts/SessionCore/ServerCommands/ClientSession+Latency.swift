@@ -2,29 +2,30 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 import ShardCore
 
 extension CommandTable {
-    static let latencyCommands: [CommandSpec] =
+    static let latencyCommands: [CommandDefinition] =
         container(
             "slowlog", .server, "inspect the log of commands that took longer than slow.request")
         + [
-            CommandSpec(
+            CommandDefinition(
                 name: "slowlog|get", arity: -2, group: .server, access: .role(.viewer),
                 form: "[count]",
                 summary:
                     "return the latest slow log entries: id, time, microseconds, command, client"
             ) { $0.tellSlowest($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "slowlog|len", arity: 2, group: .server, access: .nothing,
                 summary: "return the number of slow log entries"
             ) { session, _ in
                 let count = session.router.slowLog.entries.count
                 session.reply { $0.integer(Int64(count)) }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "slowlog|reset", arity: 2, group: .server, access: .role(.operator),
                 summary: "clear the slow log"
             ) { session, _ in
@@ -33,21 +34,21 @@ extension CommandTable {
             },
         ]
         + container("latency", .server, "inspect command latency") + [
-            CommandSpec(
+            CommandDefinition(
                 name: "latency|histogram", arity: -2, group: .server, access: .nothing,
                 form: "[kind [kind ...]]",
                 summary:
                     "return cumulative latency histograms: get, put, delete, list, table, other"
             ) { $0.tellDurations($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "latency|latest", arity: 2, group: .server, access: .nothing,
                 summary: "always returns an empty list: latency events are not recorded"
             ) { session, _ in session.reply { $0.array(count: 0) } },
-            CommandSpec(
+            CommandDefinition(
                 name: "latency|history", arity: 3, group: .server, access: .nothing, form: "event",
                 summary: "always returns an empty list: latency events are not recorded"
             ) { session, _ in session.reply { $0.array(count: 0) } },
-            CommandSpec(
+            CommandDefinition(
                 name: "latency|graph", arity: 3, group: .server, access: .nothing, form: "event",
                 summary: "not supported: latency events are not recorded"
             ) { session, command in
@@ -56,12 +57,12 @@ extension CommandTable {
                     DatabaseError(
                         .invalidRequest, "No samples available for event '\(event)'"))
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "latency|reset", arity: -2, group: .server, access: .nothing,
                 form: "[event [event ...]]",
                 summary: "always returns 0: latency events are not recorded"
             ) { session, _ in session.reply { $0.integer(0) } },
-            CommandSpec(
+            CommandDefinition(
                 name: "latency|doctor", arity: 2, group: .server, access: .nothing,
                 summary: "return advice on diagnosing latency"
             ) { session, _ in
@@ -82,7 +83,7 @@ extension ClientSession {
         let id = CommandID(rawValue: slot.kind)
         var entry = SlowLog.Entry(
             endedAt: router.host.wallClock / 1_000_000, took: router.now - slot.opened,
-            command: CommandTable.specs.first { $0.id == id }?.name ?? "", operation: operation,
+            command: id.definition.canonicalName, operation: operation,
             result: result, bytes: slot.answeredBytes, address: address.description,
             clientName: Bytes(profile.shortName), user: userName)
         let slow = router.core.slowOperation(of: Destination(client, serial, 0))

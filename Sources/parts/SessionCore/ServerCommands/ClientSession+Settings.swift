@@ -2,26 +2,27 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 
 extension CommandTable {
-    static let settingsCommands: [CommandSpec] =
+    static let settingsCommands: [CommandDefinition] =
         container("config", .server, "read the router's configuration") + [
-            CommandSpec(
+            CommandDefinition(
                 name: "config|get", arity: -3, group: .server, access: .nothing,
                 form: "pattern [pattern ...]",
                 summary: "return the settings whose names match a pattern"
             ) { $0.tellSettings($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "config|set", arity: -4, group: .server, access: .nothing,
                 form: "name value [name value ...]",
                 summary: "not supported: change settings in the configuration file or with flags"
             ) { session, _ in session.refuseSettings() },
-            CommandSpec(
+            CommandDefinition(
                 name: "config|rewrite", arity: 2, group: .server, access: .nothing,
                 summary: "not supported: the router never rewrites its configuration file"
             ) { session, _ in session.refuseSettings() },
-            CommandSpec(
+            CommandDefinition(
                 name: "config|resetstat", arity: 2, group: .server, access: .nothing,
                 summary: "not supported: statistics cannot be reset while the router is running"
             ) { session, _ in

@@ -4,13 +4,14 @@
 import KVBase
 import QuorumCore
 import RESP
+import RedisCommands
 import RouterCore
 import ShardCore
 
 extension CommandTable {
-    static let topologyCommands: [CommandSpec] =
+    static let topologyCommands: [CommandDefinition] =
         [
-            CommandSpec(
+            CommandDefinition(
                 name: "role", arity: 1, group: .server, access: .nothing,
                 summary: "return the Redis replication role: always master, with no replicas listed"
             ) { session, _ in
@@ -21,7 +22,7 @@ extension CommandTable {
                     writer.array(count: 0)
                 }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "wait", arity: 3, group: .generic, access: .nothing, isBarrier: true,
                 form: "replicas milliseconds",
                 summary: "return the minimum number of other replicas that have all earlier writes"
@@ -30,7 +31,7 @@ extension CommandTable {
                 let count = session.replicasBeyondOne
                 session.reply { $0.integer(count) }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "waitaof", arity: 4, group: .generic, access: .nothing, isBarrier: true,
                 form: "local replicas milliseconds",
                 summary:
@@ -49,7 +50,7 @@ extension CommandTable {
             ("cluster", -2, "subcommand"), ("readonly", 1, ""), ("readwrite", 1, ""),
             ("asking", 1, ""),
         ].map { name, arity, form in
-            CommandSpec(
+            CommandDefinition(
                 name: name, arity: arity, group: .cluster, access: .nothing, form: form,
                 summary:
                     "not supported: this is not a Redis Cluster; connect as to a standalone server"
@@ -60,7 +61,7 @@ extension CommandTable {
             }
         }
         + container("module", .server, "extensions") + [
-            CommandSpec(
+            CommandDefinition(
                 name: "module|list", arity: 2, group: .server, access: .nothing, summary: "none"
             ) {
                 session, _ in

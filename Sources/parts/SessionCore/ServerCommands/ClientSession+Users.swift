@@ -2,20 +2,21 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 
 extension CommandTable {
-    static let userCommands: [CommandSpec] =
+    static let userCommands: [CommandDefinition] =
         container("acl", .server, "inspect users and their permissions") + [
-            CommandSpec(
+            CommandDefinition(
                 name: "acl|whoami", arity: 2, group: .server, access: .nothing,
                 summary: "return the user of this connection"
             ) { session, _ in
                 let name = session.userName
                 session.reply { $0.bulk(name) }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "acl|users", arity: 2, group: .server, access: .clients(.viewer),
                 summary: "list all user names"
             ) { session, _ in
@@ -25,7 +26,7 @@ extension CommandTable {
                     for user in users { writer.bulk(user.name) }
                 }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "acl|list", arity: 2, group: .server, access: .clients(.viewer),
                 summary: "list users with their permissions, without passwords"
             ) { session, _ in
@@ -35,17 +36,17 @@ extension CommandTable {
                     for user in users { writer.bulk(user.line) }
                 }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "acl|getuser", arity: 3, group: .server, access: .clients(.viewer),
                 form: "user", summary: "return a user's permissions, or nil"
             ) { $0.describeUser($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "acl|cat", arity: -2, group: .server, access: .nothing, form: "[category]",
                 summary: "list the command categories, or the commands in one category"
             ) { $0.listCategories($1) },
         ]
         + [("setuser", "user [rule [rule ...]]"), ("deluser", "user [user ...]")].map {
-            CommandSpec(
+            CommandDefinition(
                 name: "acl|\($0.0)", arity: -3, group: .server, access: .nothing, form: $0.1,
                 summary: "not supported: manage users with kvctl user"
             ) { session, _ in

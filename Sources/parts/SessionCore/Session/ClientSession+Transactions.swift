@@ -7,28 +7,31 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 import ShardCore
 import ValueCore
 
 extension CommandTable {
-    static let transactionCommands: [CommandSpec] = [
+    static let transactionCommands: [CommandDefinition] = [
         .init(
-            id: .multi, name: "multi", arity: 1, group: .transactions, access: .nothing,
-            summary: "start a transaction: queue commands until EXEC"
+            name: "multi", arity: 1, group: .transactions, access: .nothing,
+            summary: "start a transaction: queue commands until EXEC",
+            afterMulti: .reject("MULTI calls can not be nested")
         ) { session, _ in
             session.transaction.begin()
             session.reply { $0.ok() }
         },
         .init(
-            id: .exec, name: "exec", arity: 1, group: .transactions, access: .nothing,
+            name: "exec", arity: 1, group: .transactions, access: .nothing,
             isBarrier: true,
-            summary: "run the queued commands atomically"
+            summary: "run the queued commands atomically", afterMulti: .run,
+            traits: CommandTraits(handler: .transaction)
         ) { $0.executeTransaction($1) },
         .init(
-            id: .discard, name: "discard", arity: 1, group: .transactions, access: .nothing,
-            summary: "discard the queued commands"
+            name: "discard", arity: 1, group: .transactions, access: .nothing,
+            summary: "discard the queued commands", afterMulti: .run
         ) { session, _ in
             guard session.transaction.isOpen else {
                 return session.reply(DatabaseError(.invalidRequest, "DISCARD without MULTI"))
@@ -37,10 +40,12 @@ extension CommandTable {
             session.reply { $0.ok() }
         },
         .init(
-            id: .watch, name: "watch", arity: -2, group: .transactions, access: .names(.read),
+            name: "watch", arity: -2, group: .transactions, access: .names(.read),
             keyPosition: 1,
             lastKeyPosition: -1, isOfSecondLevel: true, isBarrier: true, form: "key [key ...]",
-            summary: "abort the next EXEC if one of the keys changes"
+            summary: "abort the next EXEC if one of the keys changes",
+            afterMulti: .reject("WATCH inside MULTI is not allowed"),
+            traits: CommandTraits(handler: .watch, usesRecords: true, typeRules: (.accept, .reject))
         ) { $0.watch($1) },
         .init(
             name: "unwatch", arity: 1, group: .transactions, access: .nothing,
@@ -51,6 +56,11 @@ extension CommandTable {
             session.reply { $0.ok() }
         },
     ]
+}
+
+extension CommandID {
+    fileprivate static let exec = CommandTable.find("exec")!
+    fileprivate static let watch = CommandTable.find("watch")!
 }
 
 extension ParsedCommand {
@@ -65,7 +75,7 @@ extension ClientSession {
 
     /// Takes a command behind MULTI.
     func queue(_ command: ParsedCommand) {
-        guard let spec = findSpec(command) else {
+        guard let id = dispatcher.resolve(command) else {
             transaction.refuse()
             return
         }
@@ -73,19 +83,18 @@ extension ClientSession {
             transaction.refuse()
             reply(error)
         }
-        switch spec.id {
-        case .exec, .discard, .quit, .reset: carryOut(command, spec)
-        case .multi: reply(DatabaseError(.invalidRequest, "MULTI calls can not be nested"))
-        case .watch: reply(DatabaseError(.invalidRequest, "WATCH inside MULTI is not allowed"))
+        switch id.definition.afterMulti {
+        case .run: dispatcher.run(command, id)
+        case .reject(let message): reply(DatabaseError(.invalidRequest, message))
         // Until the level is known, what depends on it is queued: EXEC waits for it.
-        case _
-        where spec.isBarrier && !readsInlineHash(command, spec)
-            && (router.knowsLevel || !spec.id.readsWholeHash):
-            refuse(Self.isRefusedWithin(spec))
-        case .del where command.names.contains { isTable(command[$0]) }: refuse(Self.keepsTables)
+        case .queue
+        where dispatcher.isBarrier(command, id) && (router.knowsLevel || !id.traits.scansHash):
+            refuse(Self.isRefusedWithin(id.spec))
+        case .queue where id.traits.deletesKeys && command.names.contains { isTable(command[$0]) }:
+            refuse(Self.keepsTables)
         // MULTI was taken all the same: a library that sees it refused may go on with what it wants done at once.
-        case _ where router.knowsLevel && !router.hasPlainKeys: refuse(Self.needsSecondLevel)
-        default:
+        case .queue where router.knowsLevel && !router.hasPlainKeys: refuse(.needsFormatVersion2)
+        case .queue:
             guard transaction.append(command) else {
                 return refuse(Self.tooMuchAtOnce)
             }
@@ -117,19 +126,24 @@ extension ClientSession {
 
     // MARK: Watching
 
+    static let cannotWatchTable = DatabaseError(
+        .wrongKind,
+        "WATCH supports only plain keys; for compare-and-set on a table record use"
+            + " KV.PUT table key value IF sequencer")
+
     fileprivate func watch(_ command: ParsedCommand) {
         let names = command.names
         guard transaction.canWatch(command) else { return reply(Self.tooMuchAtOnce) }
-        guard checkSizes(command) else { return }
+        do throws(DatabaseError) { try command.checkSizes() } catch { return reply(error) }
         guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
         beginBarrier()
         let slot = openSlot(.watch, parts: names.count)
         let start = transaction.beginWatch(command)
         replies[slot].tally = UInt32(start)
         for (part, place) in names.enumerated() {
-            look(
-                at: command[place], [.withoutValue, .watches],
-                Destination(client, slot, UInt32(start + part)))
+            sender.look(
+                at: command[place], .metadata, Destination(client, slot, UInt32(start + part)),
+                flags: .watches)
         }
     }
 
@@ -170,7 +184,7 @@ extension ClientSession {
             }
         }
         guard router.hasPlainKeys || transaction.count == 0 else {
-            refuseLevel(command)
+            dispatcher.refuseLevel(command)
             if mode != .waitingForTable { transaction.reset() }
             return
         }
@@ -191,7 +205,7 @@ extension ClientSession {
             try commands.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = CommandReader()
                 try reader.receive(bytes) { command in
-                    if case .command(let command) = command { execute(command) }
+                    if case .command(let command) = command { dispatcher.execute(command) }
                     return transaction.isPlanning
                 }
             }
@@ -212,9 +226,9 @@ extension ClientSession {
     /// Sends what is to take effect at once, or answers why not.
     func submit(_ plan: TransactionPlan, _ destination: Destination) {
         switch plan.obstacle {
-        case .tooLarge: return answer(destination, Self.tooMuchAtOnce)
+        case .tooLarge: return responses.receive(destination, Self.tooMuchAtOnce)
         case .apart(let first, let second):
-            return answer(
+            return responses.receive(
                 destination,
                 DatabaseError(
                     .refused,
@@ -223,13 +237,13 @@ extension ClientSession {
                         + " } stay together, as {cart:7}:a and {cart:7}:b; or send the commands"
                         + " without MULTI (redis-py: pipeline(transaction=False))"))
         case .leaderless(let place):
-            return answer(
+            return responses.receive(
                 destination,
-                Self.needsLeader("a transaction with \(describe(place))"))
+                .needsLeader("a transaction with \(describe(place))"))
         case nil: break
         }
         plan.encode().withUnsafeBytes {
-            submit(.transact, [], nil, plan.route!, Self.nothing, $0, destination)
+            sender.submit(.transact, [], nil, plan.route!, .noBytes, $0, destination)
         }
     }
 
@@ -268,7 +282,7 @@ extension ClientSession {
     /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
     /// may have it.
     private func awaitTableOfHash(_ table: TableID) {
-        router.host.schedule(after: Self.tablePatience) { [weak self] in
+        router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, mode == .working, transaction.isOpen else { return }
             if isAppearing(table), lateAnswer(since: openedAt) == nil {
                 awaitTableOfHash(table)
@@ -279,18 +293,22 @@ extension ClientSession {
     }
 
     private func transactionDidEnd(_ answers: [OperationAnswer]) {
-        let (slot, count, destinations) = (ring.head, transaction.count, transaction.destinations)
+        let (slot, count, destinations) = (
+            replies.ring.head, transaction.count, transaction.destinations
+        )
         let responses = transaction.responseCharges(sizes: answers.lazy.map { $0.payload.count })
         for (charge, table) in responses { chargeQuotas(charge, table: table) }
         transaction.reset()
         self.count(.other, nil, slot: slot)
         finish(slot) { $0.array(count: count) }
-        for (destination, answer) in zip(destinations, answers) { self.answer(destination, answer) }
+        for (destination, answer) in zip(destinations, answers) {
+            self.responses.receive(destination, answer)
+        }
     }
 
     /// Nothing was done, or nobody knows; nil: since a watched key has changed.
     func endTransaction(_ error: DatabaseError?) {
-        count(.other, error?.code ?? .conditionFailed, slot: ring.head)
+        count(.other, error?.code ?? .conditionFailed, slot: replies.ring.head)
         takeBack()
         transaction.reset()
         reply { writer in

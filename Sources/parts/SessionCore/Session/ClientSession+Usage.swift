@@ -64,7 +64,7 @@ extension ClientSession {
             chargeQuotas(.response(bytes: byteCount), slot: destination.slot)
         }
         if usage.table != table { use(table) }
-        guard case nil = walk else { return usage.add(sent: byteCount) }
+        guard scans.slot == nil else { return usage.add(sent: byteCount) }
         usage.add(records: 1, sent: byteCount)
         guard byteCount > 0 else { return }
         let (shard, ticket) = (replies[destination.slot].shard, validTicket())
@@ -73,7 +73,7 @@ extension ClientSession {
 
     private func chargeQuotas(_ charge: QuotaCharge, slot: UInt32) {
         // `TransactionCharges` has those of EXEC.
-        guard replies[slot].kind != CommandID.exec.rawValue else { return }
+        guard commandID(slot).traits.handler != .transaction else { return }
         chargeQuotas(charge, table: replies[slot].table)
     }
 
@@ -99,16 +99,14 @@ extension ClientSession {
     /// Reads and writes in flight for longer than `time`. Scans and table commands are left out: they may take long.
     func requestsWaiting(over time: Nanoseconds) -> UInt64 {
         var count: UInt64 = 0
-        for offset in 0..<UInt32(ring.count) {
-            let serial = ring.head &+ offset
+        for offset in 0..<UInt32(replies.ring.count) {
+            let serial = replies.ring.head &+ offset
             guard router.now - replies[serial].opened > time else { break }
-            guard ring.isOpen(serial), let command = CommandID(rawValue: replies[serial].kind)
-            else {
-                continue
-            }
-            switch command.operationClass {
+            guard replies.ring.isOpen(serial) else { continue }
+            let traits = commandID(serial).traits
+            switch traits.operationClass {
             case .get, .put, .delete: count += 1
-            case .other: count += command == .exec ? 1 : 0
+            case .other: count += traits.handler == .transaction ? 1 : 0
             case .list, .table: break
             }
         }

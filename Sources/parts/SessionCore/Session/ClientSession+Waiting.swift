@@ -2,6 +2,7 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 import ShardCore
@@ -86,7 +87,11 @@ extension ClientSession {
     /// Executes the command again when the map is at least as new as now.
     func confirmMap(_ command: ParsedCommand) {
         // Where there is a table of names, a name that is too long is refused when it is sent.
-        guard command.count < 2 || checkSizes(key: command[1], value: Self.nothing) else { return }
+        do throws(DatabaseError) {
+            if command.count > 1 { try command.checkRecordSize(at: 1) }
+        } catch {
+            return reply(error)
+        }
         if let late = lateForControllers { return reply(late) }
         router.statistics.unknownTables += 1
         postpone(command, .waitingForTable)
@@ -123,8 +128,8 @@ extension ClientSession {
     /// is in it already, and must not seem missing.
     private func awaitAppearance(of table: TableID) {
         guard isAppearing(table) else { return proceed() }
-        guard lateAnswer(since: openedAt) == nil else { return giveUp(Self.tableIsNotThere) }
-        router.host.schedule(after: Self.tablePatience) { [weak self] in
+        guard lateAnswer(since: openedAt) == nil else { return giveUp(.conversionPending) }
+        router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, mode == .waitingForTable else { return }
             awaitAppearance(of: table)
         }

@@ -2,6 +2,7 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import ShardCore
 
@@ -39,24 +40,13 @@ public final class ClientSession {
     /// A write was acknowledged while only the leader had it, so it may be lost.
     private(set) var hasUnconfirmedWrite = false
 
-    // The state of commands in flight.
-
-    /// The scan of the running barrier.
-    var walk: RunningWalk?
-    /// The results so far of commands with several operations, by slot, and the size of their values.
-    var collections: [UInt32: PartCollection] = [:]
-    @exclusivity(unchecked) var collectedBytes = 0
-    /// RENAME and similar commands.
-    var exchange: RunningExchange?
-    /// Commands on inline hashes, which may become tables.
-    var kept = InFlightHashCommands()
-    /// The slot of the command that is being replayed on a table, and of the last such command that runs alone.
-    @exclusivity(unchecked) var reopened: UInt32?
-    @exclusivity(unchecked) var lastAlone: UInt32?
-    /// Replay waits to learn which table claims the next command's key.
-    var isAwaitingClaimant = false
-    /// Reads that wait to learn whether their table's name is free. The first of each receives the lookup.
-    var readsOfDropped: [TableID: [Destination]] = [:]
+    // Each is private to its `SessionComponent`, which never calls out while it modifies the state.
+    @exclusivity(unchecked) var collectorState = ReplyCollector.State()
+    @exclusivity(unchecked) var replayState = CommandReplay.State()
+    @exclusivity(unchecked) var multiKeyState = MultiKeyExecutor.State()
+    @exclusivity(unchecked) var droppedTablesState = DroppedTables.State()
+    var scanState = ScanExecutor.State()
+    var exchangeState = ExchangeExecutor.State()
 
     init(router: Router, transport: any ClientTransport, client: UInt32, serial: UInt64) {
         self.router = router
@@ -72,13 +62,14 @@ public final class ClientSession {
     var isClosed: Bool { lifecycle.isClosed }
     var address: SocketAddress { transport.address }
     var version: RESPVersion { replies.version }
-    var ring: ReplyRing { _read { yield replies.ring } }
+    /// Values that have arrived for replies that are not yet complete.
+    var collectedBytes: Int { collector.bufferedBytes + multiKey.bufferedBytes }
 
     /// What must hold at the end of every turn.
     var violatedInvariant: String? {
-        if transaction.isPlanning || reopened != nil { return "a command outlasted its turn" }
+        if transaction.isPlanning || replay.slot != nil { return "a command outlasted its turn" }
         if mode == .waitingForTable, deferred.isEmpty { return "no command waits for the table" }
-        if mode == .waitingForEarlier || mode == .working, ring.isEmpty {
+        if mode == .waitingForEarlier || mode == .working, replies.ring.isEmpty {
             return "the session waits, but no command is in flight"
         }
         if account != nil, authentication.isLoginPending { return "a user has a pending login" }
@@ -151,10 +142,10 @@ public final class ClientSession {
             transaction.observe(command)
             if flow.isRefusing, refusesUnread(command) { break }
             if router.quotas.mayRestrict, !isAdmitted, !passesQuotas(command) { break }
-            if !kept.isEmpty || lastAlone != nil, overtakesKept(command) {
+            if dispatcher.mustWait(command) {
                 postpone(command, .waitingForEarlier)
             } else {
-                execute(command)
+                dispatcher.execute(command)
             }
         case .oversized(let command):
             transaction.refuse()
@@ -171,7 +162,8 @@ public final class ClientSession {
 
     private func passesQuotas(_ command: ParsedCommand) -> Bool {
         switch quotaGate.admit(
-            command, in: transaction, of: account, hasPendingReplies: !ring.isEmpty, router: router)
+            command, in: transaction, of: account, hasPendingReplies: !replies.ring.isEmpty,
+            router: router)
         {
         case .run: return true
         case .delay: postpone(command, .waitingForEarlier)
@@ -227,9 +219,8 @@ public final class ClientSession {
     func takeBack() {
         replies.removeSlots()
         transaction.cancelPlan()
-        collections = [:]
-        collectedBytes = 0
-        exchange = nil
+        collector.reset()
+        exchange.reset()
     }
 
     /// Ends the wait. The deferred command runs at the end of the turn.
@@ -242,12 +233,12 @@ public final class ClientSession {
 
     /// Call when slots have finished.
     func maybeResume() {
-        if kept.hasRefused { markResumable() }
+        if replay.isPending { markResumable() }
         switch mode {
-        case .waitingForEarlier where ring.isEmpty: markResumable()
+        case .waitingForEarlier where replies.ring.isEmpty: markResumable()
         case .congested where FlowControl.hasRoom(replies): markResumable()
-        case .working where ring.isEmpty:
-            walk = nil
+        case .working where replies.ring.isEmpty:
+            scans.reset()
             deferred.discard()
             proceed()
         case .closing: closeIfFlushed()
@@ -258,10 +249,10 @@ public final class ClientSession {
     /// Runs the deferred and the buffered commands, then reads on.
     func resume() {
         guard lifecycle.beginResume() else { return }
-        if kept.hasRefused { executeRefused() }
+        if replay.isPending { replay.runPending() }
         switch mode {
         // A replayed scan leaves its state behind.
-        case .waitingForEarlier where ring.isEmpty: walk = nil
+        case .waitingForEarlier where replies.ring.isEmpty: scans.reset()
         case .congested where FlowControl.hasRoom(replies):
             if hasTooManyUnread { return watchReader() }
         // Scans can follow each other without a flush that finds the session open.
@@ -363,11 +354,11 @@ public final class ClientSession {
 
     /// Opens the slot of a command that has `parts` operations.
     func openSlot(_ id: CommandID, parts: Int = 1, hasValues: Bool = false) -> UInt32 {
-        if let reopened {
+        if let reopened = replay.slot {
             replies.reopen(reopened, parts: parts)
             return reopened
         }
-        let hasValues = hasValues || id.operationClass == .get || id.answersFormerValue
+        let hasValues = hasValues || id.traits.returnsValues
         return replies.open(
             kind: id.rawValue, parts: parts, weight: flow.weight(values: hasValues ? parts : 0),
             now: deferred.waitingSince ?? router.now)
@@ -384,7 +375,7 @@ public final class ClientSession {
         guard isWaiting(for: destination) else { return }
         charge(sent: answer.payload.count, destination)
         if answer.holders == .leader { hasUnconfirmedWrite = true }
-        self.answer(destination, answer)
+        responses.receive(destination, answer)
     }
 
     /// Counts a command that has ended.
@@ -401,7 +392,7 @@ public final class ClientSession {
     func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
         guard replies.finish(slot, body) else { return }
         scheduleFlush()
-        if mode != .open || kept.hasRefused { maybeResume() }
+        if mode != .open || replay.isPending { maybeResume() }
     }
 
     /// Writes a part of the oldest slot's reply, to be sent in this turn. `finish` writes the last part.
@@ -412,12 +403,12 @@ public final class ClientSession {
 
     /// Answers the running command without asking a node.
     func reply(_ body: (inout RESPWriter) -> Void) {
-        if let reopened {
+        if let reopened = replay.slot {
             finish(reopened, body)
-        } else if ring.isEmpty {
+        } else if replies.ring.isEmpty {
             writePart(body)
         } else {
-            finish(replies.open(kind: 0, now: router.now), body)
+            finish(replies.open(kind: CommandID.other.rawValue, now: router.now), body)
         }
     }
 
@@ -427,14 +418,14 @@ public final class ClientSession {
     }
 
     func setReplies(_ wanted: ReplyQueue.Delivery) {
-        assert(ring.isEmpty, "the setting must not affect earlier commands")
+        assert(replies.ring.isEmpty, "the setting must not affect earlier commands")
         send(replies.setDelivery(wanted))
     }
 
     /// The command after a skipped one waits until the skipped reply has been dropped.
     private func endSkip() {
         guard mode == .open else { return }
-        if ring.isEmpty { setReplies(.on) } else { waitForEarlier() }
+        if replies.ring.isEmpty { setReplies(.on) } else { waitForEarlier() }
     }
 
     private func scheduleFlush() {
@@ -443,11 +434,11 @@ public final class ClientSession {
 
     /// Sends the turn's replies.
     func flush() {
-        let isPartial = if case .some = walk?.reply { true } else { false }
+        let isPartial = scans.hasUnsentReply
         let hasServed = lifecycle.beginFlush(isPartial: isPartial, now: router.now)
         guard !isClosed else { return }
         assert(violatedInvariant == nil, violatedInvariant!)
-        if !kept.isEmpty, ring.isEmpty { kept.removeAll() }
+        replay.releaseIfAnswered()
         if hasServed { authentication.noteRequest() }
         // Not after AUTH, PING and other commands that precede a request, and not in the middle of a pipeline.
         let isParting =
@@ -457,9 +448,9 @@ public final class ClientSession {
         let bytes = replies.takeReady()
         router.statistics.sentBytes += UInt64(bytes.count)
         profile.sentBytes += UInt64(bytes.count)
-        if mode == .closing, ring.isEmpty { return transport.close(after: bytes) }
+        if mode == .closing, replies.ring.isEmpty { return transport.close(after: bytes) }
         send(consume bytes)
-        if isPartial { continueWholeReplySoon() }
+        if isPartial { scans.scheduleNextPart() }
         if mode == .open, flow.mayPause, hasTooManyUnread { pauseForReader() }
     }
 
@@ -493,7 +484,7 @@ public final class ClientSession {
     func discardInput(_ error: DatabaseError) {
         reader.discard()
         setInputShare(InputBudget.Share())
-        guard mode == .open, kept.isEmpty else { return disconnect() }
+        guard mode == .open, replay.isEmpty, multiKey.isEmpty else { return disconnect() }
         transaction.reset()
         fail(error)
         updateReading()
@@ -507,7 +498,7 @@ public final class ClientSession {
         closeIfAnswered()
     }
 
-    private var isAnswered: Bool { mode == .open && ring.isEmpty && deferred.isEmpty }
+    private var isAnswered: Bool { mode == .open && replies.ring.isEmpty && deferred.isEmpty }
 
     private func closeIfAnswered() {
         guard isAnswered, !lifecycle.isFlushScheduled else { return }
@@ -516,7 +507,7 @@ public final class ClientSession {
     }
 
     private func closeIfFlushed() {
-        guard ring.isEmpty, !lifecycle.isFlushScheduled else { return }
+        guard replies.ring.isEmpty, !lifecycle.isFlushScheduled else { return }
         assert(isClosed || replies.readyBytes == 0)
         transport.close(after: [])
     }

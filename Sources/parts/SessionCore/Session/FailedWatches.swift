@@ -2,6 +2,7 @@
 
 import KVBase
 import RESP
+import RedisCommands
 
 /// EXEC aborts if the connection has used such a key since. Other transactions are spared, because libraries return a
 /// connection to their pool without UNWATCH after an error.
@@ -23,10 +24,10 @@ struct FailedWatches {
                 isUsed[key] = isUsed[key] ?? false
                 hasOverflowed = isUsed.count > 2 * Limits.atomicOperationsMax
             }
-        } else if !isUsed.isEmpty, let spec = CommandTable.find(command),
-            spec.accepts(command.count)
+        } else if !isUsed.isEmpty, let spec = CommandTable.find(command)?.spec,
+            spec.accepts(command.count), let places = spec.keyPositions(in: command.count)
         {
-            for place in spec.keyPositions(in: command.count) ?? [] {
+            for place in places {
                 isUsed[stableHash(command[place])]? = true
             }
         }

@@ -2,6 +2,7 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 import ShardCore
@@ -43,20 +44,15 @@ struct QuotaGate {
     private static func recordKeys(of command: ParsedCommand, _ account: Account)
         -> [UnsafeRawBufferPointer]?
     {
-        guard let spec = CommandTable.find(command), spec.usesRecords, spec.accepts(command.count)
+        guard let id = CommandTable.find(command), id.traits.usesRecords,
+            id.spec.accepts(command.count)
         else { return nil }
-        let keys = (spec.keyPositions(in: command.count) ?? []).map { command[$0] }
+        let keys = id.spec.keyPositions(in: command.count)?.map { command[$0] } ?? []
         let isPermitted =
             account.isFree
             || keys.enumerated().allSatisfy {
-                account.rights.cover(spec.rights(onName: $0), on: $1)
+                account.rights.cover(id.spec.rights(onName: $0), on: $1)
             }
         return isPermitted ? keys : nil
-    }
-}
-
-extension CommandSpec {
-    fileprivate var usesRecords: Bool {
-        id.isWalk || keyPosition > 0 && id.operationClass != .table && id != .kvDescribe
     }
 }

@@ -40,7 +40,7 @@ final class ReplyQueue {
 
     // MARK: Slots
 
-    func open(kind: UInt8, parts: Int = 1, weight: Int = 0, now: Instant) -> UInt32 {
+    func open(kind: UInt16, parts: Int = 1, weight: Int = 0, now: Instant) -> UInt32 {
         ring.open(kind: kind, remaining: parts, weight: weight, now: now)
     }
 

@@ -3,70 +3,48 @@
 import KVBase
 import QuorumCore
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 import ShardCore
 
 extension CommandTable {
-    static let tableCommands: [CommandSpec] = [
+    static let tableCommands: [CommandDefinition] = [
         .init(
-            id: .kvCreate, name: "kv.create", arity: -2, group: .rangekeeper,
+            name: "kv.create", arity: -2, group: .rangekeeper,
             access: .names(.create),
             keyPosition: 1, isBarrier: true,
             form:
                 "table [PARTITION RANGE|HASH] [ENGINE LSM|BTREE] [REPLICAS n] [VRANGES n] "
                 + "[ACKS LEADER|MAJORITY|ALL] [CONSISTENCY LEADER|QUORUM] [WRITE w] [READ r] "
                 + "[CONFLICTS LAST|KEEP] [SLOPPY] [WEAK] [SPLIT key [key ...]] [IFMISSING]",
-            summary: "create a table"
+            summary: "create a table", traits: CommandTraits(operationClass: .table)
         ) { $0.create($1) },
         .init(
-            id: .kvDrop, name: "kv.drop", arity: 2, group: .rangekeeper, access: .names(.drop),
+            name: "kv.drop", arity: 2, group: .rangekeeper, access: .names(.drop),
             keyPosition: 1, isBarrier: true, form: "table",
-            summary: "drop a table with all its records"
+            summary: "drop a table with all its records",
+            traits: CommandTraits(operationClass: .table)
         ) { $0.dropOne($1) },
         .init(
-            id: .kvDescribe, name: "kv.describe", arity: 2, group: .rangekeeper,
+            name: "kv.describe", arity: 2, group: .rangekeeper,
             access: .names(.read), keyPosition: 1,
             form: "table",
             summary: "describe a table: partitioning, engine, replicas, shards, groups"
         ) { $0.describe($1) },
         .init(
-            id: .kvTables, name: "kv.tables", arity: 1, group: .rangekeeper, access: .allNames,
+            name: "kv.tables", arity: 1, group: .rangekeeper, access: .allNames,
             summary: "list the names of all tables"
         ) { $0.listTables($1) },
     ]
 }
 
+extension CommandID {
+    fileprivate static let kvCreate = CommandTable.find("kv.create")!
+    fileprivate static let kvDrop = CommandTable.find("kv.drop")!
+}
+
 extension ClientSession {
-    /// Replies as for a table that does not exist, once that is certain: this router's map may be
-    /// behind a table that another router's client already uses, or not have come yet. An inline
-    /// hash is made a table.
-    func missing(_ command: ParsedCommand, _ body: (inout RESPWriter) -> Void) {
-        if isMapConfirmed { reply(body) } else { lookUpTable(command) }
-    }
-
-    /// Executes a command again that needs a table: of an inline hash one is made.
-    func lookUpTable(_ command: ParsedCommand) {
-        guard isKnownHash(command) else { return lookUpName(command) }
-        guard checkTableName(command[1]) else { return }
-        awaitOwnTable(command)
-    }
-
-    /// Executes the command again when it is known what its first name is, which no table of the map has. The group
-    /// that holds the record of the name can tell. Where there is none, and for a transaction, which may have many such
-    /// names, a controller is asked.
-    func lookUpName(_ command: ParsedCommand) {
-        guard !transaction.isPlanning, let route = router.core.map.route(ofName: command[1]) else {
-            return confirmMap(command)
-        }
-        router.statistics.unknownTables += 1
-        postpone(command, .waitingForTable)
-        let slot = openSlot(.nameLook)
-        submit(
-            .look, .withoutValue, nil, route, command[1], Self.nothing,
-            Destination(client, slot, 0))
-    }
-
     var readableTables: [ClusterMap.NamedTable] {
         router.core.map.clientTables.filter { mayRead($0.name) }
     }
@@ -83,7 +61,7 @@ extension ClientSession {
     // MARK: Creating
 
     fileprivate func create(_ command: ParsedCommand) {
-        guard checkTableName(command[1]) else { return }
+        guard Limits.isValidTableName(command[1]) else { return reply(.invalidTableName) }
         var partition: String?
         var ranges: UInt16?
         var isLed = true
@@ -206,7 +184,7 @@ extension ClientSession {
         }
         // A controller that does not know the form would end the connection over it.
         guard acks == .majority || router.knowsRequestLevels else {
-            return reply(Self.levelsAreNotThere)
+            return reply(.needsFormatVersion4)
         }
         guard isLed || router.knowsQuorumTables else { return reply(Self.quorumTablesAreNotThere) }
         let partitioning: Partitioning =
@@ -312,5 +290,63 @@ extension ClientSession {
                 writer.integer(Int64(clamping: table.renamedAt))
             }
         }
+    }
+}
+
+extension QuorumTableOptions {
+    /// Reads the option of KV.CREATE at `place` if it is one of these: how many arguments it has.
+    fileprivate mutating func read(_ command: ParsedCommand, at place: Int) throws(DatabaseError)
+        -> Int
+    {
+        if command.argument(place, is: "SLOPPY") {
+            isSloppy = true
+            return 1
+        }
+        if command.argument(place, is: "WEAK") {
+            isWeak = true
+            return 1
+        }
+        guard place + 1 < command.count else { return 0 }
+        func count(_ name: String) throws(DatabaseError) -> Int {
+            guard let count = command.integer(place + 1), count > 0 else {
+                throw DatabaseError(.invalidRequest, "\(name) must be a number of replicas")
+            }
+            return Int(clamping: count)
+        }
+        if command.argument(place, is: "WRITE") {
+            writes = try count("WRITE")
+        } else if command.argument(place, is: "READ") {
+            reads = try count("READ")
+        } else if command.argument(place, is: "CONFLICTS") {
+            conflicts = command.argument(place + 1, is: "KEEP") ? .keep : .last
+            guard conflicts == .keep || command.argument(place + 1, is: "LAST") else {
+                throw DatabaseError(.invalidRequest, "CONFLICTS must be LAST or KEEP")
+            }
+        } else {
+            return 0
+        }
+        return 2
+    }
+}
+
+extension QuorumPolicy {
+    fileprivate static let pairCount = 6
+}
+
+extension RESPWriter {
+    /// What KV.DESCRIBE tells of a quorum table: `QuorumPolicy.pairCount` pairs.
+    fileprivate mutating func pairs(of terms: QuorumPolicy) {
+        bulk("consistency")
+        bulk("QUORUM")
+        bulk("write")
+        integer(Int64(terms.writes))
+        bulk("read")
+        integer(Int64(terms.reads))
+        bulk("conflicts")
+        bulk(terms.conflicts == .keep ? "KEEP" : "LAST")
+        bulk("sloppy")
+        integer(terms.isSloppy ? 1 : 0)
+        bulk("weak")
+        integer(terms.isWeak ? 1 : 0)
     }
 }

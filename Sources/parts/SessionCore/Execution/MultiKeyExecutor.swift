@@ -3,59 +3,77 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import ShardCore
 import ValueCore
 
-extension ClientSession {
+struct MultiKeyExecutor: SessionComponent {
+    struct State {
+        fileprivate var queue = MultiKeyQueue()
+        /// Of responses that wait for those of earlier commands.
+        fileprivate var byteCount = 0
+    }
+
     /// The `Destination.part` of the operation that carries all keys.
-    static let allKeysPart = UInt32.max - 1
+    private static let allKeysPart = UInt32.max - 1
+
+    let session: ClientSession
+
+    var isEmpty: Bool { session.multiKeyState.queue.isEmpty }
+    var bufferedBytes: Int { session.multiKeyState.byteCount }
+
+    func isWaiting(for destination: Destination) -> Bool {
+        destination.part == Self.allKeysPart && !isEmpty
+    }
 
     // MARK: Sending
 
     /// False: the caller has to send one operation per key.
-    func executeAtomically(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        guard command.count > (id == .mset ? 3 : 2), !transaction.isPlanning, router.level >= .sixth
+    func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) -> Bool {
+        guard id.traits.isMultiKey, command.count > 1 + id.definition.spec.keyStep,
+            !session.transaction.isPlanning, router.level >= .sixth
         else { return false }
-        let isRead = id.readsManyKeys
+        let isRead = id.traits.readsManyKeys
         let keys = command.keyPlaces(id).map { stableHash(command[$0]) }
         let plan = plan(command, id)
-        let hasOthers = ring.count - ring.stashedCount > kept.multiKey.count
-        if kept.multiKey.blocks(keys, isSnapshotRead: isRead && plan != nil)
-            || plan != nil && hasOthers && router.core.mayHavePending(Set(keys), of: client)
+        let hasOthers =
+            replies.ring.count - replies.ring.stashedCount > session.multiKeyState.queue.count
+        if session.multiKeyState.queue.blocks(keys, isSnapshotRead: isRead && plan != nil)
+            || plan != nil && hasOthers && router.core.mayHavePending(Set(keys), of: session.client)
         {
-            postpone(command, .waitingForEarlier)
+            session.postpone(command, .waitingForEarlier)
             return true
         }
         guard let plan else { return false }
-        let slot = openSlot(id, parts: keys.count)
-        if id.answersEach { collections[slot] = PartCollection(parts: keys.count) }
+        let slot = try collector.open(command, id, parts: keys.count).slot
         var encoded: Bytes = []
         encoded.reserveCapacity(command.byteCount + 16 * command.count)
         command.encode(into: &encoded)
         let queued = MultiKeyQueue.Command(
             slot: slot, encoded: encoded, keys: keys, isWrite: !isRead)
-        kept.multiKey.append(queued)
+        session.multiKeyState.queue.append(queued)
         // Usage counts each key as a request. `submit` and `receive` count the first.
         for _ in keys.dropFirst() {
-            charge(
-                plan.route!, isWrite: !isRead, 0, Destination(client, slot, 0),
+            session.charge(
+                plan.route!, isWrite: !isRead, 0, Destination(session.client, slot, 0),
                 isAdditionalKey: true)
         }
-        usage.add(records: keys.count - 1)
+        session.usage.add(records: keys.count - 1)
         send(plan, for: queued)
         return true
     }
 
     /// Whether the command names a key of a multi-key command in flight.
-    func overtakesMultiKey(_ command: ParsedCommand) -> Bool {
-        guard !kept.multiKey.isEmpty, let spec = CommandTable.find(command),
-            spec.accepts(command.count),
-            // `executeAtomically` decides for these.
-            !spec.id.readsManyKeys || command.count == 2,
-            let places = spec.keyPositions(in: command.count)
+    func blocks(_ command: ParsedCommand) -> Bool {
+        guard !session.multiKeyState.queue.isEmpty, let id = CommandTable.find(command),
+            id.definition.spec.accepts(command.count),
+            // `execute` decides for these.
+            !id.traits.readsManyKeys || command.count == 2,
+            let places = id.definition.spec.keyPositions(in: command.count)
         else { return false }
-        return kept.multiKey.blocks(places.map { stableHash(command[$0]) }, isSnapshotRead: false)
+        return session.multiKeyState.queue.blocks(
+            places.map { stableHash(command[$0]) }, isSnapshotRead: false)
     }
 
     /// Nil when the command cannot be atomic.
@@ -64,7 +82,7 @@ extension ClientSession {
     ) -> TransactionPlan? {
         var plan = TransactionPlan()
         var value = ByteWriter()
-        let isRead = id.readsManyKeys
+        let isRead = id.traits.readsManyKeys
         for place in command.keyPlaces(id) {
             guard let route = router.core.map.route(ofName: command[place]) else { return nil }
             if !isRead {
@@ -73,8 +91,10 @@ extension ClientSession {
             }
             value.bytes.withUnsafeBytes {
                 plan.add(
-                    isRead ? .look : .updateName, flags: isRead ? id.lookFlags : .abortsOnError,
-                    route: route, key: command[place], value: $0, for: Destination(client, 0, 0))
+                    isRead ? .look : .updateName,
+                    flags: id.traits.projection?.flags ?? .abortsOnError,
+                    route: route, key: command[place], value: $0,
+                    for: Destination(session.client, 0, 0))
             }
             guard plan.obstacle == nil else { return nil }
         }
@@ -83,26 +103,26 @@ extension ClientSession {
 
     private func send(_ plan: TransactionPlan, for queued: MultiKeyQueue.Command) {
         plan.encode().withUnsafeBytes {
-            submit(
+            sender.submit(
                 queued.method == .snapshotRead ? .lookMany : .transact, [], nil, plan.route!,
-                Self.nothing, $0, Destination(client, queued.slot, Self.allKeysPart))
+                .noBytes, $0, Destination(session.client, queued.slot, Self.allKeysPart))
         }
     }
 
     private func retry(_ queued: MultiKeyQueue.Command, _ id: CommandID) {
-        guard router.core.map.route(ofName: Self.nothing) != nil else {
-            return fail(queued, Self.lacksTableOfNames)
+        guard router.core.map.route(ofName: .noBytes) != nil else {
+            return fail(queued, ClientSession.lacksTableOfNames)
         }
         var queued = queued
         CommandReader.read(queued.encoded) { command in
             let plan =
                 queued.method == .perKey ? nil : plan(command, id, ignoring: queued.droppedTable)
             if plan == nil { queued.method = .perKey }
-            kept.multiKey.retryFirst(as: queued)
+            session.multiKeyState.queue.retryFirst(as: queued)
             if let plan { return send(plan, for: queued) }
-            guard id.readsManyKeys else { return updateEachKey(command, id, queued.slot) }
-            forEachDistinct(command.names, of: command, queued.slot) {
-                look(at: $0, id.lookFlags, $1)
+            guard id.traits.readsManyKeys else { return updateEachKey(command, id, queued.slot) }
+            collector.forEachDistinct(command.names, of: command, queued.slot) {
+                sender.look(at: $0, id.traits.projection!, $1)
             }
         }
     }
@@ -111,57 +131,59 @@ extension ClientSession {
     func updateEachKey(_ command: ParsedCommand, _ id: CommandID, _ slot: UInt32) {
         // Within EXEC, a table that the map lacks makes the transaction start again.
         let flags: OperationFlags =
-            transaction.isPlanning && command.count > 3 && router.level >= .sixth
+            session.transaction.isPlanning && command.count > 3 && router.level >= .sixth
             ? .abortsOnError : []
         for (part, place) in command.keyPlaces(id).enumerated() {
-            submit(
+            sender.submit(
                 RecordUpdate(command.action(id, at: place)),
                 router.core.map.route(ofName: command[place])!, command[place],
-                Destination(client, slot, UInt32(part)), flags: flags)
+                Destination(session.client, slot, UInt32(part)), flags: flags)
         }
     }
 
     // MARK: Responses
 
-    func multiKeyDidAnswer(_ destination: Destination, _ answer: OperationAnswer) {
+    func receive(_ destination: Destination, _ answer: OperationAnswer) {
         let slot = destination.slot
         if let error = answer.databaseError {
             if let table = error.table, router.core.claimant(table) == .unknown {
-                return router.ask(about: table) { [weak self] failure in
-                    self?.answer(destination, failure ?? error)
+                return router.ask(about: table) { [weak session] failure in
+                    session?.responses.receive(destination, failure ?? error)
                 }
             }
-            kept.multiKey.receive(.failure(error), for: slot)
-        } else if replies[slot].kind == CommandID.mget.rawValue,
+            session.multiKeyState.queue.receive(.failure(error), for: slot)
+        } else if commandID(slot).traits.projection?.hasValue == true,
             // Per key, because the session estimates the size of future values from it.
-            !admitsValue(of: answer.payload.count / Int(replies[slot].remaining))
+            !session.admitsValue(of: answer.payload.count / Int(replies[slot].remaining))
         {
-            kept.multiKey.receive(.failure(Self.leavesUnread), for: slot)
+            session.multiKeyState.queue.receive(.failure(.outputBufferFull), for: slot)
         } else {
-            collectedBytes += answer.payload.count
-            kept.multiKey.receive(.success(Bytes(answer.payload)), for: slot)
+            session.multiKeyState.byteCount += answer.payload.count
+            session.multiKeyState.queue.receive(.success(Bytes(answer.payload)), for: slot)
         }
-        drainMultiKey()
+        drain()
     }
 
     /// Handles the responses that are next in order.
-    func drainMultiKey() {
-        guard !kept.multiKey.isEmpty, !kept.multiKey.isDraining else { return }
-        kept.multiKey.isDraining = true
-        defer { kept.multiKey.isDraining = false }
-        while let queued = kept.multiKey.first {
-            guard ring.isOpen(queued.slot) else {
+    func drain() {
+        guard !session.multiKeyState.queue.isEmpty, !session.multiKeyState.queue.isDraining else {
+            return
+        }
+        session.multiKeyState.queue.isDraining = true
+        defer { session.multiKeyState.queue.isDraining = false }
+        while let queued = session.multiKeyState.queue.first {
+            guard replies.ring.isOpen(queued.slot) else {
                 // It was answered key by key.
-                kept.multiKey.removeFirst()
+                session.multiKeyState.queue.removeFirst()
                 continue
             }
-            let id = CommandID(rawValue: replies[queued.slot].kind)!
-            switch kept.multiKey.takeResponse() {
+            let id = commandID(queued.slot)
+            switch session.multiKeyState.queue.takeResponse() {
             case nil: return
             case .failure(let error): recover(queued, id, from: error)
             case .success(let payload):
-                collectedBytes -= payload.count
-                if kept.multiKey.isFirstOutdated {
+                session.multiKeyState.byteCount -= payload.count
+                if session.multiKeyState.queue.isFirstOutdated {
                     retry(queued, id)
                 } else {
                     payload.withUnsafeBytes { deliver($0, to: queued) }
@@ -182,7 +204,7 @@ extension ClientSession {
         case .staleEpoch where hasTime: break
         case .refused where queued.method == .snapshotRead: queued.method = .transaction
         case .tooLarge: queued.method = .perKey
-        case .unknownOutcome where id.readsManyKeys:
+        case .unknownOutcome where id.traits.readsManyKeys:
             guard hasTime else {
                 return fail(
                     queued,
@@ -201,10 +223,11 @@ extension ClientSession {
     }
 
     private func retryLater(_ queued: MultiKeyQueue.Command) {
-        let destination = Destination(client, queued.slot, Self.allKeysPart)
-        router.host.schedule(after: .milliseconds(20)) { [weak self] in
-            self?.router.tick()
-            self?.answer(destination, DatabaseError(.staleEpoch, Self.nameIsNotFree.message))
+        let destination = Destination(session.client, queued.slot, Self.allKeysPart)
+        router.host.schedule(after: .milliseconds(20)) { [weak session] in
+            session?.router.tick()
+            session?.responses.receive(
+                destination, DatabaseError(.staleEpoch, DatabaseError.tableIsBeingDropped.message))
         }
     }
 
@@ -218,30 +241,25 @@ extension ClientSession {
                     .malformed,
                     "protocol error: the node's response does not cover every requested key"))
         }
-        kept.multiKey.removeFirst()
+        session.multiKeyState.queue.removeFirst()
         for (part, answer) in parts.enumerated() {
-            self.answer(Destination(client, queued.slot, UInt32(part)), answer)
+            responses.receive(Destination(session.client, queued.slot, UInt32(part)), answer)
         }
     }
 
     private func fail(_ queued: MultiKeyQueue.Command, _ error: DatabaseError) {
-        kept.multiKey.removeFirst()
+        session.multiKeyState.queue.removeFirst()
         replies[queued.slot].remaining = 1
-        answer(Destination(client, queued.slot, 0), error)
+        responses.receive(Destination(session.client, queued.slot, 0), error)
     }
 }
 
 extension ParsedCommand {
-    /// The positions of the keys of MSET, or of a command that has only keys.
-    func keyPlaces(_ id: CommandID) -> StrideTo<Int> {
-        stride(from: 1, to: count, by: id == .mset ? 2 : 1)
+    fileprivate func keyPlaces(_ id: CommandID) -> StrideThrough<Int> {
+        id.definition.spec.keyPositions(in: count)!
     }
 
     fileprivate func action(_ id: CommandID, at place: Int) -> RecordUpdate.Action {
-        .value(ValueUpdate(id == .mset ? .set(self[place + 1]) : .remove))
+        .value(ValueUpdate(id.traits.isDelete ? .remove : .set(self[place + 1])))
     }
-}
-
-extension CommandID {
-    fileprivate var lookFlags: OperationFlags { self == .mget ? [] : .withoutValue }
 }

@@ -1,56 +1,29 @@
-// OBJECT and MEMORY: what tools ask about single tables, and about the room that things take.
+// MEMORY: the size of a key or table, and the memory of the router.
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 import ShardCore
 
 extension CommandTable {
-    static let objectCommands: [CommandSpec] =
-        container("object", .generic, "inspect how a value is stored") + [
-            CommandSpec(
-                id: .objectEncoding, name: "object|encoding", arity: 3, group: .generic,
-                access: .names(.read),
-                keyPosition: 2, form: "key",
-                summary:
-                    "return a key's encoding: listpack for a small hash, hashtable for a "
-                    + "sharded one (a table), int, embstr or raw for a string; nil when it is "
-                    + "missing"
-            ) { $0.look($1, .objectEncoding, 2..<3) },
-            CommandSpec(
-                id: .objectRefcount, name: "object|refcount", arity: 3, group: .generic,
-                access: .names(.read),
-                keyPosition: 2, form: "key",
-                summary:
-                    "return a key's reference count: always 1, or nil if the key does not exist"
-            ) { $0.look($1, .objectRefcount, 2..<3, .withoutValue) },
-            CommandSpec(
-                id: .objectIdletime, name: "object|idletime", arity: 3, group: .generic,
-                access: .names(.read),
-                keyPosition: 2, form: "key",
-                summary: "return a key's idle time: always 0, because access times are not tracked"
-            ) { $0.look($1, .objectIdletime, 2..<3, .withoutValue) },
-            CommandSpec(
-                id: .objectFreq, name: "object|freq", arity: 3, group: .generic,
-                access: .names(.read), keyPosition: 2,
-                form: "key", summary: "not supported: access frequency is not tracked"
-            ) { $0.look($1, .objectFreq, 2..<3, .withoutValue) },
-        ]
-        + container("memory", .server, "inspect memory and storage usage") + [
-            CommandSpec(
-                id: .memoryUsage, name: "memory|usage", arity: -3, group: .server,
+    static let memoryCommands: [CommandDefinition] =
+        container("memory", .server, "inspect memory and storage usage") + [
+            CommandDefinition(
+                name: "memory|usage", arity: -3, group: .server,
                 access: .names(.read), keyPosition: 2,
                 isBarrier: true, form: "key [SAMPLES count]",
                 summary:
                     "return the size in bytes of a key and its value; for a table, an estimate"
-                    + " from its first records"
+                    + " from its first records",
+                traits: CommandTraits(operationClass: .list, handler: .scan, usesRecords: true)
             ) { $0.measure($1) },
-            CommandSpec(
+            CommandDefinition(
                 name: "memory|stats", arity: 2, group: .server, access: .nothing,
                 summary: "return the memory usage of this router"
             ) { session, _ in session.tellMemory() },
-            CommandSpec(
+            CommandDefinition(
                 name: "memory|doctor", arity: 2, group: .server, access: .nothing,
                 summary: "return advice on memory and storage"
             ) { session, _ in
@@ -61,17 +34,36 @@ extension CommandTable {
                     )
                 }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "memory|malloc-stats", arity: 2, group: .server, access: .nothing,
                 summary: "allocator statistics are not collected"
             ) { session, _ in
                 session.reply { $0.bulk("Stats not supported for the current allocator") }
             },
-            CommandSpec(
+            CommandDefinition(
                 name: "memory|purge", arity: 2, group: .server, access: .nothing,
                 summary: "accepted for Redis compatibility, but has no effect"
             ) { session, _ in session.reply { $0.ok() } },
         ]
+
+    /// MEMORY USAGE of a key that is not a table in the map.
+    static let keyMemoryUsage: CommandDefinition = {
+        let spec = CommandSpec(
+            name: "memory|usage", arity: -3, group: .server, access: .names(.read), keyPosition: 2,
+            summary: "")
+        let reply = ReplyFormat.parameterized { command in
+            let keyBytes = command[2].count
+            return { result, writer in
+                guard let value = result.value else { return writer.null() }
+                // A record begins with a flags byte, and its expiry time if it has one.
+                writer.integer(Int64(keyBytes + (result.deadline == .never ? 1 : 9) + value.count))
+            }
+        }
+        var definition = CommandDefinition(
+            DataCommand(spec, .get(.content, GetRequest.subcommandKey), reply: reply))
+        definition.traits.typeRules?.table = .reject
+        return definition
+    }()
 }
 
 extension ClientSession {
@@ -83,12 +75,8 @@ extension ClientSession {
             else { return refuseSyntax() }
             samples = wanted == 0 ? .max : Int(wanted)
         }
-        guard router.core.map.clientTable(named: command[2]) != nil else {
-            return look(command, .keyMemory, 2..<3)
-        }
-        var query = ListWalk.Query(table: command.bytes(2))
-        query.limit = min(samples, Limits.listPageMax)
-        begin(.memoryUsage, query)
+        guard isTable(command[2]) else { return dispatcher.run(command, .keyMemoryUsage) }
+        scans.estimateSize(of: command.bytes(2), samples: samples, CommandTable.find(command)!)
     }
 
     fileprivate func tellMemory() {

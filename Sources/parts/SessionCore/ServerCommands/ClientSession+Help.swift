@@ -2,11 +2,12 @@
 
 import KVBase
 import RESP
+import RedisCommands
 import RouterCore
 import SecurityCore
 
 extension CommandTable {
-    static let commandCommands: [CommandSpec] = [
+    static let commandCommands: [CommandDefinition] = [
         .init(
             name: "command", arity: -1, group: .server, access: .nothing,
             summary: "describe all supported commands"
@@ -30,7 +31,7 @@ extension CommandTable {
         ) { session, command in
             guard session.checkNames(command) else { return }
             session.describe(
-                command.count == 2 ? commands : (2..<command.count).map { find(command[$0]) })
+                command.count == 2 ? commands : (2..<command.count).map { find(command[$0])?.spec })
         },
         .init(
             name: "command|docs", arity: -2, group: .server, access: .nothing,
@@ -65,14 +66,6 @@ extension CommandTable {
 }
 
 extension CommandSpec {
-    /// The positions of names in a command of so many arguments; nil when it takes none.
-    func keyPositions(in count: Int) -> [Int]? {
-        guard keyPosition > 0 else { return nil }
-        let last = lastKeyPosition ?? keyPosition
-        return Array(
-            stride(from: keyPosition, through: last < 0 ? count + last : last, by: keyStep))
-    }
-
     /// As people write it.
     fileprivate var usage: String {
         let name = name.uppercased().split(separator: "|").last!
@@ -157,13 +150,13 @@ extension ClientSession {
 
     fileprivate func findKeys(_ command: ParsedCommand, hasFlags: Bool) {
         func refuse(_ message: String) { reply(DatabaseError(.invalidRequest, message)) }
-        guard let spec = CommandTable.find(command, from: 2) else {
+        guard let spec = CommandTable.find(command, from: 2)?.spec else {
             return refuse("Invalid command specified")
         }
         guard spec.accepts(command.count - 2) else {
             return refuse("Invalid number of arguments specified for command")
         }
-        guard let places = spec.keyPositions(in: command.count - 2) else {
+        guard let places = spec.keyPositions(in: command.count - 2).map(Array.init) else {
             return refuse("The command has no key arguments")
         }
         reply { writer in
@@ -173,9 +166,11 @@ extension ClientSession {
                 writer.bulk(command[2 + place])
                 guard hasFlags else { continue }
                 var rights = spec.rights(onName: number)
-                // SET answers what was there when it is asked to; its options are behind name and value.
-                if spec.id == .set,
-                    (5..<command.count).contains(where: { command.argument($0, is: "GET") })
+                // Options follow the required arguments.
+                if let option = spec.readOption,
+                    (2 + abs(spec.arity)..<command.count).contains(where: {
+                        command.argument($0, is: option)
+                    })
                 {
                     rights.insert(.read)
                 }
@@ -194,7 +189,7 @@ extension ClientSession {
         let specs =
             command.count == 2
             ? CommandTable.commands
-            : (2..<command.count).compactMap { CommandTable.find(command[$0]) }
+            : (2..<command.count).compactMap { CommandTable.find(command[$0])?.spec }
         reply { Self.write(docsOf: specs, &$0) }
     }
 
@@ -219,7 +214,7 @@ extension ClientSession {
 
     /// CLIENT HELP and the like.
     func listSubcommands(_ command: ParsedCommand) {
-        let spec = CommandTable.find(command[0])!
+        let spec = CommandTable.find(command[0])!.spec
         replyLines(
             ["\(spec.name.uppercased()) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
                 + CommandTable.subcommands(of: spec).flatMap { [$0.usage, "    \($0.summary)"] })

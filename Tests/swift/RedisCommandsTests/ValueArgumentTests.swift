@@ -5,37 +5,23 @@ import RESP
 import Testing
 import ValueCore
 
-@testable import SessionCore
+@testable import RedisCommands
 
 @Suite struct ValueArgumentTests {
     /// An update in words, and an error as Redis writes it.
     private func read(_ text: String) throws -> String {
-        try withCommand(text) { command in
+        try withCommand(text) { definition, command in
             do throws(DatabaseError) {
-                let span = ValueArguments.Span(
-                    isMoment: text.contains("EXPIREAT"), inSeconds: !text.contains("PEXPIRE"))
-                switch command.text(0) {
-                case "SET": return words(try ValueArguments.set(command))
-                case "GETEX": return try ValueArguments.getAndExpire(command).map(words) ?? "read"
-                case "SETEX", "PSETEX":
-                    return words(
-                        try ValueArguments.setWithLifetime(
-                            command, inSeconds: command.text(0) == "SETEX"))
-                case "SETRANGE": return words(try ValueArguments.overwrite(command))
-                case "DECRBY": return words(try ValueArguments.decrement(command))
-                case "HGETEX":
-                    let (update, start) = try ValueArguments.getAndExpireFields(command)
-                    return words(update) + " from \(start)"
-                case "HSETEX":
-                    let (lifetime, conditions, start) = try ValueArguments.setFields(command)
-                    return words(ValueUpdate(.keep, lifetime, conditions)) + " from \(start)"
-                case "HTTL": return "from \(try ValueArguments.fields(command, at: 2))"
-                case let name where name.hasPrefix("H"):
-                    let (update, start) = try ValueArguments.expireFields(
-                        command, span, name.lowercased())
-                    return words(update) + " from \(start)"
-                case let name:
-                    return words(try ValueArguments.expire(command, span, name.lowercased()))
+                switch (definition.operation, definition.target) {
+                case (.get, .keys): return "read"
+                case (.get(_, let parse), _):
+                    return "from \(try parse(command).positions.lowerBound)"
+                case (.update(_, let parse), .keys): return words(try parse(command).update)
+                case (.update(_, let parse), _):
+                    var request = try parse(command)
+                    request.update.options.insert(request.condition)
+                    return words(request.update) + " from \(request.arguments.lowerBound)"
+                default: return "another operation"
                 }
             } catch {
                 return error.message
@@ -158,13 +144,5 @@ import ValueCore
         let range = ByteRange(first: first, last: last)
         Bytes("hello".utf8).withUnsafeBytes { #expect(Bytes(range.of($0)) == Bytes(part.utf8)) }
         #expect(range.of(UnsafeRawBufferPointer(start: nil, count: 0)).isEmpty)
-    }
-
-    @Test func missingCommandsHaveAnAdviceOfTheirOwn() {
-        let general = MissingCommand.advice(for: "nonsense")
-        for name in ["lpush", "SADD", "zadd", "XADD", "eval", "publish", "SETBIT", "FLUSHDB"] {
-            #expect(MissingCommand.advice(for: name) != general)
-            #expect(CommandTable.find(name) == nil)
-        }
     }
 }

@@ -1,0 +1,103 @@
+// Argument checks and errors that several commands share.
+
+import KVBase
+import RESP
+import ValueCore
+
+extension DatabaseError {
+    public static let syntax = DatabaseError(.invalidRequest, "syntax error")
+    public static let noSuchKey = DatabaseError(.invalidRequest, "no such key")
+    public static let invalidCursor = DatabaseError(
+        .invalidRequest, "invalid cursor: start again from 0")
+
+    public static func wrongArity(_ name: String) -> DatabaseError {
+        DatabaseError(.invalidRequest, "wrong number of arguments for '\(name)' command")
+    }
+}
+
+extension ParsedCommand {
+    func canonicalInteger(_ position: Int) throws(DatabaseError) -> Int64 {
+        guard let number = Int64(canonical: self[position]) else {
+            throw DatabaseError(.invalidRequest, "value is not an integer or out of range")
+        }
+        return number
+    }
+
+    /// Checks all arguments against the limit that keys and values share.
+    public func checkSizes() throws(DatabaseError) {
+        for position in 1..<count where self[position].count > Limits.valueBytesMax {
+            throw DatabaseError(
+                .tooLarge,
+                "argument too large: a key or value of \(self[position].count) bytes; each"
+                    + " may have at most \(Limits.valueBytesMax) bytes")
+        }
+    }
+
+    /// `hasValue`: the value follows the key.
+    public func checkRecordSize(at position: Int, hasValue: Bool = false) throws(DatabaseError) {
+        let (key, value) = (self[position].count, hasValue ? self[position + 1].count : 0)
+        guard key > Limits.keyBytesMax || value > Limits.valueBytesMax else { return }
+        throw DatabaseError(
+            .tooLarge,
+            "record too large: key of \(key) and value of \(value) bytes; each"
+                + " may have at most \(Limits.valueBytesMax) bytes")
+    }
+
+    /// The positions from `start` to the end, after checking their number and the sizes of all arguments.
+    func list(from start: Int, hasValues: Bool = false) throws(DatabaseError) -> Range<Int> {
+        try Self.checkCount((count - start) / (hasValues ? 2 : 1))
+        try checkSizes()
+        return start..<count
+    }
+
+    /// The positions after the name of a hash, after checking their number and the size of each record.
+    func records(hasValues: Bool = false) throws(DatabaseError) -> Range<Int> {
+        let (end, step) = (count, hasValues ? 2 : 1)
+        try Self.checkCount((end - 2) / step)
+        for position in stride(from: 2, to: end, by: step) {
+            try checkRecordSize(at: position, hasValue: hasValues)
+        }
+        return 2..<end
+    }
+
+    private static func checkCount(_ count: Int) throws(DatabaseError) {
+        guard count > Limits.commandFieldsMax else { return }
+        throw DatabaseError(
+            .tooLarge,
+            "too many fields: \(count) given, but one command can have at most \(Limits.commandFieldsMax)"
+        )
+    }
+}
+
+extension GetRequest {
+    /// For a command whose arguments are all keys.
+    static func keys(_ command: ParsedCommand) throws(DatabaseError) -> GetRequest {
+        GetRequest(positions: try command.list(from: 1))
+    }
+
+    /// For a subcommand with one key.
+    public static func subcommandKey(_ command: ParsedCommand) throws(DatabaseError) -> GetRequest {
+        try command.checkSizes()
+        return GetRequest(positions: 2..<3)
+    }
+}
+
+extension UpdateRequest {
+    /// Updates the key or field at `position`.
+    init(_ update: ValueUpdate, at position: Int, of command: ParsedCommand) throws(DatabaseError) {
+        try command.checkSizes()
+        self.init(arguments: position..<position + 1, update: update)
+    }
+}
+
+extension StoreOperation {
+    /// Updates the key in argument 1. Inlined, so that `parse` needs no closure context.
+    @inline(__always)
+    static func updateKey(
+        _ kind: UpdateKind = .modify, _ parse: @escaping ArgumentParser<ValueUpdate>
+    ) -> StoreOperation {
+        .update(kind) { (command) throws(DatabaseError) in
+            try UpdateRequest(parse(command), at: 1, of: command)
+        }
+    }
+}

@@ -1,0 +1,105 @@
+// What every command declares: its name, arity, keys, permissions and help.
+
+import SecurityCore
+
+/// The permissions that a command requires.
+public enum CommandAccess: Equatable, Sendable {
+    case nothing
+    /// These on each key. `perhaps`: checked during execution, if the command turns out to need them.
+    case names(TablePermissions, perhaps: TablePermissions = [])
+    /// On the first key, and on the second.
+    case pair(TablePermissions, TablePermissions)
+    /// Scans all keys, and returns those that the user may read.
+    case allNames
+    /// Covers the user's own connections, and with this role all connections of the router.
+    case clients(OperatorRole)
+    case role(OperatorRole)
+}
+
+/// The groups of `redis-cli help @GROUP`.
+public enum CommandGroup: String, Sendable {
+    case string, hash, generic, connection, server, cluster, transactions
+    /// Commands that Redis does not have.
+    case rangekeeper
+}
+
+public struct CommandSpec: Sendable {
+    /// In lower case; `client|id` for a subcommand.
+    public var name: String
+    /// The number of arguments, including the name. A negative number is a minimum.
+    public var arity: Int
+    public var group: CommandGroup
+    public var access: CommandAccess
+    /// The position of the first key or table name; 0 for none.
+    public var keyPosition: Int
+    /// Counted from the end when negative; nil for a single key.
+    public var lastKeyPosition: Int?
+    public var keyStep: Int
+    /// Requires cluster format version 2.
+    public var isOfSecondLevel: Bool
+    /// Waits for all earlier commands of its connection, and blocks later ones.
+    public var isBarrier: Bool
+    /// Allowed before authentication.
+    public var isOpen: Bool
+    /// The syntax: capitals are literal, `[x]` is optional, `x [x ...]` repeats.
+    public var form: String
+    public var summary: String
+    /// An option with which a write also reads its key, for COMMAND GETKEYSANDFLAGS.
+    public var readOption: StaticString?
+
+    public init(
+        name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
+        lastKeyPosition: Int? = nil, keyStep: Int = 1, isOfSecondLevel: Bool = false,
+        isBarrier: Bool = false, isOpen: Bool = false, form: String = "", summary: String,
+        readOption: StaticString? = nil
+    ) {
+        self.name = name
+        self.arity = arity
+        self.group = group
+        self.access = access
+        self.keyPosition = keyPosition
+        self.lastKeyPosition = lastKeyPosition
+        self.keyStep = keyStep
+        self.isOfSecondLevel = isOfSecondLevel
+        self.isBarrier = isBarrier
+        self.isOpen = isOpen
+        self.form = form
+        self.summary = summary
+        self.readOption = readOption
+    }
+
+    public var isSubcommand: Bool { name.contains("|") }
+
+    @inlinable
+    public func accepts(_ count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
+
+    /// The positions of the keys among `count` arguments; nil if the command takes none.
+    @inlinable
+    public func keyPositions(in count: Int) -> StrideThrough<Int>? {
+        guard keyPosition > 0 else { return nil }
+        let last = lastKeyPosition ?? keyPosition
+        return stride(from: keyPosition, through: last < 0 ? count + last : last, by: keyStep)
+    }
+
+    /// The permissions required on a key, numbered from 0.
+    @inlinable
+    public func rights(onName number: Int) -> TablePermissions {
+        switch access {
+        case .names(let rights, _): rights
+        case .pair(let first, let second): number == 0 ? first : second
+        case .nothing, .allNames, .clients, .role: []
+        }
+    }
+
+    public var isWrite: Bool {
+        !rights(onName: 0).union(rights(onName: 1)).isDisjoint(with: [.write, .create, .drop])
+    }
+
+    /// Creates its hash or table if that is missing.
+    public var mayCreate: Bool {
+        if case .names(_, let perhaps) = access { perhaps.contains(.create) } else { false }
+    }
+
+    /// For ACL CAT and COMMAND LIST FILTERBY ACLCAT.
+    public var categories: [String] { [isWrite ? "write" : "read", group.rawValue] }
+}

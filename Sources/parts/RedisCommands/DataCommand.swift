@@ -1,0 +1,71 @@
+// The definition of a command that reads or writes data.
+//
+// A definition turns arguments into one `StoreOperation`, and its results into a reply. It knows neither the connection
+// nor how a hash is stored, so any store that implements the operations can run every command.
+
+import KVBase
+import RESP
+
+public struct DataCommand: Sendable {
+    /// What the positions in a request refer to.
+    public enum Target: Sendable {
+        /// Redis keys.
+        case keys
+        /// Fields of the hash that argument 1 names, whether it is inline or a table.
+        case fields
+        /// The same with sequencers and consistency levels. A write may convert an inline hash to a table.
+        case records
+    }
+
+    /// Some arguments make a command behave as another one, whose permissions it then needs too.
+    public struct Variant: Sendable {
+        public let command: DataCommand
+        public let applies: @Sendable (ParsedCommand) -> Bool
+    }
+
+    public private(set) var spec: CommandSpec
+    /// The name of the original, if this is an alias.
+    public let canonicalName: String
+    public let operation: StoreOperation
+    /// Nil for a scan, whose request has the format.
+    public let reply: ReplyFormat?
+    public let variants: [Variant]
+    /// A more helpful error than the usual one for too few arguments.
+    public let usageError: DatabaseError?
+
+    public init(
+        _ spec: CommandSpec, _ operation: StoreOperation, reply: ReplyFormat? = nil,
+        variants: [Variant] = [], usageError: DatabaseError? = nil
+    ) {
+        let isScan = if case .scan = operation { true } else { false }
+        precondition(isScan == (reply == nil), "\(spec.name) must have exactly one reply format")
+        self.spec = spec
+        canonicalName = spec.name
+        self.operation = operation
+        self.reply = reply
+        self.variants = variants
+        self.usageError = usageError
+    }
+
+    public var target: Target {
+        switch spec.group {
+        case .hash: .fields
+        case .rangekeeper: .records
+        default: .keys
+        }
+    }
+
+    func alias(_ name: String, summary: String) -> DataCommand {
+        var alias = self
+        alias.spec.name = name
+        alias.spec.summary = summary
+        return alias
+    }
+
+    /// In the order of COMMAND LIST.
+    public static let topLevel: [DataCommand] = [
+        HashCommands.basic, RecordCommands.basic, HashCommands.scans, [RecordCommands.list],
+        HashCommands.counters, HashExpiryCommands.all, StringCommands.all, KeyCommands.all,
+        KeyspaceCommands.all, [HashCommands.sample],
+    ].flatMap { $0 }
+}

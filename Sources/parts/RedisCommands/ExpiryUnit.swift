@@ -1,0 +1,50 @@
+// The expiry arguments that commands on keys and on fields share.
+
+import KVBase
+import RESP
+import ValueCore
+
+/// How a number expresses an expiry time.
+struct ExpiryUnit: Equatable {
+    static let seconds = ExpiryUnit(isMoment: false, inSeconds: true)
+    static let milliseconds = ExpiryUnit(isMoment: false, inSeconds: false)
+    static let unixSeconds = ExpiryUnit(isMoment: true, inSeconds: true)
+    static let unixMilliseconds = ExpiryUnit(isMoment: true, inSeconds: false)
+
+    /// Later than any clock, in Unix milliseconds. A TTL must not overflow when it is added.
+    private static let clockMax: Int64 = 1 << 42
+
+    /// Counts from 1970, not from now.
+    var isMoment: Bool
+    var inSeconds: Bool
+
+    var argumentName: String { inSeconds ? "seconds" : "milliseconds" }
+
+    /// `latest`: the last expiry time allowed, in Unix milliseconds.
+    func lifetime(
+        _ count: Int64, least: Int64 = .min, latest: Int64 = .max, command name: String
+    ) throws(DatabaseError) -> Lifetime {
+        let (milliseconds, overflow) = count.multipliedReportingOverflow(by: inSeconds ? 1_000 : 1)
+        guard count >= least, !overflow,
+            milliseconds <= (isMoment ? latest : latest - Self.clockMax)
+        else { throw DatabaseError(.invalidRequest, "invalid expire time in '\(name)' command") }
+        let number = UInt64(max(0, milliseconds))
+        return isMoment ? .until(Timestamp(milliseconds: number)) : .lasting(number)
+    }
+}
+
+extension ParsedCommand {
+    func expiryUnit(_ position: Int) -> ExpiryUnit? {
+        if argument(position, is: "EX") { return .seconds }
+        if argument(position, is: "PX") { return .milliseconds }
+        if argument(position, is: "EXAT") { return .unixSeconds }
+        return argument(position, is: "PXAT") ? .unixMilliseconds : nil
+    }
+
+    func expiryCondition(_ position: Int) -> UpdateOptions? {
+        if argument(position, is: "NX") { return .ifWithoutDeadline }
+        if argument(position, is: "XX") { return .ifWithDeadline }
+        if argument(position, is: "GT") { return .ifLater }
+        return argument(position, is: "LT") ? .ifEarlier : nil
+    }
+}

@@ -1,0 +1,69 @@
+// How the results of a command become its reply.
+
+import KVBase
+import RESP
+import ValueCore
+
+/// Results may arrive in any order and are not retained, so a format handles one at a time.
+public enum ReplyFormat: Sendable {
+    /// Must throw before it writes anything.
+    public typealias Element =
+        @Sendable (StoreResult, inout RESPWriter) throws(DatabaseError) -> Void
+
+    case ok
+    /// The number of results whose `exists` has this value.
+    case count(existing: Bool)
+    /// Formats the only result, or any of several equal ones.
+    case one(Element)
+    /// Like `one`, but depends on the arguments. Costs an allocation per request.
+    case parameterized(ArgumentParser<Element>)
+    /// An array with an element per result.
+    case each(Element)
+
+    /// Writes the reply when all `count` results are at hand. Precondition: the format is `bound`.
+    public func write(count: Int, into writer: inout RESPWriter, result: (Int) -> StoreResult) {
+        func write(_ element: Element, _ result: StoreResult) {
+            do throws(DatabaseError) { try element(result, &writer) } catch { writer.error(error) }
+        }
+        switch self {
+        case .ok: writer.ok()
+        case .count(let existing):
+            writer.integer(Int64((0..<count).count { result($0).exists == existing }))
+        case .one(let element): write(element, result(0))
+        case .each(let element):
+            writer.array(count: count)
+            for index in 0..<count { write(element, result(index)) }
+        case .parameterized: preconditionFailure("internal error: the reply needs its arguments")
+        }
+    }
+
+    /// An equivalent format that no longer needs the arguments.
+    public func bound(to command: ParsedCommand) throws(DatabaseError) -> ReplyFormat {
+        guard case .parameterized(let parse) = self else { return self }
+        return .one(try parse(command))
+    }
+}
+
+/// Elements that several commands share.
+enum Replies {
+    static let value: ReplyFormat.Element = { result, writer in
+        if let value = result.value { writer.bulk(value) } else { writer.null() }
+    }
+
+    static let length: ReplyFormat.Element = { $1.integer(Int64($0.value?.count ?? 0)) }
+
+    /// The counter or length that an update returned as text.
+    static let number: ReplyFormat.Element = { result, writer in
+        writer.integer(result.value.flatMap { Int64(canonical: $0) } ?? 0)
+    }
+
+    static let isApplied: ReplyFormat.Element = { $1.integer($0.isApplied ? 1 : 0) }
+
+    static func expiry(_ unit: ExpiryUnit, isField: Bool) -> ReplyFormat.Element {
+        let query = TTLQuery(asksMoment: unit.isMoment, inSeconds: unit.inSeconds, isField: isField)
+        return { (result, writer) throws(DatabaseError) in
+            // The node found the value alive, even if `now` is from a clock that is ahead.
+            writer.integer(try query.answer(result.stored, at: min(result.now!, result.deadline)))
+        }
+    }
+}

@@ -1,0 +1,121 @@
+// The interface between commands and a store.
+//
+// Requests refer to keys, fields and values by argument position, so building one allocates nothing. They are valid as
+// long as the command.
+
+import KVBase
+import RESP
+import ShardCore
+import ValueCore
+
+/// Validates arguments whose number the command's arity accepts. Pure: a store may call it again to retry or to reply.
+public typealias ArgumentParser<Request> =
+    @Sendable (ParsedCommand) throws(DatabaseError) -> Request
+
+/// What a command asks of a store. Except for `scan` and `copy`, each key or field yields one `StoreResult`.
+public enum StoreOperation: Sendable {
+    case get(Projection, ArgumentParser<GetRequest>)
+    case scan(ArgumentParser<ScanRequest>)
+    /// `ifAbsent`: writes nothing if any of the keys exists. For fields, the request must have only one.
+    case put(ifAbsent: Bool, ArgumentParser<PutRequest>)
+    case delete(ArgumentParser<DeleteRequest>)
+    /// An atomic read-modify-write of one key, or of each field.
+    case update(UpdateKind, ArgumentParser<UpdateRequest>)
+    /// From the key in argument 1 to that in argument 2, with its type and TTL. Yields one result.
+    case copy(ArgumentParser<CopyRequest>)
+}
+
+/// What a read needs, so that the store can omit the rest.
+public enum Projection: Sendable {
+    /// The value. A key of another type is an error.
+    case string
+    /// The value. A key of another type counts as missing.
+    case stringOrMissing
+    /// The stored content of any type.
+    case content
+    /// Existence and type.
+    case metadata
+    /// What `TTLQuery` needs, and `StoreResult.now`.
+    case expiry
+
+    @inlinable
+    public var hasValue: Bool { self != .metadata && self != .expiry }
+}
+
+/// For flow control and metrics.
+public enum UpdateKind: Sendable {
+    /// Has a short reply.
+    case modify
+    /// Replies with the previous value.
+    case getAndModify, getAndDelete
+}
+
+public struct GetRequest {
+    public var positions: Range<Int>
+    /// Records only: confirm leadership with a majority instead of the lease.
+    public var isQuorum = false
+    /// Records only: any replica may respond that is at most this far behind.
+    public var stalenessMax: Nanoseconds?
+}
+
+public struct PutRequest {
+    /// Keys or fields, each followed by its value.
+    public var pairs: Range<Int>
+    /// The reply depends on `StoreResult.exists`, which costs the store a read.
+    public var needsExistence = false
+    public var options = RecordWriteOptions()
+
+    @inlinable
+    public var positions: StrideTo<Int> {
+        stride(from: pairs.lowerBound, to: pairs.upperBound, by: 2)
+    }
+}
+
+public struct DeleteRequest {
+    public var positions: Range<Int>
+    public var options = RecordWriteOptions()
+}
+
+/// Apply to `DataCommand.Target.records` only.
+public struct RecordWriteOptions {
+    /// The sequencer that the record must have; `.zero` if it must not exist.
+    public var expected: Sequencer?
+    public var acks: WriteAcks?
+    /// The conflicting values that the write replaces.
+    public var context: ReadContext?
+}
+
+public struct UpdateRequest {
+    public var arguments: Range<Int>
+    public var update: ValueUpdate
+    /// Each field is followed by a value to set, in place of `update.change`.
+    public var hasValues = false
+    /// Must hold for all fields, or none is changed.
+    public var condition: UpdateOptions = []
+    /// A key that names a table counts as missing instead of being an error.
+    public var skipsTables = false
+
+    public func fields(of command: ParsedCommand) -> [FieldUpdate] {
+        (0..<count).map { field($0, of: command) }
+    }
+
+    public var count: Int { arguments.count / (hasValues ? 2 : 1) }
+
+    /// Only TTLs change, so a field that is named twice returns the same value twice.
+    public var keepsValues: Bool {
+        if case .keep = update.change { !hasValues && !update.mayRemove } else { false }
+    }
+
+    public func field(_ index: Int, of command: ParsedCommand) -> FieldUpdate {
+        let position = arguments.lowerBound + index * (hasValues ? 2 : 1)
+        var update = update
+        if hasValues { update.change = .set(command[position + 1]) }
+        return FieldUpdate(command[position], update)
+    }
+}
+
+public struct CopyRequest {
+    /// A missing source is then the error `noSuchKey`.
+    public var removesSource: Bool
+    public var replacesDestination: Bool
+}

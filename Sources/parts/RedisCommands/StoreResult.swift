@@ -1,0 +1,57 @@
+// What a store reports about one key or field, in the same form for every representation.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+/// Valid as long as the bytes that it was made from.
+public struct StoreResult {
+    /// For a write: before it.
+    public var exists: Bool
+    /// What a read found, or `ValueAnswer.value` of an update.
+    public var value: UnsafeRawBufferPointer?
+    public var kind = ValueKind.string
+    public var deadline = Timestamp.never
+    /// The conditions of a write held.
+    public var isApplied = true
+    /// An update set an expiry time in the past.
+    public var isExpired = false
+    /// The store's time, for `Projection.expiry`.
+    public var now: Timestamp?
+    /// For records.
+    public var sequencer = Sequencer.zero
+    /// The level reached, if the request named one.
+    public var acks: WriteAcks?
+    /// Set if the request allowed a stale read.
+    public var staleness: Nanoseconds?
+
+    @inlinable
+    public init(exists: Bool, value: UnsafeRawBufferPointer? = nil, isApplied: Bool = true) {
+        self.exists = exists
+        self.value = value
+        self.isApplied = isApplied
+    }
+
+    @inlinable
+    public init(found: StoredValue?) {
+        self.init(exists: found != nil, value: found?.content)
+        if let found { (kind, deadline) = (found.kind, found.deadline) }
+    }
+
+    @inlinable
+    public init(_ answer: ValueAnswer, value: UnsafeRawBufferPointer?) {
+        self.init(exists: answer.existed, value: value, isApplied: answer.isMet)
+        isExpired = answer.isOver
+    }
+
+    var stored: StoredValue? {
+        value.map { StoredValue(kind: kind, deadline: deadline, content: $0) }
+    }
+
+    var answer: ValueAnswer {
+        var answer = ValueAnswer(existed: exists)
+        answer.isMet = isApplied
+        answer.isOver = isExpired
+        return answer
+    }
+}

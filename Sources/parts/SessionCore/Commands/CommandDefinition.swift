@@ -1,0 +1,61 @@
+// An entry of the router's command table.
+
+import KVBase
+import RESP
+import RedisCommands
+
+struct CommandDefinition: Sendable {
+    enum Body {
+        /// A `DataCommand`.
+        case store(StoreOperation)
+        /// A command about the connection, the router or the cluster.
+        case session(@Sendable (ClientSession, ParsedCommand) -> Void)
+    }
+
+    /// What happens to the command between MULTI and EXEC.
+    enum AfterMulti {
+        case queue, run
+        /// With this message, and without aborting the transaction.
+        case reject(String)
+    }
+
+    let spec: CommandSpec
+    let body: Body
+    var traits: CommandTraits
+    /// For the slow log.
+    let canonicalName: String
+    private(set) var reply = ReplyFormat.ok
+    private(set) var afterMulti = AfterMulti.queue
+    private(set) var usageError: DatabaseError?
+    private(set) var variants: [DataCommand.Variant] = []
+    /// Where the table has put `variants`.
+    var variantIDs: Range<UInt16> = 0..<0
+
+    init(_ command: DataCommand) {
+        spec = command.spec
+        body = .store(command.operation)
+        traits = CommandTraits(command)
+        canonicalName = command.canonicalName
+        reply = command.reply ?? .ok
+        usageError = command.usageError
+        variants = command.variants
+    }
+
+    /// See `CommandSpec` for the parameters. `traits` matter only if `run` opens a slot under the command's ID.
+    init(
+        name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
+        lastKeyPosition: Int? = nil, isOfSecondLevel: Bool = false, isBarrier: Bool = false,
+        isOpen: Bool = false, form: String = "", summary: String, afterMulti: AfterMulti = .queue,
+        traits: CommandTraits = CommandTraits(),
+        run: @escaping @Sendable (ClientSession, ParsedCommand) -> Void
+    ) {
+        spec = CommandSpec(
+            name: name, arity: arity, group: group, access: access, keyPosition: keyPosition,
+            lastKeyPosition: lastKeyPosition, isOfSecondLevel: isOfSecondLevel,
+            isBarrier: isBarrier, isOpen: isOpen, form: form, summary: summary)
+        body = .session(run)
+        self.traits = traits
+        canonicalName = name
+        self.afterMulti = afterMulti
+    }
+}

@@ -1,0 +1,55 @@
+// Errors that several commands or executors share.
+
+import KVBase
+import RESP
+import RedisCommands
+import ValueCore
+
+extension DatabaseError {
+    static let tableIsBeingDropped = DatabaseError(
+        .overloaded, "a table with that name is still being dropped; try again")
+    static let keyIsTable = DatabaseError(
+        .wrongKind,
+        DatabaseError.wrongKind.message + ": it is a table, which DEL drops with all its records")
+    static let conversionPending = DatabaseError(
+        .unavailable, "the hash is being converted to a table, which is not ready yet; try again")
+    static let outputBufferFull = DatabaseError(
+        .overloaded, "output buffer limit reached: too many replies of this client are unread")
+    static let valuesTooLarge = DatabaseError(
+        .tooLarge,
+        "reply too large: the values total more than \(ReplyLimits.bytesMax >> 20) MiB; request fewer keys"
+    )
+    static let needsFormatVersion2 = DatabaseError(
+        .unavailable,
+        "string keys, counters, TTLs and transactions require cluster format version 2: see"
+            + " kvctl upgrade status")
+    static let needsFormatVersion4 = DatabaseError(
+        .unavailable, "this feature requires cluster format version 4: see kvctl upgrade status")
+    static let contextNotSupported = DatabaseError(
+        .invalidRequest, "CONTEXT applies only to tables created with CONFLICTS KEEP")
+    static let invalidTableName = DatabaseError(
+        .invalidRequest,
+        "invalid table name: 1 to \(Limits.tableNameBytesMax) printable ASCII characters "
+            + "without space, not starting with _")
+
+    static func needsLeader(_ feature: String) -> DatabaseError {
+        DatabaseError(
+            .refused, "\(feature) is not supported on a quorum table (CONSISTENCY QUORUM)")
+    }
+}
+
+extension ClientSession {
+    func refuseArity(_ name: String) { reply(.wrongArity(name)) }
+
+    func refuseSyntax() { reply(.syntax) }
+
+    /// Nil after an error reply.
+    func readPattern(_ bytes: Bytes) -> GlobPattern? {
+        do throws(DatabaseError) {
+            return try GlobPattern(validating: bytes)
+        } catch {
+            reply(error)
+            return nil
+        }
+    }
+}

@@ -1,0 +1,109 @@
+// All commands of the router, by name and by ID.
+
+import KVBase
+import RESP
+import RedisCommands
+
+/// An index into the command table. Reply slots store it as their `kind`.
+struct CommandID: Equatable {
+    /// For slots that no node responds to.
+    static let other = CommandID(rawValue: 0)
+    /// Reads the record of a name that is not in the cluster map.
+    static let nameLookup = CommandID(rawValue: 1)
+    static let keyMemoryUsage = CommandID(rawValue: 2)
+
+    let rawValue: UInt16
+
+    /// Read in place: a copy would retain each string and closure on every request.
+    var definition: CommandDefinition {
+        unsafeAddress { UnsafePointer(CommandTable.definitions.baseAddress! + Int(rawValue)) }
+    }
+    var traits: CommandTraits { definition.traits }
+    /// A copy. The hot path uses `definition.spec`.
+    var spec: CommandSpec { definition.spec }
+}
+
+enum CommandTable {
+    /// In the order of the constants in `CommandID`. Clients cannot name them.
+    private static let unlisted = [
+        placeholder(CommandTraits()),
+        placeholder(CommandTraits(handler: .nameLookup, typeRules: (.accept, .accept))),
+        keyMemoryUsage,
+    ]
+
+    private static let listed: [CommandDefinition] = [
+        DataCommand.topLevel.map(CommandDefinition.init), tableCommands, transactionCommands,
+        connectionCommands, clientCommands, userCommands, commandCommands, infoCommands,
+        settingsCommands, container("object", .generic, "inspect how a value is stored"),
+        ObjectCommands.all.map(CommandDefinition.init), memoryCommands, latencyCommands,
+        topologyCommands,
+    ].flatMap { $0 }
+
+    /// Immutable and never freed, so reading it counts no references.
+    fileprivate nonisolated(unsafe) static let definitions:
+        UnsafeMutableBufferPointer<CommandDefinition> = {
+            var all = unlisted + listed
+            for index in all.indices {
+                let start = UInt16(all.count)
+                all += all[index].variants.map { CommandDefinition($0.command) }
+                all[index].variantIDs = start..<UInt16(all.count)
+            }
+            let buffer = UnsafeMutableBufferPointer<CommandDefinition>.allocate(capacity: all.count)
+            _ = buffer.initialize(fromContentsOf: all)
+            return buffer
+        }()
+
+    static let ids = listed.indices.map { CommandID(rawValue: UInt16(unlisted.count + $0)) }
+    static let specs = listed.map(\.spec)
+    /// Without subcommands.
+    static let commands = specs.filter { !$0.isSubcommand }
+
+    private static let commandIndex = CommandIndex(ids.filter { !$0.spec.isSubcommand })
+    private static let subcommandIndex = CommandIndex(ids.filter { $0.spec.isSubcommand })
+
+    /// By the name of their command.
+    private static let subcommands = Dictionary(grouping: specs.filter(\.isSubcommand)) {
+        String($0.name.prefix { $0 != "|" })
+    }
+
+    static func find(_ name: UnsafeRawBufferPointer) -> CommandID? {
+        commandIndex[name] ?? subcommandIndex[name]
+    }
+
+    static func find(_ name: String) -> CommandID? { Bytes(name.utf8).withUnsafeBytes { find($0) } }
+
+    /// The command or subcommand that the arguments from `start` on name.
+    static func find(_ command: ParsedCommand, from start: Int = 0) -> CommandID? {
+        guard let id = commandIndex[command[start]] else { return nil }
+        // Commands on keys have no subcommands.
+        guard id.definition.spec.keyPosition == 0, start + 1 < command.count,
+            command[start + 1].count <= CommandIndex.nameBytesMax
+        else { return id }
+        return find("\(id.spec.name)|\(command.text(start + 1))") ?? id
+    }
+
+    static func subcommands(of spec: CommandSpec) -> [CommandSpec] { subcommands[spec.name] ?? [] }
+
+    /// A command that consists of subcommands, and its HELP.
+    static func container(_ name: String, _ group: CommandGroup, _ summary: String)
+        -> [CommandDefinition]
+    {
+        [
+            CommandDefinition(
+                name: name, arity: -2, group: group, access: .nothing, summary: summary
+            ) { $0.refuseSubcommand($1) },
+            CommandDefinition(
+                name: "\(name)|help", arity: 2, group: group, access: .nothing,
+                summary: "show this help"
+            ) { $0.listSubcommands($1) },
+        ]
+    }
+
+    private static func placeholder(_ traits: CommandTraits) -> CommandDefinition {
+        CommandDefinition(
+            name: "", arity: 0, group: .server, access: .nothing, summary: "", traits: traits
+        ) { _, _ in
+            preconditionFailure("internal error: a placeholder is not a command")
+        }
+    }
+}

@@ -1,0 +1,90 @@
+// How the router routes and accounts for a command. Derived from the definition of a data command.
+
+import RedisCommands
+
+struct CommandTraits: Sendable {
+    /// Who receives the responses.
+    enum Handler { case collector, scan, exchange, transaction, watch, nameLookup }
+
+    /// What a successful response contains.
+    enum Payload { case nothing, value, storedValue, updateAnswer }
+
+    /// What a read does with a key that is not a string.
+    enum TypeRule {
+        case accept, treatAsMissing
+        case reject
+        /// With advice on dropping the table.
+        case rejectTable
+    }
+
+    var operationClass = OperationClass.other
+    var handler = Handler.collector
+    /// Subject to quotas.
+    var usesRecords = false
+    /// Nil unless the command reads the records of keys.
+    var typeRules: (inlineHash: TypeRule, table: TypeRule)?
+    var target = DataCommand.Target.keys
+    var payload = Payload.nothing
+    /// Nil unless it is a get.
+    var projection: Projection?
+    /// Its responses count against the limits on buffered replies.
+    var returnsValues = false
+    /// Its reply needs more state than a slot has.
+    var needsCollection = false
+    var createsHash = false
+    /// A barrier on a table, but a single operation on an inline hash.
+    var scansHash = false
+    /// Takes any number of keys, which `MultiKeyExecutor` may send as one operation.
+    var isMultiKey = false
+    var isDelete = false
+
+    var readsManyKeys: Bool { isMultiKey && operationClass == .get }
+    /// Drops the tables that it names.
+    var deletesKeys: Bool { isDelete && target == .keys }
+}
+
+extension CommandTraits {
+    init(_ command: DataCommand) {
+        self.init(operationClass: .put, usesRecords: true, target: command.target)
+        let isOfKeys = target == .keys
+        payload = isOfKeys ? .updateAnswer : .nothing
+        createsHash = target == .fields && command.spec.mayCreate
+        switch command.operation {
+        case .get(let projection, _):
+            operationClass = .get
+            self.projection = projection
+            returnsValues = true
+            payload = isOfKeys || projection == .expiry ? .storedValue : .value
+            let rule: TypeRule =
+                switch projection {
+                case .string: .reject
+                case .stringOrMissing: .treatAsMissing
+                case .content, .metadata, .expiry: .accept
+                }
+            if isOfKeys { typeRules = (rule, rule) }
+        case .scan:
+            operationClass = .list
+            handler = .scan
+            scansHash = !isOfKeys
+        case .put(let ifAbsent, _):
+            guard ifAbsent, isOfKeys else { break }
+            handler = .exchange
+            typeRules = (.accept, .accept)
+        case .delete:
+            operationClass = .delete
+            isDelete = true
+        case .update(let kind, _):
+            if kind == .getAndDelete { operationClass = .delete }
+            returnsValues = kind != .modify
+            payload = .updateAnswer
+        case .copy:
+            handler = .exchange
+            typeRules = (.accept, .rejectTable)
+        }
+        isMultiKey = handler == .collector && command.spec.lastKeyPosition == -1
+        switch command.reply {
+        case .each, .parameterized: needsCollection = true
+        case .ok, .count, .one, nil: break
+        }
+    }
+}
