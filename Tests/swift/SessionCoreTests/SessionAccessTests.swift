@@ -77,10 +77,11 @@ import Testing
         #expect(silent.isClosed && !balancer.isClosed)
     }
 
-    @Test(arguments: [
-        String(repeating: "PING\r\n", count: 129), "*2\r\n$4\r\nECHO\r\n$20000\r\n",
-    ])
-    func inputBeforeLoginIsLimited(input: String) {
+    @Test(arguments: [false, true])
+    func inputBeforeLoginIsLimited(isOneCommand: Bool) {
+        let input =
+            isOneCommand
+            ? "*2\r\n$4\r\nECHO\r\n$20000\r\n" : String(repeating: "PING\r\n", count: 129)
         let client = host.connect { $0.send(raw: input) }
         #expect(host.exchange(client).last == "-NOAUTH")
         #expect(client.isClosed)

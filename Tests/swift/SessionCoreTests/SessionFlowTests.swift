@@ -81,8 +81,9 @@ import Testing
         #expect(large.isClosed && !small.isClosed)
     }
 
-    @Test(arguments: [("QUIT\r\n", "OK"), ("*1\r\n$x\r\n", "-ERR")])
-    func earlierCommandsAreAnsweredBeforeClosing(ending: String, reply: String) {
+    @Test(arguments: [false, true])
+    func earlierCommandsAreAnsweredBeforeClosing(isMalformed: Bool) {
+        let (ending, reply) = isMalformed ? ("*1\r\n$x\r\n", "-ERR") : ("QUIT\r\n", "OK")
         let client = host.connect { $0.send(raw: "INCR a\r\n\(ending)INCR a\r\n") }
         #expect(host.exchange(client) == ["1", reply])
         #expect(client.isClosed && host.store.writeCount == 1)
