@@ -37,6 +37,8 @@ public struct ClientMeter: Sendable {
     private var cells: [Cell] = []
     /// In `cells`, by client and shard. For look-up only.
     private var places: [UInt64: Int] = [:]
+    /// The last cell that was found, since consecutive requests often share it. May be from an earlier round.
+    private var recent = 0
 
     public init() {}
 
@@ -70,8 +72,14 @@ public struct ClientMeter: Sendable {
     }
 
     private mutating func place(_ client: UInt32, _ shard: ShardID) -> Int {
+        if recent < cells.count, cells[recent].client == client, cells[recent].shard == shard {
+            return recent
+        }
         let key = UInt64(client) << 32 | UInt64(shard.rawValue)
-        if let place = places[key] { return place }
+        if let place = places[key] {
+            recent = place
+            return place
+        }
         guard cells.count < Self.cellsMax || shard == .none else { return place(client, .none) }
         places[key] = cells.count
         cells.append(Cell(client: client, shard: shard))

@@ -28,12 +28,19 @@ extension ClusterMap {
     }
 
     /// Where the record of a name lives; nil while there is none of any name.
+    /// Inlined, so that the caller need not copy the map.
+    @inlinable @inline(__always)
     public func route(ofName name: UnsafeRawBufferPointer) -> Route? {
-        Self.namesTable.withUnsafeBytes { route(tableNamed: $0, key: name) }
+        activeTables.route(ofName: name)
     }
 }
 
 extension [ClusterMap.NamedTable] {
+    @usableFromInline
+    func route(ofName name: UnsafeRawBufferPointer) -> ClusterMap.Route? {
+        ClusterMap.namesTable.withUnsafeBytes { route(tableNamed: $0, key: name) }
+    }
+
     /// Where a key lives of the table that clients call so; nil when there is none.
     public func clientRoute(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?

@@ -32,7 +32,7 @@ public struct ReplyRing: Sendable {
         fileprivate var stashEnd: UInt32 = 0
     }
 
-    private var slots: [Slot] = []
+    @usableFromInline var slots: [Slot] = []
     /// Serial of the oldest slot; its place is the serial modulo the capacity, a power of two.
     public private(set) var head: UInt32 = 0
     public private(set) var count = 0
@@ -43,7 +43,7 @@ public struct ReplyRing: Sendable {
 
     public init() {}
 
-    public var isEmpty: Bool { count == 0 }
+    @inlinable public var isEmpty: Bool { count == 0 }
 
     /// A new youngest slot; returns its serial.
     public mutating func open(kind: UInt16, remaining: Int = 1, weight: Int = 0, now: Instant)
@@ -59,6 +59,7 @@ public struct ReplyRing: Sendable {
     }
 
     /// Precondition for all that take a serial: the slot is in the ring.
+    @inlinable
     public subscript(serial: UInt32) -> Slot {
         get { slots[place(serial)] }
         set { slots[place(serial)] = newValue }
@@ -92,6 +93,7 @@ public struct ReplyRing: Sendable {
     }
 
     /// Whether the slot is the oldest, so that its reply can go straight out.
+    @inlinable
     public func isHead(_ serial: UInt32) -> Bool { serial == head }
 
     /// Drops the oldest slot, whose reply is out.
@@ -128,8 +130,9 @@ public struct ReplyRing: Sendable {
         return Int(slot.stashStart)..<Int(slot.stashEnd)
     }
 
-    private func place(_ serial: UInt32) -> Int {
-        precondition(serial &- head < UInt32(max(count, 1)) || serial &- head == UInt32(count))
+    @inlinable
+    func place(_ serial: UInt32) -> Int {
+        precondition(Int(serial &- head) <= count)
         return Int(serial) & (slots.count - 1)
     }
 

@@ -36,15 +36,16 @@ public final class Router {
     private(set) var access: AccessPolicy
     @exclusivity(unchecked) public var quotas = QuotaLimiter()
 
-    public internal(set) var core: RequestRouter
-    private var effects = RouterEffects()
+    /// Only `flush` calls out during a mutation, and `RouterHost.send` does not call back.
+    @exclusivity(unchecked) public internal(set) var core: RequestRouter
+    @exclusivity(unchecked) private var effects = RouterEffects()
     public internal(set) var quorum: QuorumRouter
     var quorumEffects = QuorumEffects()
     var isDrawingNumber = false
     /// Identifies this run of the router in the numbers of its writes.
     private let name: UInt64
     /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
-    private(set) var unreachedSince: [GroupID: Instant] = [:]
+    @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
     /// Who waits to learn whether a table is gone, or for one to be created.
     private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations: [Bytes: [(DatabaseError?) -> Void]] = [:]
@@ -54,7 +55,7 @@ public final class Router {
     var generator: SeededRandom
     var growth = HashGrowth()
     /// Scratch space for encoding an update.
-    var updates = ByteWriter()
+    @exclusivity(unchecked) var updates = ByteWriter()
 
     @exclusivity(unchecked) public internal(set) var statistics = RouterStatistics()
     @exclusivity(unchecked) public var meter = ClientMeter()

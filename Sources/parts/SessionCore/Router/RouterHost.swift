@@ -22,7 +22,7 @@ public protocol RouterHost: AnyObject {
 
     // MARK: Nodes
 
-    /// `requests` is the body of a frame, and valid only during the call.
+    /// `requests` is the body of a frame, and valid only during the call. Must not access the router.
     func send(_ requests: UnsafeRawBufferPointer, to node: NodeID)
     func send(_ inquiry: WriteInquiry, to node: NodeID)
     func send(_ requests: [QuorumRequest], to node: NodeID)
