@@ -78,6 +78,14 @@ final class TestHost: RouterHost {
 
     // MARK: Driving
 
+    /// Gives a name to an empty table that the router has not heard of. The controller's next response reveals the
+    /// table, unless it has been dropped again.
+    func claim(_ name: String, isDropped: Bool = false) {
+        if !isDropped { tables.append(name) }
+        let namesShard = ShardID(5)
+        store.claim(name, in: namesShard, for: TableID(isDropped ? 1_000 : UInt32(tables.count)))
+    }
+
     func connect(_ configure: (TestClient) -> Void = { _ in }) -> TestClient {
         let client = TestClient()
         configure(client)
@@ -187,6 +195,8 @@ final class TestHost: RouterHost {
                 !tables.contains(name)
             {
                 tables.append(name)
+            }
+            if controllerError == nil, router.core.map.revision != Revision(UInt64(tables.count)) {
                 publishMap()
             }
             completion(controllerError)

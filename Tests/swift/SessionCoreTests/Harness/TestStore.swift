@@ -1,4 +1,4 @@
-// Stands in for the nodes: applies point operations and transactions to a dictionary.
+// Stands in for the nodes: applies operations and transactions to a dictionary.
 
 import KVBase
 import ShardCore
@@ -72,7 +72,12 @@ struct TestStore {
         case .transact, .lookMany:
             var reader = ByteReader(operation.value)
             return execute(try Transaction(from: &reader), at: time)
-        case .list, .update: throw DatabaseError(.malformed, "TestStore lacks \(operation.code)")
+        case .list:
+            var reader = ByteReader(operation.value)
+            page(
+                try ListRequest(from: &reader), hasValues: !operation.flags.contains(.withoutValue)
+            ).encode(into: &payload)
+        case .update: throw DatabaseError(.malformed, "TestStore lacks \(operation.code)")
         }
         result.payload = payload.take()
         return result
@@ -94,6 +99,31 @@ struct TestStore {
             }
         }
         return Result(payload: payload.take())
+    }
+
+    /// Pages have at most two records, so that small tables need several requests.
+    private func page(_ request: ListRequest, hasValues: Bool) -> ListPage {
+        var found: [ListedRecord] = []
+        for (key, record) in records where request.parts.contains(where: { $0.shard == key.shard })
+        {
+            if key.bytes.lexicographicallyPrecedes(request.from) { continue }
+            if request.isFromExclusive, key.bytes == request.from { continue }
+            if let to = request.to, !key.bytes.lexicographicallyPrecedes(to) { continue }
+            found.append(
+                ListedRecord(
+                    key: key.bytes, value: hasValues ? record.value.content : [],
+                    sequencer: record.sequencer))
+        }
+        found.sort { $0.key.lexicographicallyPrecedes($1.key) }
+        let page = Array(found.prefix(min(2, Int(request.limit))))
+        return ListPage(
+            count: UInt32(page.count), hasMore: page.count < found.count,
+            lastKey: page.last?.key ?? [], records: request.isCountOnly ? [] : page)
+    }
+
+    mutating func claim(_ name: String, in shard: ShardID, for table: TableID) {
+        guard case .put(let claim) = ValueOutcome.claimed(by: table).effect else { return }
+        _ = write(claim, to: Key(shard: shard, bytes: Bytes(name.utf8)))
     }
 
     private mutating func write(_ value: NewValue?, to key: Key) -> Sequencer {

@@ -1,0 +1,48 @@
+// Commands that read a range of records from several shards.
+
+import KVBase
+import Testing
+
+@testable import SessionCore
+
+@Suite struct ScanExecutionTests {
+    private let host = TestHost()
+
+    @Test(arguments: ["t", "inline:1"])
+    func scansSeeEarlierWritesButNotLaterOnes(name: String) {
+        let replies = host.exchange(
+            host.connect(), "HSET \(name) a 1 b 2 c 3 z 4", "HGETALL \(name)", "HDEL \(name) b",
+            "HKEYS \(name)", "HVALS \(name)", "HLEN \(name)", "HSCAN \(name) 0 MATCH z",
+            "HDEL \(name) a c", "HRANDFIELD \(name) -2 WITHVALUES")
+        #expect(
+            replies == [
+                "4", "[a 1 b 2 c 3 z 4]", "1", "[a c z]", "[1 3 4]", "3", "[0 [z 4]]", "2",
+                "[z 4 z 4]",
+            ])
+    }
+
+    @Test func aFailedScanDoesNotAffectTheNext() {
+        let client = host.connect()
+        #expect(host.exchange(client, "HSET t a 1 z 2") == ["2"])
+        host.nodeErrors = [.invalidRequest]
+        #expect(host.exchange(client, "HLEN t", "HKEYS t") == ["-ERR", "[a z]"])
+    }
+
+    @Test(arguments: [false, true])
+    func aLargeReplyIsWrittenInParts(closesEarly: Bool) {
+        let (client, value) = (host.connect(), String(repeating: "v", count: 300 << 10))
+        for key in ["a", "b", "z"] {
+            #expect(host.exchange(client, "HSET t \(key) \(value)") == ["1"])
+        }
+        #expect(host.exchange(client, "HVALS t", "HDEL t a").isEmpty)
+        #expect(client.writtenBytes > value.utf8.count)
+        if closesEarly {
+            client.close()
+            host.run()
+        }
+        host.wait(.milliseconds(50))
+        let sizes = client.takeReplies().map(\.utf8.count)
+        #expect(sizes == (closesEarly ? [] : [3 * value.utf8.count + 4, 1]))
+        #expect(host.exchange(host.connect(), "HLEN t") == [closesEarly ? "3" : "2"])
+    }
+}
