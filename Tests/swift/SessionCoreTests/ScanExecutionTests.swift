@@ -21,6 +21,13 @@ import Testing
             ])
     }
 
+    @Test func keysAreSearchedAndCounted() {
+        let replies = host.exchange(
+            host.connect(), "RANDOMKEY", "MSET a 1 ab 2 b 3", "KEYS *b", "DBSIZE", "SCAN 0 MATCH a*"
+        )
+        #expect(replies == ["nil", "OK", "[ab b]", "3", "[0 [a ab]]"])
+    }
+
     @Test func aFailedScanDoesNotAffectTheNext() {
         let client = host.connect()
         #expect(host.exchange(client, "HSET t a 1 z 2") == ["2"])

@@ -115,7 +115,8 @@ struct TestStore {
                     sequencer: record.sequencer))
         }
         found.sort { $0.key.lexicographicallyPrecedes($1.key) }
-        let page = Array(found.prefix(min(2, Int(request.limit))))
+        // A routed count may exceed the limit.
+        let page = request.isRoutedCount ? found : Array(found.prefix(min(2, Int(request.limit))))
         return ListPage(
             count: UInt32(page.count), hasMore: page.count < found.count,
             lastKey: page.last?.key ?? [], records: request.isCountOnly ? [] : page)
