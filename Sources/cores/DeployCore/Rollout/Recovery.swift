@@ -62,7 +62,7 @@ struct Recovery {
                 lack(of: target.name, in: group, seen.positions, now: now, delay: &delay)
                     .map { "group \(group.id): \($0)" }
             }
-            return lacks.first.map { lacks.count > 1 ? "\($0); \(lacks.count - 1) more" : $0 }
+            return lacks.first.map { lacks.count > 1 ? "\($0) (1 of \(lacks.count) groups)" : $0 }
         }
     }
 
@@ -86,7 +86,7 @@ struct Recovery {
         var goal = goals[group.id] ?? (head.commit, now)
         if applied >= goal.commit, now - goal.setAt > Self.roundMax { goal = (head.commit, now) }
         goals[group.id] = goal
-        guard applied >= goal.commit else { return "\(goal.commit - applied) entries behind" }
+        guard applied >= goal.commit else { return "behind by \(goal.commit - applied)" }
         caughtUp.insert(group.id)
         return nil
     }
