@@ -142,32 +142,30 @@ def test_killed_upgrade_continues(lab):
 
 
 @pytest.mark.extended
-def test_broken_packages_stop_at_the_first_host(lab, packages):
+@pytest.mark.parametrize("cause", ["start", "install"])
+def test_broken_package_stops_at_the_first_host(lab, packages, cause):
     lab.apply()
-
-    def stops(cause, code):
-        before = processes(lab)
-        result = cluster(lab, "upgrade", "--packages", "bad", *WATCH, code=code)
-        assert (result["outcome"], result["stop"]["cause"]) == ("stopped", cause)
-        assert {host for host, _ in restarted(lab, before)} <= {result["stop"]["host"]}
-        lab.kvctl(*result["rollback"].split()[1:], "--yes")
-        assert_runs(lab, OLD)
-
-    with Load(lab) as load:
-        with repackaged(lab, packages, "kvnode") as root:
+    with repackaged(lab, packages, "kvnode") as root:
+        if cause == "start":
             extend_unit(root, "kvnode@.service", "Environment=KVNODE_DATA=/nonexistent")
-        stops("start", 1)
-        with repackaged(lab, packages, "kvnode") as root:
-            # Leaves dpkg's journal and a half-installed package, as a power failure would.
+        else:
+            # Kills dpkg, which leaves its journal and a half-installed package, as a power failure would.
             (root / "DEBIAN/preinst").write_text("#!/bin/sh\nkill -9 $PPID\n")
             (root / "DEBIAN/preinst").chmod(0o755)
-        stops("install", 1)
-        with repackaged(lab, packages, "kvnode") as root:
-            control = root / "DEBIAN/control"
-            control.write_text(control.read_text().replace("Depends: ", "Depends: libmissing1, "))
-        lab.kvctl("cluster", "upgrade", "--yes", "--packages", "bad", code=7)
-        assert cluster(lab, "rollback")["outcome"] == "unchanged"
+    before = processes(lab)
+    with Load(lab, table=cause) as load:
+        result = cluster(lab, "upgrade", "--packages", "bad", *UNWATCHED, code=1)
+        assert (result["outcome"], result["stop"]["cause"]) == ("stopped", cause)
+        lab.kvctl(*result["rollback"].split()[1:], "--yes")
     load.check()
+    assert_runs(lab, OLD)
+    assert {host for host, _ in restarted(lab, before)} == {result["stop"]["host"]}
+
+    with repackaged(lab, packages, "kvnode") as root:
+        control = root / "DEBIAN/control"
+        control.write_text(control.read_text().replace("Depends: ", "Depends: libmissing1, "))
+    lab.kvctl("cluster", "upgrade", "--yes", "--packages", "bad", code=7)
+    assert cluster(lab, "rollback")["outcome"] == "unchanged"
 
 
 @pytest.mark.extended
