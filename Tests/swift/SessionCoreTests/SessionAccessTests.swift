@@ -24,6 +24,17 @@ import Testing
             SecurityState(number: 1, mode: mode, users: [user]), formerAuthorities: [])
     }
 
+    @Test func aPendingPlainTextLoginFailsOnceTLSIsRequired() {
+        setUser(password: "one")
+        let client = host.connect()
+        host.isHolding = true
+        #expect(host.exchange(client, "AUTH app one", "INCR app:a").isEmpty)
+        setUser(password: "one", .require)
+        host.isHolding = false
+        host.run()
+        #expect(client.takeReplies() == ["-NOAUTH", "-NOAUTH"])
+    }
+
     @Test func aPipelineWaitsForEachPasswordCheck() {
         let replies = host.exchange(
             host.connect(), "INCR a", "AUTH wrong", "INCR a", "AUTH secret", "INCR a", "RESET",

@@ -155,6 +155,11 @@ extension ClientSession {
         }
         let destination = Destination(client, slot, 0)
         func end(_ session: ClientSession, match: Bytes?) {
+            // TLS may have become mandatory during the check.
+            guard !session.authentication.isBarred else {
+                session.router.statistics.count(.plainText)
+                return session.finish(slot) { $0.error("NOAUTH", Self.needsTLS) }
+            }
             // The user may have been switched off meanwhile, or have another password.
             guard let match, case .password(secret, let account) = session.router.access.claim(name)
             else {
