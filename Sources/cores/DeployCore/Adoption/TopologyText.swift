@@ -11,7 +11,8 @@ public enum TopologyText {
         # A directory of .deb files, relative to this file. For the hosts' apt sources: `version: \(Product.version)`.
         packages: ./debs
 
-        # Each host runs a node and a router. Other keys: ssh, roles, disks, spare, settings.
+        # Each host runs a node and a router. Other keys: roles, disks, spare, settings.
+        # To connect as another user, or through an SSH alias, add `ssh: admin@192.0.2.1`.
         hosts:
           - {name: db1, address: 192.0.2.1, zone: a}
           - {name: db2, address: 192.0.2.2, zone: b}
