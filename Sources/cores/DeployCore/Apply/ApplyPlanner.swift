@@ -294,7 +294,7 @@ public struct ApplyPlanner {
         var leaving = situation.leavingControllers.filter(\.isReachable).map(\.name)[...]
         let new = situation.newControllers
         var count = situation.daemons(.controller).count - new.count + leaving.count
-        // One at a time: a controller that an unenrolled peer refuses takes its own certificate for revoked.
+        // One at a time, so that none dials a peer that has no certificate yet.
         for placed in new {
             enrollAndStart([placed])
             if count >= Self.controllersMax, let name = leaving.popFirst() {

@@ -26,7 +26,7 @@ struct ApplyReport {
         steps += plan.steps.compactMap(\.description)
         fields["refusals"] = .array(plan.refusals.map(Self.json))
         fields["notes"] = .array(plan.notes.map(Self.json))
-        for line in plan.refusals.flatMap({ lines($0, palette.bad("refused")) }) {
+        for line in lines(plan.refusals, palette.bad("refused")) {
             Terminal.say(line)
         }
         guard plan.refusals.isEmpty else { return }
@@ -50,7 +50,7 @@ struct ApplyReport {
             write(["    " + row.text] + row.details.map { "      " + paint($0) })
         }
         if plan.isPartial { write(["no controller is active; the rest is planned once one is"]) }
-        write(plan.notes.flatMap { lines($0, palette.warning("note")) })
+        write(lines(plan.notes, palette.warning("note")))
     }
 
     mutating func show(_ checks: CheckReport) {
@@ -121,9 +121,15 @@ struct ApplyReport {
         for line in lines { if wantsJSON { Terminal.say(line) } else { Terminal.data(line) } }
     }
 
-    private func lines(_ remark: ApplyRemark, _ label: String) -> [String] {
-        ["\(label): " + (remark.host.map { "\($0): " } ?? "") + remark.text]
-            + remark.details.map { "  " + paint($0) }
+    /// A remark that several hosts share is printed once.
+    private func lines(_ remarks: [ApplyRemark], _ label: String) -> [String] {
+        remarks.flatMap { remark -> [String] in
+            let same = remarks.filter { ($0.text, $0.details) == (remark.text, remark.details) }
+            guard same.first == remark else { return [] }
+            let hosts = same.map { $0.host ?? "cluster" }.joined(separator: ", ")
+            return ["\(label) [\(remark.code.rawValue)] \(hosts): \(remark.text)"]
+                + remark.details.map { "  " + paint($0) }
+        }
     }
 
     private func paint(_ line: String) -> String {
