@@ -72,7 +72,9 @@ settings: {json.dumps(settings)}
     def setting(self, daemon, name):
         """The value that a running daemon uses."""
         page = json.loads(self.kvctl("debug", "page", daemon, "/debug/settings").stdout)
-        return next(setting["value"] for setting in page["settings"] if setting["name"] == name)
+        (setting,) = (setting for setting in page["settings"] if setting["name"] == name)
+        assert not setting["needs_restart"], setting
+        return setting["value"]
 
     def http(self, host, port, path, tls=False):
         """Returns the status and the body."""
