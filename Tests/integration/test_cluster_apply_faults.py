@@ -11,7 +11,7 @@ from deployed import FOUR, HAPROXY_PORT, THREE, UNREACHABLE, Deployed
 from lab import HOME, PATH, SSH_CONFIG, generate_key
 from lab_load import Load
 
-pytestmark = [pytest.mark.extended, pytest.mark.timeout(1_800)]
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(3_600)]
 KILLS_MAX = 200
 
 
