@@ -4,7 +4,7 @@ import json
 
 import pytest
 from conftest import wait_for
-from lab import Lab
+from lab import PASSWORD, Lab
 from lab_load import Load
 
 pytestmark = pytest.mark.extended
@@ -134,3 +134,18 @@ def test_invalid_settings_replace_no_file_and_a_stopped_cluster_starts(tmp_path,
         assert lab.json("config", "get", "merge.bytes")["isDefault"]
         lab.operator.sh("kvctl backup key > backup.key")
         assert refusals(lab) == {"backupKey"}
+
+
+def test_a_plan_is_confirmed_at_a_terminal(tmp_path, packages):
+    with Lab(tmp_path / "lab", 1, packages) as lab:
+        lab.write_topology(["db1"], "settings: {controller: {replicas.default: 1}}\n", controllers=["db1"])
+        lab.kvctl("cluster", "apply", code=7)
+        assert not lab["db1"].daemons()
+        result = lab.operator.run("bash", "-c", f"""
+            touch screen
+            answer() {{ timeout 120 sh -c "until grep -q '$1' screen; do sleep 0.2; done"; echo "$2"; }}
+            {{ answer 'to continue' yes; answer 'password of' {PASSWORD}; answer again: {PASSWORD}; }} |
+                script -qefc 'kvctl cluster apply' screen""", timeout=400)
+        assert result.returncode == 0, result.stdout
+        assert PASSWORD not in result.stdout
+        lab.kvctl("wait")
