@@ -54,8 +54,11 @@ struct PlaygroundDirectory {
         }
         defer { free(program) }
         let programPath = String(cString: program)
-        binaries = String(
+        let own = String(
             programPath[..<(programPath.lastIndex(of: "/") ?? programPath.startIndex)])
+        // The packages install kvctl in bin, and the daemons in sbin.
+        let candidates = own.hasSuffix("/bin") ? [own, "\(own.dropLast(3))sbin"] : [own]
+        binaries = candidates.first { access($0 + "/kvnode", X_OK) == 0 } ?? own
     }
 
     var exists: Bool { access(path, F_OK) == 0 }
