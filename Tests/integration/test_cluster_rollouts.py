@@ -164,7 +164,7 @@ def test_broken_package_stops_at_the_first_host(lab, packages, cause):
     with repackaged(lab, packages, "kvnode") as root:
         control = root / "DEBIAN/control"
         control.write_text(control.read_text().replace("Depends: ", "Depends: libmissing1, "))
-    lab.kvctl("cluster", "upgrade", "--yes", "--packages", "bad", code=7)
+    assert "libmissing1" in lab.kvctl("cluster", "upgrade", "--yes", "--packages", "bad", code=7).stderr
     assert cluster(lab, "rollback")["outcome"] == "unchanged"
 
 

@@ -10,6 +10,7 @@ public struct PackageStore {
 
     /// Defines `apt_install ARGUMENT...`. It waits for dpkg's lock, completes an interrupted dpkg run, and
     /// refreshes the package lists only if the first attempt fails. needrestart must not restart daemons.
+    /// The second attempt is less quiet, so that apt names missing dependencies.
     private static let apt: Script = #"""
         export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 APT_LISTCHANGES_FRONTEND=none
         apt() { apt-get -qq -o DPkg::Lock::Timeout=300 -o APT::Sandbox::User=root -o Dpkg::Use-Pty=0 "$@" >&2; }
@@ -26,7 +27,7 @@ public struct PackageStore {
             apt install --yes --fix-broken --no-remove --no-install-recommends \
                 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
         }
-        apt_install() { attempt "$@" || { apt update || true; attempt "$@"; }; }
+        apt_install() { attempt "$@" || { apt update || true; attempt -q=1 "$@"; }; }
         """#
 
     private let session: HostSession
