@@ -3,10 +3,10 @@
 import KVBase
 
 enum SystemChecks {
-    private static let supported = ["debian 12", "debian 13", "ubuntu 24.04"]
+    private static let supported = ["debian 12", "debian 13"]
     /// The first version that looks up credentials in /etc/credstore.
     private static let systemdVersionMin = 251
-    private static let reinstall = "use Debian 12, Debian 13 or Ubuntu 24.04"
+    private static let reinstall = "use Debian 12 or 13"
 
     static func findings(_ topology: Topology, _ seen: CheckObservations) -> [CheckFinding] {
         var findings: [CheckFinding] = []
@@ -71,7 +71,7 @@ enum SystemChecks {
         if !supported.contains(name) {
             findings.append(
                 CheckFinding(
-                    .warning, .distribution, host: host, "\(name) is not a supported distribution",
+                    .warning, .distribution, host: host, "\(name) is not a tested distribution",
                     remedy: reinstall + ", or packages built on this distribution"))
         }
         if (system.systemdVersion ?? 0) < systemdVersionMin {
