@@ -119,7 +119,7 @@ def test_upgrade_and_rollback_behind_haproxy(lab, packages):
         assert cluster(lab, "rollback")["outcome"] == "completed"
     load.check()
     assert_runs(lab, OLD)
-    assert lab.json("config", "get", "upgrade.hold")["settings"][0]["isDefault"]
+    assert lab.json("config", "get", "upgrade.hold")["isDefault"]
     assert lab["db1"].read("/etc/rangekeeper/router.ini") == settings
     assert cluster(lab, "rollback")["outcome"] == "unchanged"
 
