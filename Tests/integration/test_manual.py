@@ -20,7 +20,7 @@ PAGES = [README, CONTRIBUTING, *(page for folder in INSTALLED for page in sorted
 #: The others are about the code.
 FOR_USERS = [page for page in PAGES if page.parent.name != "internals"]
 #: Names with a dot that are files, units or credentials.
-FILES = re.compile(r"kv|.*\.(conf|d|ini|json|lock|pem|slice|swift|target|yml)$")
+FILES = re.compile(r"kv|.*\.(cfg|conf|d|ini|json|lock|pem|service|slice|swift|target|yaml|yml)$")
 #: By the beginning of their row in docs/limits.md or docs/internals/size-limits.md.
 LIMITS = {
     "key; value": "keyBytesMax", "table name": "tableNameBytesMax", "fields or keys per command": "commandFieldsMax",
