@@ -150,9 +150,7 @@ package.targets += libraries(
         "Threads": ["KVBase"],
         "Checksum": ["KVBase", "CISAL"],
         "Cryptography": ["KVBase", "SecurityCore", "COpenSSL"],
-        "Compression": ["KVBase", "CZstd"],
-        "Deflate": ["KVBase", "Compression", "CZlib"],
-        "FileOwnership": ["KVBase"],
+        "Compression": ["KVBase", "CZstd", "CZlib"],
         "RecordFiles": ["KVBase"],
         "StorageAPI": ["KVBase", "Checksum"],
         "ReplicatedLog": ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"],
@@ -176,15 +174,13 @@ package.targets += libraries(
         ],
         "HTTPClient": ["KVBase", "Threads", "CCurl"],
         "EtcdMetadata": ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"],
-        "XMLReader": ["KVBase", "CExpat"],
-        "JSONReader": ["KVBase", "CJansson"],
         "TopologyFile": [
             "KVBase", "SettingsCore", "DeployCore", "ControllerCore", "ObjectStore", "CYAML",
         ],
         "ChildProcess": ["KVBase", "CGlibcExtras"],
         "ObjectStore": [
-            "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "XMLReader",
-            "JSONReader", "ChildProcess",
+            "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "CExpat",
+            "CJansson", "ChildProcess",
         ],
         "MetadataBackup": [
             "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
@@ -208,7 +204,7 @@ package.targets += libraries(
         "Configuration": ["KVBase", "SettingsCore"],
         "Daemon": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
-            "Trust", "Deflate", "TelemetryCore", "RPC", "WireProtocol", "FileOwnership",
+            "Trust", "Compression", "TelemetryCore", "RPC", "WireProtocol",
             "EventLoop", "Metrics", "AdminHTTP", "SystemdSupport", "Configuration",
         ],
         "RPC": ["KVBase", "SecurityCore", "Cryptography", "EventLoop", "WireProtocol"],
@@ -260,11 +256,12 @@ package.targets += programs([
         "ControllerCore", "FleetCore", "MetadataCore", "WireProtocol", "RESP", "MetadataStore",
         "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
         "OperatorClient",
-        "SecurityCore", "SecurityFiles", "Compression", "Deflate", "RecordFiles", "AdminAPI",
-        "BackupCore", "HealthCore", "FileOwnership", "DeployCore", "TopologyFile", "Deployment",
+        "SecurityCore", "SecurityFiles", "Compression", "RecordFiles", "AdminAPI",
+        "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile", "Deployment",
     ],
     "kvbench": [
-        "KVBase", "BuildInfo", "Threads", "Cryptography", "Deflate", "RESP", "EventLoop", "Metrics",
+        "KVBase", "BuildInfo", "Threads", "Cryptography", "Compression", "RESP", "EventLoop",
+        "Metrics",
     ],
     "kvsim": [
         "KVBase", "ReplicationCore", "ShardCore", "ControllerCore", "FleetCore", "MetadataCore",
@@ -287,6 +284,7 @@ package.targets += libraries(
         ],
         "Scoreboard": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore", "FleetCore"],
         "TestKit": ["KVBase"],
+        "StorageKit": ["KVBase", "StorageAPI"],
     ])
 
 package.targets += tests(
@@ -323,12 +321,12 @@ package.targets += tests([
     "ReplicatedLogTests": ["KVBase", "Checksum", "ReplicationCore", "ReplicatedLog", "TestKit"],
     "StorageTests": [
         "KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "LSMEngine", "BTreeEngine",
-        "TestKit",
+        "TestKit", "StorageKit",
     ],
     "WireProtocolTests": ["KVBase", "ReplicationCore", "ShardCore", "WireProtocol"],
     "RESPTests": ["KVBase", "RESP"],
     "RedisCommandsTests": ["KVBase", "ShardCore", "ValueCore", "RESP", "RedisCommands"],
-    "CompressionTests": ["KVBase", "Compression", "Deflate"],
+    "CompressionTests": ["KVBase", "Compression"],
     "RecordFilesTests": ["KVBase", "RecordFiles", "TestKit"],
     "MetadataStoreTests": [
         "KVBase", "Checksum", "ReplicationCore", "MetadataCore", "ReplicatedLog", "MetadataStore",
@@ -348,7 +346,7 @@ package.targets += tests([
         "BackupCore", "NodeCore",
         "StorageAPI", "LSMEngine", "ObjectStore", "DataBackup", "WireProtocol", "EventLoop",
         "Metrics",
-        "SystemdSupport", "NodeRuntime", "TestKit",
+        "SystemdSupport", "NodeRuntime", "TestKit", "StorageKit",
     ],
     "SessionCoreTests": [
         "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",

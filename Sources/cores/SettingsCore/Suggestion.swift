@@ -1,11 +1,23 @@
 // "Did you mean": the nearest known word to a mistyped one.
 
 public enum Suggestion {
-    /// `; did you mean "x"?` for the nearest of `known`, empty when none is near.
+    /// `; did you mean "x"?` for the nearest setting or key of `known`, empty when none is near.
     public static func phrase(for word: String, among known: [String]) -> String {
-        let nearest = known.map { ($0, distance(word, $0)) }.min { $0.1 < $1.1 }
-        guard let nearest, nearest.1 <= max(1, min(3, nearest.0.count / 2)) else { return "" }
-        return "; did you mean \"\(nearest.0)\"?"
+        guard let (name, edits) = nearest(to: word, among: known),
+            edits <= max(1, min(3, name.count / 2))
+        else { return "" }
+        return "; did you mean \"\(name)\"?"
+    }
+
+    /// `; did you mean x?` for a command line. Stricter, since commands are short and often similar.
+    public static func text(for word: String, in known: [String]) -> String {
+        guard let (name, edits) = nearest(to: word, among: known), edits <= max(1, word.count / 3)
+        else { return "" }
+        return "; did you mean \(name)?"
+    }
+
+    private static func nearest(to word: String, among known: [String]) -> (String, edits: Int)? {
+        known.map { ($0, edits: distance(word, $0)) }.min { $0.edits < $1.edits }
     }
 
     /// Levenshtein's distance with swaps of neighbours (optimal string alignment).

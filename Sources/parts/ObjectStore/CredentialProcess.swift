@@ -3,7 +3,6 @@
 import ChildProcess
 import Glibc
 import HTTPClient
-import JSONReader
 import KVBase
 import Threads
 

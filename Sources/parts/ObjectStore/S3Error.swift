@@ -3,7 +3,6 @@
 
 import HTTPClient
 import KVBase
-import XMLReader
 
 struct S3Error: Error {
     enum Remedy {

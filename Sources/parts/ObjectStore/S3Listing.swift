@@ -1,7 +1,6 @@
 // One page of a ListObjectsV2 response.
 
 import KVBase
-import XMLReader
 
 struct S3Listing {
     struct Entry {

@@ -1,6 +1,6 @@
 // What it costs to count: `kvbench observe`.
 
-import Deflate
+import Compression
 import EventLoop
 import Glibc
 import KVBase

@@ -1,5 +1,7 @@
 // What to suggest for a command that does not exist.
 
+import SettingsCore
+
 enum CommandHints {
     /// Terms that operators know from other systems, and the commands that do the job here.
     private static let hints: [(terms: [String], text: String)] = [

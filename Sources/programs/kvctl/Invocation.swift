@@ -1,6 +1,7 @@
 // Parses and validates the arguments and flags of a command.
 
 import Glibc
+import SettingsCore
 
 /// The words a command was called with.
 struct Invocation {

@@ -8,6 +8,7 @@ import KVBase
 import OperatorClient
 import SecurityCore
 import SecurityFiles
+import SettingsCore
 
 extension Command {
     static let loginCommands: [Command] = [

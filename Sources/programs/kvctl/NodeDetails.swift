@@ -2,6 +2,7 @@
 
 import AdminAPI
 import OperatorClient
+import SettingsCore
 
 struct NodeDetails {
     let node: APIReply<NodeView>

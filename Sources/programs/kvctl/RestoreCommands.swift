@@ -6,7 +6,6 @@ import BuildInfo
 import ControllerCore
 import Cryptography
 import EtcdMetadata
-import FileOwnership
 import FoundationEssentials
 import Glibc
 import KVBase

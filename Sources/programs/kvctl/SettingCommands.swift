@@ -2,6 +2,7 @@
 
 import ControllerCore
 import OperatorClient
+import SettingsCore
 
 extension Command {
     static let settingCommands: [Command] = [

@@ -2,8 +2,8 @@
 
 import AdminHTTP
 import BuildInfo
+import Compression
 import Configuration
-import Deflate
 import EventLoop
 import KVBase
 import Metrics

@@ -1,8 +1,8 @@
 // The ownership checks of the directories that a daemon writes to.
 
 import Configuration
-import FileOwnership
 import Glibc
+import SecurityFiles
 
 struct StateDirectories {
     private let directories: [DirectoryOwnership]

@@ -10,6 +10,8 @@ struct Layers {
 
     /// Beside the layers: the worlds of simulators, which see cores and below only.
     static let worlds = ["SimulationKit", "ControllerKit", "Scoreboard"]
+    /// Test support that runs production shells and parts. Each may import the product, the worlds and those before it.
+    static let harnesses = ["StorageKit", "SimulatedHosts", "ClientModel", "ClusterSimulator"]
     /// What tests of several targets need: it sees the base and the toolchain's own modules.
     static let testKit = "TestKit"
 
@@ -34,7 +36,11 @@ struct Layers {
     /// no such module.
     func allow(_ target: String, toUse module: String) -> Bool? {
         let isTest = target.hasSuffix("Tests")
-        if Self.worlds.contains(module) { return target == "kvsim" || isTest }
+        let harness = Self.harnesses.firstIndex(of: target)
+        if Self.worlds.contains(module) { return target == "kvsim" || isTest || harness != nil }
+        if let index = Self.harnesses.firstIndex(of: module) {
+            return harness.map { index < $0 } ?? (target == "kvsim" || isTest)
+        }
         if module == Self.testKit { return isTest }
         guard let moduleHeight = height(of: module) else { return nil }
         if Self.worlds.contains(target) { return isPure(module) }
@@ -42,7 +48,7 @@ struct Layers {
             return isPure(module) || Self.codecs.contains(module)
         }
         if target == Self.testKit { return folders[module] == Self.order[0] }
-        guard let height = height(of: target) else { return isTest }
+        guard let height = height(of: target) else { return isTest || harness != nil }
         return moduleHeight <= height
     }
 }
@@ -54,10 +60,10 @@ enum Rules {
         "CRocksDB": "LSMEngine", "CRocksDBExtras": "LSMEngine", "CLMDB": "BTreeEngine",
         "CUV": "EventLoop",
         "CSystemd": "SystemdSupport", "CMicroHTTPD": "AdminHTTP", "CISAL": "Checksum",
-        "COpenSSL": "Cryptography", "CZlib": "Deflate",
+        "COpenSSL": "Cryptography", "CZlib": "Compression",
         "CRevision": "BuildInfo", "CConsole": "ControllerRuntime", "CZstd": "Compression",
         "CCurl": "HTTPClient", "CPrefetch": "StorageOverlay",
-        "CExpat": "XMLReader", "CYAML": "TopologyFile", "CJansson": "JSONReader",
+        "CExpat": "ObjectStore", "CYAML": "TopologyFile", "CJansson": "ObjectStore",
         "CGlibcExtras": "ChildProcess",
     ]
 

@@ -1,5 +1,4 @@
 import Compression
-import Deflate
 import KVBase
 import Testing
 

@@ -2,6 +2,7 @@
 
 import KVBase
 import StorageAPI
+import StorageKit
 import Synchronization
 
 final class FullEngine: StorageEngine {

@@ -4,6 +4,7 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
+import StorageKit
 import TestKit
 import Testing
 

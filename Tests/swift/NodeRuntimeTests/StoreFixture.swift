@@ -3,6 +3,7 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
+import StorageKit
 import ValueCore
 
 @testable import NodeRuntime

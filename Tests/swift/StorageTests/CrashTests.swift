@@ -3,6 +3,7 @@
 import Foundation
 import KVBase
 import StorageAPI
+import StorageKit
 import TestKit
 import Testing
 

@@ -5,6 +5,7 @@ import Foundation
 import KVBase
 import LSMEngine
 import StorageAPI
+import StorageKit
 import TestKit
 import Testing
 

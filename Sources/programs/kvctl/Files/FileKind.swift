@@ -1,7 +1,6 @@
 // What the name of a file says of it.
 
 import Compression
-import Deflate
 import RecordFiles
 
 struct FileKind {

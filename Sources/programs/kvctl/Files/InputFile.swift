@@ -1,7 +1,6 @@
 // A file that somebody brings, or standard input: read in pieces, and unpacked where it is compressed.
 
 import Compression
-import Deflate
 import Glibc
 import KVBase
 

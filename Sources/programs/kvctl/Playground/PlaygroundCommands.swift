@@ -4,9 +4,9 @@ import FoundationEssentials
 import KVBase
 import ObjectStore
 import OperatorClient
+import SettingsCore
 
 extension Command {
-    private static let directoryFlag = "the playground's directory"
 
     static let playgroundCommands: [Command] = [
         Command(

@@ -1,9 +1,9 @@
 // The files of a playground: what it consists of, what runs, and what is its to remove.
 
-import FileOwnership
 import FoundationEssentials
 import Glibc
 import OperatorClient
+import SecurityFiles
 
 /// What kvctl remembers of a playground: its plan and the processes it started.
 struct PlaygroundState: Codable {

@@ -4,11 +4,11 @@ import CJansson
 import KVBase
 
 /// The top-level fields of a document. An array has none.
-public final class JSONFields {
+final class JSONFields {
     private let root: UnsafeMutablePointer<json_t>
 
     /// Nil unless it is a valid object or array.
-    public init?(_ document: Bytes) {
+    init?(_ document: Bytes) {
         guard
             let root = json_loadb(
                 document.map { CChar(truncatingIfNeeded: $0) }, document.count, 0, nil)
@@ -19,13 +19,13 @@ public final class JSONFields {
     deinit { json_delete(root) }
 
     /// False if the field is absent or null.
-    public func has(_ key: String) -> Bool { field(key) { $0.pointee.type != JSON_NULL } ?? false }
+    func has(_ key: String) -> Bool { field(key) { $0.pointee.type != JSON_NULL } ?? false }
 
-    public func string(_ key: String) -> String? {
+    func string(_ key: String) -> String? {
         field(key) { json_string_value($0).map { String(cString: $0) } }
     }
 
-    public func integer(_ key: String) -> Int? {
+    func integer(_ key: String) -> Int? {
         field(key) { $0.pointee.type == JSON_INTEGER ? Int(json_integer_value($0)) : nil }
     }
 

@@ -4,28 +4,28 @@ import CExpat
 import KVBase
 
 /// The outer three levels of a document, which is all that S3's responses need.
-public struct XMLElements {
-    public struct Element {
+struct XMLElements {
+    struct Element {
         /// The root has depth 0.
-        public let depth: Int
+        let depth: Int
         /// Without a namespace prefix.
-        public let name: String
+        let name: String
         fileprivate var bytes: Bytes = []
-        public var text: String { String(decoding: bytes, as: UTF8.self) }
+        var text: String { String(decoding: bytes, as: UTF8.self) }
     }
 
     /// In document order, up to the error if there is one.
-    public let elements: [Element]
+    let elements: [Element]
     /// Nil if the document is complete and well-formed.
-    public let error: String?
+    let error: String?
 
-    public var root: String? { elements.first?.name }
+    var root: String? { elements.first?.name }
 
     /// The text of the first element with this name.
-    public subscript(name: String) -> String? { elements.first { $0.name == name }?.text }
+    subscript(name: String) -> String? { elements.first { $0.name == name }?.text }
 
     /// Precondition: less than 2 GiB.
-    public init(_ document: ArraySlice<UInt8>) {
+    init(_ document: ArraySlice<UInt8>) {
         guard let parser = XML_ParserCreate(nil) else {
             (elements, error) = ([], "out of memory")
             return

@@ -1,7 +1,6 @@
 // gzip of streams (RFC 1952): any number of members, one behind the other.
 
 import CZlib
-import Compression
 import KVBase
 
 /// 15 bits of window, and 16 for gzip's framing.

@@ -1,6 +1,7 @@
 // The engine of tests: sorted in memory, with a checkpoint to go back to.
 
 import KVBase
+import StorageAPI
 import Synchronization
 
 /// Keeps its records in memory. `checkpoint` remembers them; `crash` goes back to what was
