@@ -1,0 +1,41 @@
+// What a seeded run does to a cluster. The raw values are arguments of `kvsim cluster`.
+
+/// A fault or an operator's request. Reordering the cases changes what each seed does.
+public enum Disturbance: String, Sendable, CaseIterable {
+    case killNode
+    case killLeader
+    case killAllNodes
+    case pauseNode
+    /// Random links fail, in one direction or both.
+    case cutLinks
+    case cutOffNode
+    case splitNetwork
+    /// Writes take seconds.
+    case slowDisk
+    case fullDisk
+    /// A node crashes, and a replica's engine state is rolled back to an older copy.
+    case putBack
+    /// A replica detects corruption.
+    case damage
+    case killController
+    case pauseController
+    case killRouter
+    case pauseRouter
+    case split
+    case move
+    case merge
+    case replace
+    case transfer
+    case cancel
+    case drain
+    /// An operation is paused until the faults end.
+    case pause
+
+    /// Whether this is an operator's request.
+    var isWork: Bool {
+        switch self {
+        case .split, .move, .merge, .replace, .transfer, .cancel, .drain, .pause: true
+        default: false
+        }
+    }
+}
