@@ -28,6 +28,11 @@ public final class Helpers: @unchecked Sendable {
     /// Has up to `count` helpers do `work`, once they are done with earlier offers, and returns at once. Perhaps none
     /// does: so the owner must be able to do all the work.
     public func offer(to count: Int, _ work: @escaping @Sendable () -> Void) {
+        guard Host.virtual == nil else {
+            // A simulation has a single thread.
+            for _ in 0..<min(count, countMax) { work() }
+            return
+        }
         while threads.count < min(count, countMax),
             let thread = try? NamedThread(
                 name: "\(name)-\(threads.count + 1)", { [offers] in offers.serve() })

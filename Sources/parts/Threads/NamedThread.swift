@@ -22,6 +22,7 @@ public final class NamedThread: @unchecked Sendable {
     /// Starts a thread with a stack of 2 MiB. `name` shows in `ps -T`, cut to 15 bytes. Throws `exhausted` when
     /// there can be no further one.
     public init(name: String, _ body: sending @escaping () -> Void) throws(DatabaseError) {
+        precondition(Host.virtual == nil, "a simulated process must use a WorkerThread for \(name)")
         let start = Unmanaged.passRetained(Start(name: name, body: body))
         var attributes = pthread_attr_t()
         pthread_attr_init(&attributes)

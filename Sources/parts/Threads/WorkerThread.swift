@@ -19,10 +19,14 @@ public final class WorkerThread: Sendable {
     private let state = Mutex(State())
     private let wakeUp = Semaphore()
     private let thread: Mutex<NamedThread?>
+    /// Replaces the thread in a simulation.
+    private let virtual: (any VirtualWorker)?
 
     /// Throws when there can be no thread. `isBackground`: it runs at a lower CPU priority.
     public init(name: String, isBackground: Bool = false) throws(DatabaseError) {
         thread = Mutex(nil)
+        virtual = Host.virtual?.makeWorker(name: name)
+        guard virtual == nil else { return }
         let started = try NamedThread(name: name) { [self] in
             // On Linux this affects the calling thread only. If a sandbox forbids it, the priority stays as it is.
             if isBackground { _ = nice(WorkerThread.backgroundNiceness) }
@@ -34,6 +38,7 @@ public final class WorkerThread: Sendable {
     /// Does `job` after those before it; not at all once the worker ends. The owners queue at most a few
     /// jobs of a kind at a time, which bounds the queue.
     public func submit(_ job: @escaping Job) {
+        if let virtual { return virtual.submit(job) }
         state.withLock { state in
             if !state.isEnding { state.jobs.append(job) }
         }
@@ -41,15 +46,16 @@ public final class WorkerThread: Sendable {
     }
 
     /// Finishes what is queued and ends the thread. Does nothing when it has ended.
-    public func finish() { end { _ in } }
+    public func finish() { end(runningQueuedJobs: true) }
 
     /// As `finish`, but only the job under way is finished.
-    public func close() { end { $0.removeAll() } }
+    public func close() { end(runningQueuedJobs: false) }
 
-    private func end(_ change: (inout [Job]) -> Void) {
+    private func end(runningQueuedJobs: Bool) {
+        if let virtual { return virtual.end(runningQueuedJobs: runningQueuedJobs) }
         state.withLock { state in
             state.isEnding = true
-            change(&state.jobs)
+            if !runningQueuedJobs { state.jobs.removeAll() }
         }
         wakeUp.signal()
         let ending = thread.withLock { thread in

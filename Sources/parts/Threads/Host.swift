@@ -1,0 +1,69 @@
+// Clocks and random seeds: from the operating system, or from a simulator.
+
+import Glibc
+import KVBase
+import Synchronization
+
+/// The machine on which the calling thread runs.
+public enum Host {
+    public enum Clock: Sendable {
+        /// Monotonic; stops while the machine is suspended.
+        case running
+        /// Monotonic; includes the time for which the machine was suspended.
+        case boot
+        /// Since 1970; may jump.
+        case wall
+    }
+
+    /// Never set in a daemon, where it saves the thread-local lookup.
+    private static let isSimulating = Atomic(false)
+    /// Thread-local, because tests run several simulations in parallel.
+    private static let key: pthread_key_t = {
+        var key = pthread_key_t()
+        let status = pthread_key_create(&key, nil)
+        precondition(status == 0, "internal error: pthread_key_create failed")
+        return key
+    }()
+
+    /// The simulated process that the calling thread is running; nil in production.
+    public static var virtual: (any VirtualHost)? {
+        guard isSimulating.load(ordering: .relaxed) else { return nil }
+        return pthread_getspecific(key)?.assumingMemoryBound(to: (any VirtualHost).self).pointee
+    }
+
+    /// Runs `body` as part of a simulated process. Calls may nest.
+    public static func run<Value, Failure: Error>(
+        on host: any VirtualHost, _ body: () throws(Failure) -> Value
+    ) throws(Failure) -> Value {
+        if !isSimulating.load(ordering: .relaxed) { isSimulating.store(true, ordering: .relaxed) }
+        let outer = pthread_getspecific(key)
+        return try withUnsafePointer(to: host) { (host) throws(Failure) in
+            pthread_setspecific(key, host)
+            defer { pthread_setspecific(key, outer) }
+            return try body()
+        }
+    }
+
+    public static func nanoseconds(on clock: Clock) -> UInt64 {
+        if let virtual { return virtual.nanoseconds(on: clock) }
+        let id =
+            switch clock {
+            case .running: CLOCK_MONOTONIC
+            case .boot: CLOCK_BOOTTIME
+            case .wall: CLOCK_REALTIME
+            }
+        var time = timespec()
+        clock_gettime(id, &time)
+        return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+    }
+
+    /// A random seed or identifier, never 0. Not for secrets: a simulator makes it predictable.
+    public static func randomSeed() -> UInt64 {
+        max(1, virtual?.randomSeed() ?? .random(in: 1 ... .max))
+    }
+}
+
+extension Instant {
+    /// Stops while the machine is suspended, so it cannot be compared with instants of other clocks.
+    public static var monotonic: Instant { Instant(nanoseconds: Host.nanoseconds(on: .running)) }
+}

@@ -1,0 +1,18 @@
+// The interface through which a simulator replaces the operating system.
+
+import KVBase
+
+/// The clocks, randomness and threads of one simulated process. Everything runs on the simulator's thread.
+public protocol VirtualHost: AnyObject {
+    func nanoseconds(on clock: Host.Clock) -> UInt64
+    func randomSeed() -> UInt64
+    func makeWorker(name: String) -> any VirtualWorker
+}
+
+/// Stands in for the thread of a `WorkerThread`.
+public protocol VirtualWorker: AnyObject, Sendable {
+    /// Runs `job` as a later event, after all earlier jobs.
+    func submit(_ job: @escaping WorkerThread.Job)
+    /// Runs or drops the queued jobs before it returns, and ignores later ones.
+    func end(runningQueuedJobs: Bool)
+}
