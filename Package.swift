@@ -285,6 +285,7 @@ package.targets += libraries(
         "Scoreboard": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore", "FleetCore"],
         "TestKit": ["KVBase"],
         "StorageKit": ["KVBase", "StorageAPI"],
+        "ClusterSimulator": ["KVBase"],
     ])
 
 package.targets += tests(
