@@ -66,13 +66,19 @@ public struct SweepWork: Hashable, Sendable {
 public struct IOGrant: Hashable, Sendable {
     static let perSecond: UInt64 = 16
 
-    /// The size of the step: 16 KiB to 8 MiB.
-    public let bytes: Int
+    /// The size of the step: 16 KiB to 8 MiB, unless it was limited.
+    public private(set) var bytes: Int
 
     public init(rate: UInt64) { bytes = Int(min(8 << 20, max(16 << 10, rate / Self.perSecond))) }
 
     /// The size of a step that runs on the event loop or goes through the log, where clients wait behind it.
-    public var chunkBytes: Int { min(256 << 10, max(16 << 10, bytes / 4)) }
+    public var chunkBytes: Int { min(256 << 10, max(16 << 10, bytes / 4), bytes) }
+
+    public func limited(to bytesMax: Int) -> IOGrant {
+        var grant = self
+        grant.bytes = min(bytes, bytesMax)
+        return grant
+    }
 }
 
 /// What one end of a copy tells the other, so that the rate suits both.

@@ -18,7 +18,7 @@ public struct LaneScheduler: Sendable {
     }
 
     /// A turn with less does not make up for the setting out of a lane.
-    static let turnBytesMin = 2 << 10
+    public static let turnBytesMin = 2 << 10
     /// That a lane takes in one round: about half a millisecond of work.
     public static let laneBytesMax = 32 << 10
     /// The least work for which a thread is woken.
@@ -37,6 +37,7 @@ public struct LaneScheduler: Sendable {
     static let aloneFactor: UInt64 = 20
 
     private let threadsMax: Int
+    private let turnBytesMin: Int
     /// Of this turn, and of the last one that had requests.
     private var bytes = (present: 0, former: 0)
     private var credit = firstCredit
@@ -44,7 +45,10 @@ public struct LaneScheduler: Sendable {
     private var aloneUntil = Instant.origin
 
     /// `threadsMax`: with the loop's.
-    public init(threadsMax: Int) { self.threadsMax = threadsMax }
+    public init(threadsMax: Int, turnBytesMin: Int = Self.turnBytesMin) {
+        self.threadsMax = threadsMax
+        self.turnBytesMin = turnBytesMin
+    }
 
     public mutating func didReceive(bytes count: Int) { bytes.present += count }
 
@@ -54,7 +58,7 @@ public struct LaneScheduler: Sendable {
 
     /// For requests of so many bytes.
     public func isWanted(unread: Int, at now: Instant) -> Bool {
-        max(unread, bytes.former) >= Self.turnBytesMin && now >= restsUntil
+        max(unread, bytes.former) >= turnBytesMin && now >= restsUntil
     }
 
     /// Beside the loop, for lanes that have so many bytes unread. The largest lane is one thread's in any case.

@@ -124,7 +124,8 @@ public enum NodeMain {
             try daemon.serve { (loop) throws(DatabaseError) in
                 let server = try NodeServer(
                     settings: nodeSettings, directories: directories, credentials: credentials,
-                    loop: loop, log: log, metrics: metrics, status: status
+                    loop: loop, log: log, metrics: metrics, status: status,
+                    environment: .system(nodeSettings)
                 ) { daemon.startupAdvanced($0) }
                 server.keyring.register(in: daemon.metrics)
                 daemon.follow(server.keyring)

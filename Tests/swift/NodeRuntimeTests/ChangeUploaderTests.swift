@@ -44,12 +44,15 @@ private final class AwaitedStore: ObjectStore {
     private let directory = TemporaryDirectory()
     private let store = AwaitedStore()
     private let start = Instant(nanoseconds: 1 << 50)
+    private let volume: DirectoryVolume
+
+    init() throws { volume = try DirectoryVolume(path: directory.path) }
 
     private func keeper() throws -> ChangeUploader {
         let log = Log(program: "test", descriptor: open("/dev/null", O_WRONLY))
         return try ChangeUploader(
             DataArchive(store, keys: .none, cluster: 7) { 5 },
-            spool: ChangeSpool(in: directory.path, bytesMax: 1 << 30),
+            spool: ChangeSpool(in: directory.path, on: volume, bytesMax: 1 << 30),
             memoryBytes: 8 << 30, metrics: NodeMetrics(MetricsRegistry()),
             log: log.component("node"), now: start)
     }
@@ -94,7 +97,7 @@ private final class AwaitedStore: ObjectStore {
         #expect(set.runs == [run])
         #expect(set.parts.map(\.changes) == [2])
         // The next process knows what is stored, and that nothing is missing since.
-        let noted = ChangeSpool(in: directory.path, bytesMax: 0).noted()
+        let noted = ChangeSpool(in: directory.path, on: volume, bytesMax: 0).noted()
         #expect(noted.map(\.stored) == [run.end])
     }
 }

@@ -292,6 +292,7 @@ extension NodeServer {
             disk.stageCreation(group.id, id) { [unowned self] in
                 creating.removeAll { $0 == group.id }
                 add(replica)
+                observer?.didCreate(replica)
                 log.notice(
                     "replica created", [LogField("group", group.id), LogField("replica", id)])
                 finishCommand(waiter, error: nil)

@@ -5,7 +5,6 @@ import KVBase
 import NodeCore
 import ObjectStore
 import ReplicatedLog
-import StorageAPI
 import Synchronization
 import WireProtocol
 
@@ -18,10 +17,12 @@ final class ChangeSpool: Sendable {
     let bytesMax: UInt64
     let objects: DirectoryStore
     private let directory: String
+    private let volume: any Volume
     private let names = Mutex<(next: UInt64, byNumber: [UInt64: String])>((1, [:]))
 
     /// `directory`: of data.
-    init(in directory: String, bytesMax: UInt64) {
+    init(in directory: String, on volume: any Volume, bytesMax: UInt64) {
+        self.volume = volume
         objects = DirectoryStore(path: Self.objectPath(in: directory))
         self.directory = directory
         self.bytesMax = bytesMax
@@ -66,7 +67,7 @@ final class ChangeSpool: Sendable {
 
     /// What waits here must not take the room of the data.
     private func expectRoom(for count: Int) throws(DatabaseError) {
-        guard let size = FileSystemSize(at: directory),
+        guard let size = volume.space,
             size.freeBytes < DiskSpace.spare(of: size.totalBytes) + UInt64(count)
         else { return }
         throw DatabaseError(

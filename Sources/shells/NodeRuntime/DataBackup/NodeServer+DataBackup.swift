@@ -1,7 +1,6 @@
 // The node's part in the backup of the data (docs/internals/data-backup.md).
 
 import BackupCore
-import Daemon
 import DataBackup
 import EventLoop
 import KVBase
@@ -23,8 +22,9 @@ extension NodeServer {
         do throws(DatabaseError) {
             let keeper = try ChangeUploader(
                 place.archive(of: cluster.identity.cluster),
-                spool: ChangeSpool(in: disk.path, bytesMax: settings.backupSpoolBytes),
-                memoryBytes: ProcessLimits.memoryBytes(), metrics: metrics, log: log, now: now)
+                spool: ChangeSpool(
+                    in: disk.path, on: disk.volume, bytesMax: settings.backupSpoolBytes),
+                memoryBytes: memoryBytes, metrics: metrics, log: log, now: now)
             capture = ChangeCapture(keeper, changes, loop)
             for replica in replicas.elements {
                 keeper.begin(replica.backedUpGroup, at: replica.store.state.applied)

@@ -1,6 +1,5 @@
 // One data directory: a log, the engines on it, and the threads that may block on it.
 
-import BTreeEngine
 import EventLoop
 import Glibc
 import KVBase
@@ -19,7 +18,8 @@ import Threads
 final class Disk {
     let index: Int
     let path: String
-    let log: ReplicatedLog
+    let log: any DiskLog
+    let volume: any Volume
     /// Checkpoints, and small files.
     let worker: WorkerThread
     /// Gives space back: compactions that take long, so that nothing else waits behind them.
@@ -53,11 +53,10 @@ final class Disk {
     private var reclaims = Reclaims()
     /// Space was short when a range was deleted: the next checkpoint also frees the log, which has those records too.
     private var wantsLogTrimmed = false
-    private let reserves: ReserveFiles
 
     private let metrics: NodeMetrics
-    private let lock: DirectoryLock
-    private let lsm: LSMEngine
+    /// For the hints and counters that only RocksDB has; nil for a simulated engine.
+    private let lsm: LSMEngine?
     private let engines: [(kind: EngineKind, engine: any StorageEngine)]
     /// Waiting for the next submission of the log.
     private var staged: [(replica: GroupReplica, ticket: PersistTicket)] = []
@@ -78,41 +77,18 @@ final class Disk {
         var time: Instant
     }
 
-    /// Opens log and engines; blocking, before the loop runs. `progress` hears how far the replay of
-    /// the log is.
+    /// Blocking, before the loop runs.
     init(
-        index: Int, path: String, expectExisting: Bool, cache: LSMCache, recordCacheBytes: Int,
-        readers: Helpers?, scrubBytesPerSecond: UInt64, metrics: NodeMetrics,
-        progress: (_ done: UInt64, _ total: UInt64) -> Void
+        index: Int, path: String, storage: DiskStorage, scrubBytesPerSecond: UInt64,
+        grantBytesMax: Int, metrics: NodeMetrics
     ) throws(DatabaseError) {
         self.index = index
         self.path = path
         self.metrics = metrics
-        lock = try DirectoryLock(directory: path)
-        // What is opened needs a little room.
-        reserves = ReserveFiles(in: path)
-        if FileSystemSize.lacks(DiskSpace.reserveBytesMax / 4, at: path) { reserves.removeFirst() }
-        if FileSystemSize.lacks(1 << 20, at: path) { reserves.removeBoth() }
-        var lsmOptions = LSMOptions()
-        lsmOptions.expectExisting = expectExisting
-        lsmOptions.cache = cache
-        lsmOptions.recordCacheBytes = recordCacheBytes
-        var btreeOptions = BTreeOptions()
-        btreeOptions.expectExisting = expectExisting
-        lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions, readers: readers)
-        engines = [
-            (.lsm, lsm),
-            (
-                .btree,
-                try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
-            ),
-        ]
-        var logOptions = LogOptions()
-        logOptions.expectExisting = expectExisting
-        logOptions.waitsForRoom = true
-        let recovered: [RecoveredGroup]
-        (log, recovered) = try ReplicatedLog.open(
-            directory: "\(path)/log", options: logOptions, progress: progress)
+        volume = storage.volume
+        log = storage.log
+        lsm = storage.lsm as? LSMEngine
+        engines = [(.lsm, storage.lsm), (.btree, storage.btree)]
         worker = try WorkerThread(name: "disk\(index)-worker")
         reclaimer = try WorkerThread(name: "disk\(index)-reclaim")
         surveyor = try WorkerThread(name: "disk\(index)-survey", isBackground: true)
@@ -122,8 +98,9 @@ final class Disk {
         probes = try DiskProbes(disk: index)
         scrub = try DiskScrub(disk: index, directory: path)
         scheduler = DiskScheduler(
-            scrubLimit: scrubBytesPerSecond, metrics: metrics.backgroundIO.register(disk: path))
-        self.recovered = recovered
+            scrubLimit: scrubBytesPerSecond, grantBytesMax: grantBytesMax,
+            metrics: metrics.backgroundIO.register(disk: path))
+        recovered = storage.recovered
         reclaims = ReclaimFile(in: path).load()
         measure()
     }
@@ -146,14 +123,14 @@ final class Disk {
     var allEngines: [any StorageEngine] { engines.map(\.engine) }
 
     func expectSlices(in engine: any StorageEngine) {
-        if engine === lsm { lsm.expectSlices() }
+        if engine === lsm { lsm?.expectSlices() }
     }
 
     var wantsReadAhead: Bool { engines.contains { $0.engine.wantsReadAhead } }
 
     /// What the loop's own counts lack: records from the cache, and blocks that other threads read ahead.
     func addReads(to counts: inout LSMReadCounts) {
-        let ahead = lsm.countsOfReaders
+        let ahead = lsm?.countsOfReaders ?? LSMReadCounts()
         counts.hits += ahead.hits + engineFigures.cachedReads
         counts.misses += ahead.misses
     }
@@ -253,8 +230,8 @@ final class Disk {
         schedule.look(
             at: EventLoop.runningNow(),
             loggedBytesMax: min(loggedBytesMax, space.checkpointBytesMax),
-            engines: wantsLogTrimmed || lsm.hasTableOfWrites
-                ? .now : lsm.defersCompactions ? .eventually : .nothing)
+            engines: wantsLogTrimmed || lsm?.hasTableOfWrites == true
+                ? .now : lsm?.defersCompactions == true ? .eventually : .nothing)
     }
 
     /// Has the B+ tree write what makes its reads slower, unless it was told to already. It closes its writes long
@@ -285,7 +262,7 @@ final class Disk {
                     releasing: bound.index < position.index ? bound : position)
             }
             // The new segment needs a little room before the old ones go.
-            if trimsLog, !FileSystemSize.lacks(1 << 20, at: path) {
+            if trimsLog, !volume.lacks(1 << 20) {
                 submit()
                 log.trim()
             }
@@ -328,7 +305,7 @@ final class Disk {
     func makeRoomForDeletion() {
         guard isSpent else { return }
         space.didGiveUpReserves()
-        probes.submit { [reserves] in reserves.removeBoth() }
+        probes.submit { [volume] in volume.removeReserves() }
     }
 
     /// Begins to give back what was deleted, off the loop, if it is time for that.
@@ -342,12 +319,15 @@ final class Disk {
         }
         makeRoomForDeletion()
         // Not by the reclaimer: a checkpoint may wait for the room of files that it is to drop.
-        checkpoint(work.keys.map(engine)) { [unowned self] in compact(work, lacksRoom: lacksRoom) }
+        let affected = engines.filter { work[$0.kind] != nil }.map(\.engine)
+        checkpoint(affected) { [unowned self] in compact(work, lacksRoom: lacksRoom) }
     }
 
     private func compact(_ work: Reclaims.Work, lacksRoom: Bool) {
         reclaims.handOver()
-        let parts = work.map { (kind: $0.key, engine: engine($0.key), ranges: $0.value) }
+        let parts = engines.compactMap { kind, engine in
+            work[kind].map { (kind: kind, engine: engine, ranges: $0) }
+        }
         checkpoints?.fetch(on: reclaimer) {
             var errors: [EngineKind: DatabaseError] = [:]
             for part in parts {
@@ -359,7 +339,7 @@ final class Disk {
             }
             return errors
         } then: { [unowned self] (errors: [EngineKind: DatabaseError]) in
-            for error in errors.values { report(error) }
+            for error in parts.compactMap({ errors[$0.kind] }) { report(error) }
             reclaims.end(at: EventLoop.runningNow(), failed: Set(errors.keys))
             if lacksRoom { wantsLogTrimmed = true }
             measure()
@@ -411,12 +391,11 @@ final class Disk {
 
     /// Sizes of file system, log and engines, for heartbeats.
     func measure() {
-        if let found = FileSystemSize(at: path) {
+        if let found = volume.space {
             size.totalBytes = min(found.totalBytes, DiskReport.bytesMax)
             size.freeBytes = min(found.freeBytes, DiskReport.bytesMax)
         }
-        var file = stat()
-        if stat(path, &file) == 0 { size.fileSystem = UInt64(file.st_dev) }
+        size.fileSystem = volume.fileSystem ?? size.fileSystem
         size.dataBytes = log.totalBytes
         engineFigures = EngineStatistics()
         for engine in allEngines {
@@ -430,11 +409,11 @@ final class Disk {
 
     /// Gives the reserve up or makes it, off the loop, by a thread that never waits for room.
     private func keepReserve() {
-        let (reserves, total) = (reserves, size.totalBytes)
+        let (volume, total) = (volume, size.totalBytes)
         let unflushed = engineFigures.unflushedBytes
         switch space.look(total: total, free: size.freeBytes, unflushed: unflushed) {
-        case .giveUpReserve: probes.submit { reserves.removeFirst() }
-        case .makeReserve: probes.submit { reserves.create(forFileSystemOf: total) }
+        case .giveUpReserve: probes.submit { volume.removeFirstReserve() }
+        case .makeReserve: probes.submit { volume.createReserves(forFileSystemOf: total) }
         case nil: break
         }
     }
@@ -453,6 +432,8 @@ final class Disk {
         worker.finish()
         reclaimer.finish()
         log.close()
+        checkpoints?.close()
+        (staged, stagedCreations, inFlight) = ([], [], [])
         if failure == nil {
             // Only to shorten the next start: the log has everything.
             for engine in allEngines { try? engine.checkpoint() }

@@ -49,7 +49,7 @@ final class DiskProbes {
     /// the machine is suspended: that is no fault of the disk. `target` names what a read would read;
     /// nil when there is nothing.
     func look(
-        at log: ReplicatedLog, now: Instant,
+        at log: any DiskLog, now: Instant,
         target: (_ turn: Int) throws(DatabaseError) -> (any EngineSnapshot, KeyRange)?
     ) throws(DatabaseError) {
         let pace = log.pace

@@ -21,6 +21,7 @@ final class IORequest {
 /// Owned by the node's event loop. Requests of one class are granted in order of arrival.
 final class DiskScheduler {
     private var budget: IOBudget
+    private let grantBytesMax: Int
     /// By `IOClass`.
     private var queues = IOClass.allCases.map { _ in ArraySlice<IORequest>() }
     private let metrics: BackgroundIOMetrics.OfDisk
@@ -31,7 +32,8 @@ final class DiskScheduler {
     private var wakeAt = Instant.distantFuture
 
     /// `scrubLimit`: `scrub.rate`, in bytes per second.
-    init(scrubLimit: UInt64, metrics: BackgroundIOMetrics.OfDisk) {
+    init(scrubLimit: UInt64, grantBytesMax: Int = .max, metrics: BackgroundIOMetrics.OfDisk) {
+        self.grantBytesMax = grantBytesMax
         budget = IOBudget(scrubLimit: scrubLimit)
         self.metrics = metrics
     }
@@ -140,7 +142,7 @@ final class DiskScheduler {
                 let grant = budget.grant(kind, now: EventLoop.monotonicNow())
             else { continue }
             queues[index].removeFirst().cancel()
-            body(grant)
+            body(grant.limited(to: grantBytesMax))
         }
         wakeAt = .distantFuture
         scheduleDispatch()

@@ -85,7 +85,7 @@ final class DiskScrub: ScrubRateLimiter {
     /// Starts a check of engines and log; `ended` is called on the scrub's thread. False when one is
     /// under way.
     func start(
-        _ engines: [any StorageEngine], _ log: LogScrub, totalBytes: UInt64,
+        _ engines: [any StorageEngine], _ log: @escaping DiskLog.ScrubJob, totalBytes: UInt64,
         ended: @escaping @Sendable () -> Void
     ) -> Bool {
         let starts = state.withLock { state in
@@ -161,14 +161,11 @@ final class DiskScrub: ScrubRateLimiter {
 
     // MARK: The thread's side
 
-    private func run(_ engines: [any StorageEngine], _ log: LogScrub) -> Outcome {
+    private func run(_ engines: [any StorageEngine], _ log: DiskLog.ScrubJob) -> Outcome {
         state.withLock { $0.phase = .checking }
         var inLog = true
         do throws(DatabaseError) {
-            guard
-                try log.run(
-                    willRead: { bytes in willRead(bytes) }, didRead: { bytes in didRead(bytes) })
-            else { return .stopped }
+            guard try log(self) else { return .stopped }
             inLog = false
             for engine in engines {
                 guard try engine.scrub(self) else { return .stopped }

@@ -38,7 +38,7 @@ final class LogSpills {
         completions = Completions(node.loop) { _ in }
         guard disk.failure == nil else { return }
         files.removeUnfinished()
-        for (owner, segments) in files.list() {
+        for (owner, segments) in files.list().sorted(by: { $0.key.replica < $1.key.replica }) {
             if let replica = running(owner, in: node) {
                 replica.step(.spill(.recovered(segments)))
                 account(replica.core.retention.spilledBytes, to: owner)
@@ -55,7 +55,9 @@ final class LogSpills {
         guard !node.isStopping else { return }
         let shortfall = kept.isEmpty ? 0 : Self.snapshotShortfall(on: disk, of: node)
         // The largest gives way first.
-        for (owner, _) in kept.sorted(by: { $0.value > $1.value }) {
+        for (owner, _) in kept.sorted(by: {
+            ($0.value, $0.key.replica) > ($1.value, $1.key.replica)
+        }) {
             if let replica = running(owner, in: node) {
                 updateLimit(of: replica, shortfall: shortfall)
             } else {

@@ -111,7 +111,8 @@ final class FillCopy {
         ) { [weak self] result in
             guard let self else { return }
             pull = nil
-            let kind = receive(result, from: source, sliceBytesMax: share)
+            let kind = receive(
+                result, from: source, sliceBytesMax: min(share, replica.node.limits.sliceBytesMax))
             let now = replica.node.now
             if kind == .scan || kind == .changes {
                 sources.didSucceed(source)

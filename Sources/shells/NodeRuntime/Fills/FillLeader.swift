@@ -79,7 +79,7 @@ final class FillLeader {
 
     func tick(_ now: Instant) {
         orders = orders.filter { replica.isLeader && $0.value.lease.term == replica.core.term }
-        for (target, order) in orders {
+        for (target, order) in orders.sortedByKey {
             guard let follower = replica.core.progress.first(where: { $0.member.replica == target })
             else {
                 end(target, failure: "the follower has left the group")

@@ -167,7 +167,7 @@ extension GroupReplica {
 
     func expireFetches(_ now: Instant) {
         guard !copies.fetches.isEmpty else { return }
-        for fetch in copies.fetches.all where fetch.deadline <= now {
+        for fetch in copies.fetches.all(where: { $0.deadline <= now }) {
             copies.fetches.remove(fetch.token)
             for (_, waiter) in fetch.operations {
                 node.answer(
@@ -177,7 +177,7 @@ extension GroupReplica {
                         "the source group of moving shard \(fetch.shard) does not respond"))
             }
         }
-        for fetch in copies.fetches.all where now - fetch.asked >= ShardCopies.answerWait {
+        for fetch in copies.fetches.all(where: { now - $0.asked >= ShardCopies.answerWait }) {
             copies.fetches.setAsked(fetch.token, to: now)
             copies.passOverReplica(asked: fetch.asked, now: now)
             guard case .importing(.group(let source), _, _) = store.state.shards[fetch.shard]?.phase

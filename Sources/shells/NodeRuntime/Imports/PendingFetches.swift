@@ -36,7 +36,12 @@ struct PendingFetches {
     private(set) var operationCount = 0
 
     var isEmpty: Bool { operationCount == 0 }
-    var all: some Collection<Fetch> { fetches.values }
+    var all: [Fetch] { fetches.sortedByKey.map(\.value) }
+
+    /// Ordered like `all`, but only the matches are sorted.
+    func all(where matches: (Fetch) -> Bool) -> [Fetch] {
+        fetches.filter { matches($0.value) }.sortedByKey.map(\.value)
+    }
 
     subscript(token: UInt64) -> Fetch? { fetches[token] }
 

@@ -29,7 +29,7 @@ final class ShardTransfer {
         puller = ShardPuller(owned, for: replica)
         core = ShardImport(
             owned, since: replica.store.contents.importHints.since(owned.shard.id),
-            loggedBytesMax: RecordBlock.bytesTarget)
+            loggedBytesMax: replica.node.limits.loggedCopyBytesMax)
     }
 
     var sawRevivedSource: Bool { puller.sources.sawRevivedSource }
@@ -64,11 +64,12 @@ final class ShardTransfer {
         var hasRoom = disk.lackOfRoom == nil && !(owned.isRestoring && disk.lackOfSpareRoom != nil)
         // A slice that the log waits for may use the same space as log entries.
         if case .follower(.some, _) = role { hasRoom = !disk.isSpent }
+        let sliceBytes = SliceSize.bytes(
+            rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk)
         let context = ImportContext(
             role: role, cursor: cursor, applied: replica.store.state.applied.index,
             hasRoom: hasRoom,
-            sliceBytes: SliceSize.bytes(
-                rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk),
+            sliceBytes: min(sliceBytes, replica.node.limits.sliceBytesMax),
             now: replica.node.now)
         for action in core.poll(context) { perform(action) }
     }

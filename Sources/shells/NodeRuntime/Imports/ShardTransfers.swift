@@ -91,7 +91,7 @@ final class ShardTransfers: TransferParty {
             isSuspect =
                 applied.command.makesSuspect(replica.id, effect: applied.effect) ?? isSuspect
         }
-        for (shard, transfer) in transfers {
+        for (shard, transfer) in transfers.sortedByKey {
             let cursor = state.shards.importing(shard, transfer.core.epoch)?.cursor
             guard cursor ?? .end == .end else { continue }
             if let cursor { transfer.settleProposal(cursor: cursor) }
@@ -107,7 +107,7 @@ final class ShardTransfers: TransferParty {
 
     /// Forgets all progress. Must precede the replacement or deletion of the replica's store.
     func reset() {
-        for transfer in transfers.values { transfer.cancel() }
+        for (_, transfer) in transfers.sortedByKey { transfer.cancel() }
         transfers.removeAll()
         gate.open()
     }
@@ -121,7 +121,7 @@ final class ShardTransfers: TransferParty {
         // Followers need no check of the format version: only a leader starts their transfers.
         let leads = replica.isLeader && replica.node.level >= .sixth
         if leads, replica.mayCopy { startTransfers() }
-        for (shard, transfer) in transfers {
+        for (shard, transfer) in transfers.sortedByKey {
             guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }
             if leads {
                 // A new leader's cursor is outdated until it has applied its predecessor's entries.

@@ -145,6 +145,7 @@ extension NodeServer {
         }
         guard let session = sessions.session(of: waiter) else { return }
         if !waiter.isTold { times.note(waiter, result) }
+        observer?.didAnswer(waiter)
         session.respond(body)
     }
 }

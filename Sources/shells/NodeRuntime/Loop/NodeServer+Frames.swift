@@ -85,6 +85,7 @@ extension NodeServer {
             let waiter = Waiter(
                 slot: session.slot, generation: session.generation, token: UInt64(token),
                 received: received, kind: RequestKind(operation.code), acks: operation.acks)
+            observer?.didAccept(waiter)
             carryOut(operation, waiter, session)
             // These look into nothing yet, and are not worth a look at the clock.
             if operation.code == .put || operation.code == .delete { continue }

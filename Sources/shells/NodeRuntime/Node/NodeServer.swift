@@ -33,15 +33,18 @@ final class NodeServer: LoopService {
     let log: ComponentLog
     let metrics: NodeMetrics
     let status: NodeStatus
-    let tuning: Tuning
-    let incarnation = UInt64.random(in: 1 ... .max)
-    var random = SeededRandom(seed: UInt64.random(in: 0 ... .max))
+    let limits: NodeLimits
+    /// That the process may use.
+    let memoryBytes: UInt64
+    let observer: (any NodeObserver)?
+    let incarnation = Host.randomSeed()
+    var random = SeededRandom(seed: Host.randomSeed())
     /// What the groups led here are asked, and the newest report of it with its number.
     @exclusivity(unchecked) var load: LoadMeter
     @exclusivity(unchecked) var tableLoads: TableLoads
     private(set) var loadReport = LoadReport(groups: [], shards: [])
     private(set) var loadNumber: UInt64 = 0
-    let vitals = VitalsProbe()
+    let vitals: any VitalsSource
     /// Those that could be opened.
     let disks: [Disk]
     let lostDisks: [LostDisk]
@@ -119,15 +122,18 @@ final class NodeServer: LoopService {
     init(
         settings: NodeSettings, directories: DataDirectories, credentials: Credentials,
         loop: EventLoop, log: ComponentLog, metrics: NodeMetrics, status: NodeStatus,
-        progress: (String) -> Void
+        environment: NodeEnvironment, progress: (String) -> Void
     ) throws(DatabaseError) {
         self.settings = settings
-        var tuning = Tuning()
-        tuning.retainedBytesMax = settings.retainedBytes
-        self.tuning = tuning
+        var limits = environment.limits
+        limits.tuning.retainedBytesMax = settings.retainedBytes
+        self.limits = limits
+        memoryBytes = environment.memoryBytes
+        observer = environment.observer
+        vitals = environment.vitals
         self.loop = loop
-        ticks = TickSchedule(pauseMin: tuning.tickInterval)
-        load = LoadMeter(seed: UInt64.random(in: 0 ... .max), now: loop.now)
+        ticks = TickSchedule(pauseMin: limits.tuning.tickInterval)
+        load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
         tableLoads = TableLoads(now: loop.now)
         times = RequestTimes(slowAfter: settings.slowRequest)
         keepers = AntiEntropyWorkers()
@@ -135,28 +141,30 @@ final class NodeServer: LoopService {
         self.metrics = metrics
         self.status = status
         cluster = ClusterView(directories.known, diskCount: settings.dataDirectories.count)
-        let recordCacheBytes = settings.cacheBytes / 4
-        let cache = LSMCache(bytes: settings.cacheBytes - recordCacheBytes)
         let readers = Helpers(
             name: "read", countMax: settings.readThreads - 1,
-            processors: ProcessLimits.processors())
+            processors: environment.processors)
         self.readers = readers
-        lanePace = LaneScheduler(threadsMax: min(settings.readThreads, readers.processors))
+        lanePace = LaneScheduler(
+            threadsMax: min(settings.readThreads, readers.processors),
+            turnBytesMin: limits.laneTurnBytesMin)
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in
             progress("opening the storage engines of \(path)")
-            return try Disk(
-                index: index, path: path, expectExisting: expectExisting, cache: cache,
-                recordCacheBytes: recordCacheBytes / settings.dataDirectories.count,
-                readers: readers.countMax > 0 ? readers : nil,
-                scrubBytesPerSecond: settings.scrubBytesPerSecond, metrics: metrics
-            ) { done, total in
+            let request = DiskStorage.Request(
+                index: index, path: path, expectExisting: expectExisting,
+                readers: readers.countMax > 0 ? readers : nil)
+            let storage = try environment.openDisk(request) { done, total in
                 status.recovered(
                     disk: index, of: settings.dataDirectories.count, done: done, total: total)
                 let percent = total == 0 ? 100 : done * 100 / total
                 progress("replaying the log of \(path): \(percent) % of \(total) bytes")
             }
+            return try Disk(
+                index: index, path: path, storage: storage,
+                scrubBytesPerSecond: settings.scrubBytesPerSecond,
+                grantBytesMax: limits.grantBytesMax, metrics: metrics)
         }
         lostDisks = opening.lost
         var hook: () -> Void = {}
@@ -378,5 +386,11 @@ final class NodeServer: LoopService {
         replicas.set(replica, for: replica.group)
         ranges.add(replica)
         expectWork(at: replica.restsUntil)
+    }
+
+    /// Replicas refer to the node, so a process that outlives the node calls this after `close`.
+    func releaseReplicas() {
+        (replicas, dirty, postponed) = (SortedRecords(), [], [])
+        (ranges, garbage) = (RangeRequests(), GarbageCollection())
     }
 }

@@ -7,13 +7,20 @@ import ShardCore
 import Synchronization
 import Threads
 
+protocol VitalsSource {
+    /// Call this and `take` on the loop's thread.
+    func start() throws(DatabaseError)
+    /// The figures since the previous call.
+    func take() -> NodeVitals
+    func close()
+}
+
 /// Stalls are measured by a thread that only sleeps. The event loop is also late when it has much to do, which is
 /// no fault of the node.
-final class VitalsProbe: Sendable {
+final class VitalsProbe: VitalsSource, Sendable {
     private let meter = Mutex(VitalsMeter(cpuTime: VitalsProbe.threadCPUTime, now: .monotonic))
     private let closed = Latch<Void>()
 
-    /// Call this and `take` on the loop's thread.
     func start() throws(DatabaseError) {
         _ = take()
         _ = try NamedThread(name: "stall-probe") { [self] in
@@ -23,7 +30,6 @@ final class VitalsProbe: Sendable {
         }
     }
 
-    /// The figures since the previous call.
     func take() -> NodeVitals {
         meter.withLock { $0.sample(cpuTime: Self.threadCPUTime, now: .monotonic) }
     }

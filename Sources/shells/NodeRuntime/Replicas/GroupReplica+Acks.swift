@@ -17,7 +17,8 @@ extension GroupReplica {
             return
         }
         let answers = requests.takeAlone(
-            through: core.stored, committed: core.commit, lagMax: node.tuning.leaseDuration, at: now
+            through: core.stored, committed: core.commit, lagMax: node.limits.tuning.leaseDuration,
+            at: now
         )
         for (waiter, sequencer) in answers {
             node.answer(waiter, flags: .byLeader, sequencer: sequencer)

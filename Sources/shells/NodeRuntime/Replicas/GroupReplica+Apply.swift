@@ -15,7 +15,7 @@ extension GroupReplica {
     /// over `applyBytesMax` (a restart has everything since the last checkpoint to apply) or takes
     /// longer than `engineShare` has to wait for the next turn. `others` apply after it in this one.
     func applyCommitted(before others: ArraySlice<GroupReplica>) {
-        var room = Self.applyBytesMax
+        var room = node.limits.applyBytesMax
         while backlog.isDue, !isFailed, !isInstallingSnapshot {
             // What the engine cannot take without waiting would hold up the loop.
             guard !store.engine.isHeldUp else { return applyLater() }
@@ -53,7 +53,7 @@ extension GroupReplica {
     {
         let changes = store.changes
         store.begin()
-        changes.notesChanges = node.capture != nil
+        changes.notesChanges = node.capture != nil || node.observer != nil
         let before = store.state.applied
         var count = 0
         let began = node.now
@@ -71,6 +71,10 @@ extension GroupReplica {
                 count += 1
                 let workBefore = changes.workBytes
                 let position = LogPosition(index: entry.index, term: entry.term)
+                invariant(
+                    entry.index == changes.contents.state.applied.index.next(),
+                    "entries are applied in order, without gaps")
+                invariant(entry.index <= core.commit, "only committed entries are applied")
                 let requests = settle(position)
                 switch entry.kind {
                 case .noop: store.endEntry(at: position)
@@ -86,6 +90,7 @@ extension GroupReplica {
                 if node.now > end { room = 0 }
             }
             if changes.changedState { shardTransfers.willCommit(changes.contents.state) }
+            checkTransition(to: changes.contents.state)
             try store.commit()
         } catch {
             for outcome in changes.outcomes {
@@ -109,6 +114,7 @@ extension GroupReplica {
         node.metrics.engineBatches.increment()
         keepSlow(changes.outcomes, applying: began, applied: ended)
         mark = max(mark, changes.mark)
+        node.observer?.didApply(backlog.entries[..<count], at: self)
         node.capture?.take(backlog.entries[..<count], of: self, behind: before)
         backlog.didApply(count)
         clock.observe(store.state.floor)
@@ -215,6 +221,11 @@ extension GroupReplica {
         do throws(DatabaseError) {
             return try payload.withRawBytes { (payload) throws(DatabaseError) in
                 var batch = try CommandBatch(payload)
+                invariant(
+                    batch.base > max(mark, store.changes.mark), "sequencers rise along the log")
+                invariant(
+                    requests.map { $0.waiters.count == Int(batch.count) } ?? true,
+                    "each step of an entry has one waiter")
                 // Nobody waits for what a restart replays.
                 let isAsked =
                     isInherited

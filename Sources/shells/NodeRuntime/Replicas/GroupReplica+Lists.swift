@@ -1,5 +1,6 @@
 // Pages of sorted lists.
 
+import EventLoop
 import KVBase
 import Metrics
 import NodeCore
@@ -15,7 +16,7 @@ extension GroupReplica {
     /// Such pages at a time on one disk. Each holds a view of an engine.
     private static let widePagesMax = 64
     /// One that has waited longer for its turn is not read: its router may have given it up, and else asks again.
-    private static let widePatience = Duration.seconds(5)
+    private static let widePatience = Nanoseconds.seconds(5)
 
     /// `overlays`: what the former owners of shards that are being copied hold, once it is known. False, and only without
     /// them: it has to come again.
@@ -128,12 +129,12 @@ extension GroupReplica {
         _ view: any EngineSnapshot, _ parts: [OwnedShard], _ list: Bytes, _ waiter: Waiter,
         read: @escaping @Sendable () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan])
     ) {
-        let deadline = ContinuousClock.now + Self.widePatience
+        let deadline = EventLoop.monotonicNow() + Self.widePatience
         disk.widePages += 1
         node.surveys.fetch(on: disk.lister) {
             defer { view.release() }
             return Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
-                guard ContinuousClock.now < deadline else {
+                guard EventLoop.monotonicNow() < deadline else {
                     throw DatabaseError(
                         .unavailable, "too many multi-shard list requests are queued")
                 }

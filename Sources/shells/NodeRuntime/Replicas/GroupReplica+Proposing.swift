@@ -46,6 +46,7 @@ extension GroupReplica {
             }
             // An empty one is a mark, which has a sequencer too.
             let base = clock.issue(max(1, count), wallClock: node.versionTime)
+            invariant(base > store.state.floor, "new sequencers are above all applied ones")
             payloads.append(requests.takePayload(of: place, base: base))
             node.metrics.proposedOperations.increment(by: UInt64(count))
         }

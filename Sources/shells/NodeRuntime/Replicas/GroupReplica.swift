@@ -30,14 +30,9 @@ final class GroupReplica {
     var core: Replica
     var effects = Effects()
 
-    /// Most entry bytes applied in one turn, but for a single larger entry: some 5 ms of work, so that
-    /// heartbeats and votes stay in time. More than a turn under full load brings.
-    static let applyBytesMax = 256 << 10
     /// A follower applies when it has so many bytes of entries, with a heartbeat, or with the node's next tick: one
     /// batch costs much less than many.
     static let followerBatchBytes = 16 << 10
-    /// Beyond it a follower takes no more entries: one whose engine stalls lags then, and does not fill its memory.
-    static let backlogBytesMax = 256 << 20
     static let knownNodesMax = 256
     /// How long a replica that stopped to lead keeps the requests that it logged: the next leader
     /// commits them, or replaces them, within some round trips. Well below the routers' deadline.
@@ -106,7 +101,8 @@ final class GroupReplica {
         clock = SequencerClock(node: node.cluster.node)
         clock.observe(store.state.floor)
         core = Replica(
-            group: group, id: id, tuning: node.tuning, restored: restored, seed: seed, now: now)
+            group: group, id: id, tuning: node.limits.tuning, restored: restored, seed: seed,
+            now: now)
     }
 
     var isLeader: Bool { core.role == .leader }
@@ -158,6 +154,7 @@ final class GroupReplica {
     func step(_ event: Event, at now: Instant? = nil) {
         guard !isFailed else { return }
         core.step(event, now: now ?? node.now, into: &effects)
+        node.observer?.didStep(self)
         performEffects()
         if !answersForAll.isEmpty { answerForAll() }
         if restsUntil != .origin { restsUntil = nextWork }
@@ -217,7 +214,7 @@ final class GroupReplica {
     /// gets no answer to that for a while.
     private func isUnwanted(_ message: Message) -> Bool {
         guard case .append(_, _, let entries, let commit) = message else { return false }
-        let isBehind = backlog.byteCount > Self.backlogBytesMax
+        let isBehind = backlog.byteCount > node.limits.backlogBytesMax
         let lacksRoom =
             disk.isSpent
             && !(holdsDroppedTable && disk.space.canReachDrop(through: entries, commit: commit))
@@ -348,7 +345,7 @@ final class GroupReplica {
             if requests.hasLogged { orphansUntil = node.now + Self.orphansKept }
             refuseLists()
             abandonCopies()
-            for sender in snapshotSenders.values { sender.cancel() }
+            for (_, sender) in snapshotSenders.sortedByKey { sender.cancel() }
             snapshotSenders.removeAll()
         } else {
             orphansUntil = .distantFuture

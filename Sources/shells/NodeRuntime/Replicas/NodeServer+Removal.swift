@@ -6,7 +6,6 @@
 
 import KVBase
 import NodeCore
-import ReplicatedLog
 import ReplicationCore
 import ShardCore
 import StorageAPI
@@ -42,6 +41,7 @@ extension NodeServer {
                     .refused, "cannot remove the replica: it is still the leader of its group"))
             return
         }
+        observer?.willRemove(replica)
         let store = replica.store
         var ranges = [StorageLayout.range(store.id)] + store.garbage
         for case let received? in [replica.snapshotReceiver?.store, replica.fills.store] {

@@ -80,7 +80,7 @@ extension GroupReplica {
         to contents: StoreContents, then completion: @escaping () -> Void
     ) throws(DatabaseError) {
         // It may have been elected meanwhile: what it sends is of the store that goes.
-        for sender in snapshotSenders.values {
+        for (_, sender) in snapshotSenders.sortedByKey {
             snapshotEnded(
                 sender,
                 failure: "cannot send a snapshot: this replica is itself installing a snapshot")

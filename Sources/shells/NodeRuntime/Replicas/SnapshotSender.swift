@@ -41,7 +41,8 @@ final class SnapshotSender {
         self.replica = replica
         self.target = target
         var bounds = SnapshotReader.Bounds()
-        bounds.loggedBytesMax = min(bounds.loggedBytesMax, replica.node.tuning.retainedBytesMax)
+        bounds.loggedBytesMax = min(
+            bounds.loggedBytesMax, replica.node.limits.tuning.retainedBytesMax)
         reader = try SnapshotReader(replica.store, bounds)
         appliedBytes = replica.backlog.appliedBytes
         snapshot = replica.node.random.next()

@@ -80,7 +80,9 @@ final class PullLink {
     func close(because reason: String) {
         let failed = exchange(&pulls, with: [:])
         exchange(&client, with: nil)?.close()
-        for pull in failed.values { pull.completion(.failure(DatabaseError(.unavailable, reason))) }
+        for (_, pull) in failed.sortedByKey {
+            pull.completion(.failure(DatabaseError(.unavailable, reason)))
+        }
     }
 }
 
@@ -90,7 +92,7 @@ extension PullLink: RPCConnectionDelegate {
             guard let self else { return }
             heard = loop.now
         }
-        for pull in pulls.values {
+        for (_, pull) in pulls.sortedByKey {
             connection.send(.pullRequest) { pull.request.encode(into: &$0) }
         }
     }

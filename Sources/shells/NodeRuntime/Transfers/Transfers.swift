@@ -104,7 +104,7 @@ final class Transfers {
 
     /// Called every second.
     func closeSilentLinks() {
-        for link in links.values { link.closeIfSilent() }
+        for (_, link) in links.sortedByKey { link.closeIfSilent() }
         links = links.filter { !$0.value.isClosed }
     }
 

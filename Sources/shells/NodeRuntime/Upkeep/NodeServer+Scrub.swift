@@ -7,7 +7,6 @@ import EventLoop
 import KVBase
 import Metrics
 import NodeCore
-import ReplicatedLog
 import StorageAPI
 import SystemdSupport
 import WireProtocol
@@ -51,7 +50,7 @@ extension NodeServer {
         let number = surveys.add { [unowned self] in finishScrub(disk) }
         let mailbox = surveys.mailbox
         let starts = disk.scrub.start(
-            disk.allEngines, disk.log.scrub, totalBytes: bytes
+            disk.allEngines, disk.log.scrubJob, totalBytes: bytes
         ) { _ = mailbox.post((number, nil)) }
         guard starts else { return surveys.forget(number) }
         log.info("disk scrub started", [LogField("path", disk.path), LogField("why", why)])

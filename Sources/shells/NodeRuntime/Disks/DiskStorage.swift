@@ -1,0 +1,54 @@
+// The storage behind one data directory: its file system, its log and its engines.
+
+import BTreeEngine
+import KVBase
+import LSMEngine
+import NodeCore
+import ReplicatedLog
+import StorageAPI
+import Threads
+
+struct DiskStorage {
+    struct Request {
+        var index: Int
+        var path: String
+        /// The directory has held data, so finding none is an error.
+        var expectExisting: Bool
+        var readers: Helpers?
+    }
+
+    /// Of the log's replay, in bytes.
+    typealias Progress = (_ done: UInt64, _ total: UInt64) -> Void
+
+    var volume: any Volume
+    var lsm: any StorageEngine
+    var btree: any StorageEngine
+    var log: any DiskLog
+    /// What the log held when it was opened.
+    var recovered: [RecoveredGroup]
+
+    /// Opens the files of a data directory; blocking.
+    static func open(
+        _ request: Request, cache: LSMCache, recordCacheBytes: Int, progress: Progress
+    ) throws(DatabaseError) -> DiskStorage {
+        let (path, readers) = (request.path, request.readers)
+        let volume = try DirectoryVolume(path: path)
+        // Opening needs a little free space.
+        if volume.lacks(DiskSpace.reserveBytesMax / 4) { volume.removeFirstReserve() }
+        if volume.lacks(1 << 20) { volume.removeReserves() }
+        var lsmOptions = LSMOptions()
+        lsmOptions.expectExisting = request.expectExisting
+        lsmOptions.cache = cache
+        lsmOptions.recordCacheBytes = recordCacheBytes
+        let lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions, readers: readers)
+        var btreeOptions = BTreeOptions()
+        btreeOptions.expectExisting = request.expectExisting
+        let btree = try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
+        var logOptions = LogOptions()
+        logOptions.expectExisting = request.expectExisting
+        logOptions.waitsForRoom = true
+        let (log, recovered) = try ReplicatedLog.open(
+            directory: "\(path)/log", options: logOptions, progress: progress)
+        return DiskStorage(volume: volume, lsm: lsm, btree: btree, log: log, recovered: recovered)
+    }
+}

@@ -1,0 +1,71 @@
+// The file system of a data directory: its free space, and the reserve files that `DiskSpace` asks for.
+
+import Glibc
+import KVBase
+import NodeCore
+import ReplicatedLog
+import StorageAPI
+
+/// All calls block, and may be made on any thread.
+protocol Volume: Sendable {
+    /// Nil if the file system does not report it.
+    var space: (totalBytes: UInt64, freeBytes: UInt64)? { get }
+    /// Equal for directories that share a file system.
+    var fileSystem: UInt64? { get }
+
+    func createReserves(forFileSystemOf total: UInt64)
+    func removeFirstReserve()
+    func removeReserves()
+}
+
+extension Volume {
+    /// Whether less than that is known to be free.
+    func lacks(_ bytes: UInt64) -> Bool { space.map { $0.freeBytes < bytes } ?? false }
+}
+
+/// Locks the directory for as long as it exists.
+struct DirectoryVolume: Volume {
+    private let path: String
+    private let lock: DirectoryLock
+    private let reserve: String
+    private let dropReserve: String
+
+    init(path: String) throws(DatabaseError) {
+        self.path = path
+        lock = try DirectoryLock(directory: path)
+        reserve = path + "/reserve"
+        dropReserve = path + "/reserve-for-drops"
+    }
+
+    var space: (totalBytes: UInt64, freeBytes: UInt64)? {
+        FileSystemSize(at: path).map { ($0.totalBytes, $0.freeBytes) }
+    }
+
+    var fileSystem: UInt64? {
+        var file = stat()
+        return stat(path, &file) == 0 ? UInt64(file.st_dev) : nil
+    }
+
+    func createReserves(forFileSystemOf total: UInt64) {
+        Self.allocate(dropReserve, bytes: DiskSpace.dropReserveBytes(of: total))
+        Self.allocate(reserve, bytes: DiskSpace.reserveBytes(of: total))
+    }
+
+    func removeFirstReserve() { unlink(reserve) }
+
+    func removeReserves() {
+        unlink(reserve)
+        unlink(dropReserve)
+    }
+
+    /// Where the file system cannot reserve there is none.
+    private static func allocate(_ path: String, bytes: UInt64) {
+        let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o640)
+        guard file >= 0 else { return }
+        // One that was copied from a larger file system is cut: given up, it would pass for room.
+        if ftruncate(file, off_t(bytes)) != 0 || posix_fallocate(file, 0, off_t(bytes)) != 0 {
+            unlink(path)
+        }
+        close(file)
+    }
+}

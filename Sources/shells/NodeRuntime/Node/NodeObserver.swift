@@ -1,0 +1,27 @@
+// The points at which the simulator checks invariants that span replicas or requests.
+
+import NodeCore
+import ReplicationCore
+
+/// Called on the event loop. An observer must not change the node. A daemon has none.
+protocol NodeObserver: AnyObject {
+    /// The replica's core has handled an event. Its `effects` have not been performed yet.
+    func didStep(_ replica: GroupReplica)
+    /// The engine has the batch, and `store.changes` still describes it.
+    func didApply(_ entries: ArraySlice<LogEntry>, at replica: GroupReplica)
+    func didCreate(_ replica: GroupReplica)
+    func willRemove(_ replica: GroupReplica)
+    /// These two cover routers' requests to groups with a leader, except reads that a lane answers.
+    func didAccept(_ request: Waiter)
+    func didAnswer(_ request: Waiter)
+    func didViolate(_ invariant: StaticString, at replica: GroupReplica)
+}
+
+extension GroupReplica {
+    /// Like `assert`, but the simulator also checks it in optimized builds.
+    @inline(__always)
+    func invariant(_ holds: @autoclosure () -> Bool, _ description: StaticString) {
+        guard let observer = node.observer else { return assert(holds(), "\(description)") }
+        if !holds() { observer.didViolate(description, at: self) }
+    }
+}
