@@ -190,7 +190,7 @@ package.targets += libraries(
         ],
         "DataBackup": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
-            "Checksum", "Compression", "Cryptography", "ObjectStore", "ValueCore",
+            "Checksum", "Compression", "Cryptography", "ObjectStore", "ValueCore", "Threads",
         ],
     ])
 

@@ -1,7 +1,7 @@
 // Names of objects: none is ever used twice.
 
-import Cryptography
 import KVBase
+import Threads
 
 /// `CLUSTER-KIND-TIME-RANDOM`, numbers in 16 hexadecimal digits: a listing tells what belongs together, in order of time.
 public struct ObjectID: Hashable, Sendable {
@@ -39,7 +39,7 @@ public struct ObjectID: Hashable, Sendable {
         self.cluster = cluster
         self.kind = kind
         time = now
-        random = SecureRandom.number()
+        random = Host.randomSeed()
     }
 
     public var name: String {

@@ -10,7 +10,6 @@ import KVBase
 import MetadataCore
 import ReplicatedLog
 import ReplicationCore
-import Threads
 
 /// Identifies the cluster and metadata replica that own a directory.
 public struct MetadataRaftIdentity: Hashable, Sendable {
@@ -36,7 +35,7 @@ public struct OpenedMetadataRaft {
     public var identity: MetadataRaftIdentity
     public var image: MetadataImage
     public var restored: RestoredState
-    public var log: ReplicatedLog
+    public var log: any MetadataLog
     /// Length of the newest snapshot in bytes; 0 when there is none.
     public var snapshotBytes: Int
 }
@@ -45,15 +44,17 @@ public struct OpenedMetadataRaft {
 public final class MetadataRaftFiles: Sendable {
     public let directory: String
     private let lock: DirectoryLock
+    private let logStorage: any MetadataLogStorage
     private static let magic: UInt64 = 0x3130_4D55_5251_4B52  // "RKQRUM01"
     /// With a mark, which programs that know level 1 only refuse by it.
     private static let markedMagic: UInt64 = 0x3230_4D55_5251_4B52  // "RKQRUM02"
     private static let snapshotMagic: UInt64 = 0x3130_504E_5351_4B52  // "RKQSNP01"
-    /// Log bytes above the newest snapshot at which the next one is due.
-    public static let snapshotAfterBytes = 16 << 20
 
     /// Takes the directory, which is made when it is not there.
-    public init(directory: String) throws(DatabaseError) {
+    public init(
+        directory: String, logStorage: any MetadataLogStorage = MetadataLogFiles()
+    ) throws(DatabaseError) {
+        self.logStorage = logStorage
         self.directory = directory
         try DurableFile.createDirectory(directory)
         lock = try DirectoryLock(directory: directory)
@@ -109,18 +110,10 @@ public final class MetadataRaftFiles: Sendable {
     /// that knows nothing yet. A crash in between leaves a directory without identity. The level of the image is
     /// marked.
     public func create(
-        _ identity: MetadataRaftIdentity, image: MetadataImage?,
-        operations: FileOperations = .system
+        _ identity: MetadataRaftIdentity, image: MetadataImage?
     ) throws(DatabaseError) {
         try clear()
-        let (log, _) = try ReplicatedLog.open(
-            directory: path("log"), options: Self.logOptions(operations))
-        defer { log.close() }
-        log.stageCreation(group: MetadataReplica.group, replica: identity.replica)
-        let written = Latch<Result<UInt64, DatabaseError>>()
-        log.onDurable = { written.open($0) }
-        _ = try log.submit()
-        _ = try written.wait().get()
+        try logStorage.create(in: path("log"), replica: identity.replica)
         if let image { _ = try write(image) }
         var marked = identity
         if let mark = image?.state.levelMark { marked.mark = mark }
@@ -144,7 +137,8 @@ public final class MetadataRaftFiles: Sendable {
     ///
     /// Throws `.storageFailed` that names the file when something is damaged or missing.
     public func open(
-        _ identity: MetadataRaftIdentity, now: Instant, operations: FileOperations = .system
+        _ identity: MetadataRaftIdentity, now: Instant,
+        didSync: @escaping @Sendable (Nanoseconds) -> Void = { _ in }
     ) throws(DatabaseError) -> OpenedMetadataRaft {
         var image = MetadataImage()
         var snapshotBytes = 0
@@ -152,10 +146,7 @@ public final class MetadataRaftFiles: Sendable {
         if let newest = try snapshots().last {
             (image, snapshotBytes) = try readSnapshot(newest, now: now)
         }
-        var options = Self.logOptions(operations)
-        options.expectExisting = true
-        options.waitsForRoom = true
-        let (log, groups) = try ReplicatedLog.open(directory: path("log"), options: options)
+        let (log, groups) = try logStorage.open(in: path("log"), didSync: didSync)
         guard let group = groups.first(where: { $0.group == MetadataReplica.group }),
             group.replica == identity.replica
         else {
@@ -185,13 +176,6 @@ public final class MetadataRaftFiles: Sendable {
         return OpenedMetadataRaft(
             identity: identity, image: image, restored: restored, log: log,
             snapshotBytes: snapshotBytes)
-    }
-
-    private static func logOptions(_ operations: FileOperations) -> LogOptions {
-        var options = LogOptions()
-        options.segmentBytes = 8 << 20
-        options.operations = operations
-        return options
     }
 
     // MARK: Snapshots

@@ -45,7 +45,9 @@ public final class RequestPool: Sendable {
     }
 
     private func start(_ work: @escaping @Sendable () -> Void) -> NamedThread? {
-        threads.withLock { count in
+        // A virtual host has no threads, so the caller runs the requests itself.
+        guard Host.virtual == nil else { return nil }
+        return threads.withLock { count in
             guard count < 2 * width, let thread = try? NamedThread(name: "store-request", work)
             else { return nil }
             count += 1

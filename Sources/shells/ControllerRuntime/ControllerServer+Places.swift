@@ -44,9 +44,7 @@ extension ControllerServer {
             let host = connection.localAddress?.host
         else { return }
         ownHost = host
-        for id in sessions.keys.sorted() {
-            guard let session = sessions[id], sighting(of: session.connection).machine.isEmpty
-            else { continue }
+        for session in sessions.values where sighting(of: session.connection).machine.isEmpty {
             register(session)
         }
     }

@@ -67,7 +67,7 @@ final class ControllerServer: LoopService {
     var clockLink: ClockLink?
     private var listener: RPCServer?
     private(set) var controller: Controller?
-    private(set) var sessions: [ConnectionID: ControllerSession] = [:]
+    private(set) var sessions = SessionTable()
     /// Where others reach this machine; nil until one of them came, or the settings say it.
     var ownHost: String?
     /// Rises with every attempt to act: answers of the store to an earlier one are dropped.
@@ -96,6 +96,8 @@ final class ControllerServer: LoopService {
     private(set) var isResigning = false
     /// What steps have said, in their order, until the last of it was carried out.
     private var due: [(effect: ControllerEffect, isResigning: Bool)] = []
+    /// Sees each step of the core before its effects are carried out, to check invariants.
+    var stepObserver: ((ControllerEvent, [ControllerEffect]) -> Void)?
 
     /// `onFailure` is told once why this process can act no more.
     init(
@@ -366,6 +368,7 @@ final class ControllerServer: LoopService {
         guard controller != nil, !isStopping else { return }
         var effects = ControllerEffects()
         controller?.step(event, now: loop.now, into: &effects)
+        stepObserver?(event, effects.list)
         let isResigning = controller?.hasResigned ?? false
         due += effects.list.map { ($0, isResigning) }
         // In a step that an effect has caused: behind what came before it, so that transactions keep their order.
@@ -522,12 +525,12 @@ final class ControllerServer: LoopService {
     private func accept(_ connection: RPCConnection) -> ControllerSession {
         let session = ControllerSession(
             id: issueConnection(), connection: connection, server: self)
-        sessions[session.id] = session
+        sessions.add(session)
         return session
     }
 
     func closed(_ session: ControllerSession) {
-        sessions[session.id] = nil
+        sessions.remove(session)
         dataBackup?.keyReads.end(session.id)
         quotaFeed.remove(session.id)
         step(.connectionClosed(session.id))

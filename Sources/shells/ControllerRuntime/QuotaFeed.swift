@@ -42,7 +42,7 @@ extension ControllerServer {
         let routers = sessions.values.filter { session in
             guard let peer = session.connection.peer else { return false }
             return peer.role == .router && peer.levels.highest >= FormatVersion.sixth.rawValue
-        }.sorted { $0.id < $1.id }
+        }
         for (router, shares) in quotaFeed.updates(of: quotas, for: routers, now: loop.now) {
             router.connection.send(.quotaShares) { writer in
                 for share in shares { share.encode(into: &writer) }

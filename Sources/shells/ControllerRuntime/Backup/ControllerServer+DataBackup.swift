@@ -5,7 +5,6 @@ import BackupCore
 import ControllerCore
 import DataBackup
 import EventLoop
-import Glibc
 import HealthCore
 import KVBase
 import MetadataBackup
@@ -224,7 +223,8 @@ extension ControllerServer {
         let isTime = Sequencer(arguments.at) == nil
         // Names tables that are newer than the catalog.
         let live = MetadataTables(Array(controller.tables.elements), nextID: .none, asOf: .highest)
-        keeper.threads.run("plan-restore") { () throws(DatabaseError) -> RestoreRequest in
+        runPlanning(until: loop.now + Self.planPatience) {
+            () throws(DatabaseError) -> RestoreRequest in
             let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
             guard isDry else { return request }
             // In a real run the nodes find damaged objects, as they read them.
@@ -270,28 +270,33 @@ extension ControllerServer {
             })
     }
 
-    /// Waits for what is on its way. `isTime`: the moment is one by the clock.
+    /// Retries `work` while the writes that it needs are still on their way to the backup.
+    private func runPlanning(
+        until deadline: Instant,
+        _ work: @escaping @Sendable () throws(DatabaseError) -> RestoreRequest,
+        _ completion: @escaping (Result<RestoreRequest, DatabaseError>) -> Void
+    ) {
+        dataBackup?.threads.run("plan-restore", work) { [unowned self] result in
+            guard case .failure(let error) = result, error.code == .unavailable, loop.now < deadline
+            else { return completion(result) }
+            loop.schedule(after: .milliseconds(500)) { [unowned self] in
+                runPlanning(until: deadline, work, completion)
+            }
+        }
+    }
+
+    /// `isTime`: the recovery point was given as a wall-clock time.
     private static func plan(
         _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, in archive: DataArchive,
         _ progress: JobProgress
     ) throws(DatabaseError) -> RestoreRequest {
         var inquiry = inquiry
         inquiry.objects = archive
-        let end = EventLoop.monotonicNow() + planPatience
-        while true {
-            var known = try archive.load { progress.set(done: $0, total: $1) }
-            known.adopt(live, at: inquiry.moment)
-            // Clocks of nodes differ a little, and nothing that was found is of later than now.
-            if isTime { inquiry.clock = EventLoop.wallClockNanoseconds() + clockDifferenceMax }
-            do throws(DatabaseError) {
-                return try inquiry.plan(in: known)
-            } catch {
-                guard error.code == .unavailable, EventLoop.monotonicNow() < end else {
-                    throw error
-                }
-            }
-            usleep(500_000)
-        }
+        var known = try archive.load { progress.set(done: $0, total: $1) }
+        known.adopt(live, at: inquiry.moment)
+        // Clocks of nodes differ a little, and nothing that was found is of later than now.
+        if isTime { inquiry.clock = EventLoop.wallClockNanoseconds() + clockDifferenceMax }
+        return try inquiry.plan(in: known)
     }
 
     static let planPatience = Nanoseconds.seconds(10)

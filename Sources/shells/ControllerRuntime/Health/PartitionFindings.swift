@@ -8,7 +8,7 @@ import ShardCore
 import WireProtocol
 
 extension ClusterViews {
-    func partitionFindings(sessions: [ConnectionID: ControllerSession]) -> [Finding] {
+    func partitionFindings(sessions: SessionTable) -> [Finding] {
         let links = controller.brokenLinks(now: now).compactMap {
             link -> PartitionCheck.BrokenLink? in
             guard let peer = sessions[link.from]?.connection.peer,

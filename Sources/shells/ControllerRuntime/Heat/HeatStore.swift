@@ -8,6 +8,7 @@ import EventLoop
 import KVBase
 import Synchronization
 import SystemdSupport
+import Threads
 
 final class HeatStore {
     /// About the bytes of one answer to another controller.
@@ -55,7 +56,7 @@ final class HeatStore {
 
         private let state = Mutex(State())
         /// What this process calls its copy.
-        private let name = UInt64.random(in: 1 ... .max)
+        private let name = Host.randomSeed()
 
         var value: HeatHistory { state.withLock { $0.history } }
 

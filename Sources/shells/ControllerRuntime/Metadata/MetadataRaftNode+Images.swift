@@ -7,6 +7,7 @@ import MetadataStore
 import Metrics
 import ReplicationCore
 import SystemdSupport
+import Threads
 import WireProtocol
 
 extension MetadataRaftNode {
@@ -28,7 +29,7 @@ extension MetadataRaftNode {
             }
             let sender = ImageSender(
                 from: identity.replica, to: target, position: position, bytes: bytes,
-                snapshot: UInt64.random(in: 0...UInt64.max), now: loop.now)
+                snapshot: Host.randomSeed(), now: loop.now)
             senders.append(sender)
             log.notice(
                 "sending a metadata snapshot",

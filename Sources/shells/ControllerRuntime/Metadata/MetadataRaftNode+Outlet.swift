@@ -3,7 +3,6 @@
 import KVBase
 import MetadataCore
 import MetadataStore
-import ReplicatedLog
 import ReplicationCore
 import WireProtocol
 

@@ -6,7 +6,6 @@
 
 import BuildInfo
 import EventLoop
-import Glibc
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -15,6 +14,7 @@ import RPC
 import ReplicatedLog
 import ReplicationCore
 import SystemdSupport
+import Threads
 import WireProtocol
 
 final class MetadataRaftNode {
@@ -29,6 +29,10 @@ final class MetadataRaftNode {
         /// Of the replica, and of the form for one process that it replaced.
         var directory: String
         var olderDirectory: String
+        var logStorage: any MetadataLogStorage = MetadataLogFiles()
+        /// Log bytes since the newest snapshot at which the next one is due.
+        var snapshotAfterBytes = 16 << 20
+        var tuning = MetadataReplica.tuning
     }
 
     struct Peer: Hashable, Sendable {
@@ -66,7 +70,7 @@ final class MetadataRaftNode {
     var onMove: (MetadataMove) -> Void = { _ in }
 
     // Disk.
-    private(set) var replicated: ReplicatedLog?
+    private(set) var replicated: (any MetadataLog)?
     var staged: [PersistTicket] = []
     private var inFlight: [(number: UInt64, tickets: [PersistTicket])] = []
     private var durable: Mailbox<Result<UInt64, DatabaseError>>?
@@ -107,7 +111,8 @@ final class MetadataRaftNode {
         self.log = log
         self.metrics = metrics
         self.controllerMetrics = controllerMetrics
-        files = try MetadataRaftFiles(directory: settings.directory)
+        files = try MetadataRaftFiles(
+            directory: settings.directory, logStorage: settings.logStorage)
         jobs = BackgroundJobs(loop)
         links = MetadataRaftLinks(
             transport: transport, log: log, peers: settings.peers, hello: hello)
@@ -126,7 +131,7 @@ final class MetadataRaftNode {
         } else if !settings.mayFound {
             sayOnce("waiting to be admitted by the existing controllers")
         } else if settings.peers.allSatisfy({ $0.name == settings.name }) {
-            try found(UInt64.random(in: 1...UInt64.max))
+            try found(Host.randomSeed())
         } else if isFounder {
             links.update(
                 settings.peers.filter { $0.name != settings.name }.map {
@@ -135,8 +140,8 @@ final class MetadataRaftNode {
                 })
         }
         loop.schedule(
-            after: MetadataReplica.tuning.tickInterval,
-            repeating: MetadataReplica.tuning.tickInterval
+            after: settings.tuning.tickInterval,
+            repeating: settings.tuning.tickInterval
         ) { [unowned self] in tick() }
     }
 
@@ -175,7 +180,7 @@ final class MetadataRaftNode {
     /// The cluster id in a state of the form for one process; a new one when there is none yet.
     private static func cluster(in state: RevisionedState) throws(DatabaseError) -> UInt64 {
         guard let record = state.get(Bytes("controller/cluster".utf8)) else {
-            return UInt64.random(in: 1...UInt64.max)
+            return Host.randomSeed()
         }
         return try ByteReader.decode(record.value) { (reader) throws(DatabaseError) in
             try reader.readUInt64()
@@ -208,15 +213,8 @@ final class MetadataRaftNode {
                 "\(settings.directory) belongs to controller \(identity.name), not "
                     + "\(settings.name); start it under that name or name another directory")
         }
-        var operations = FileOperations.system
         let duration = controllerMetrics.fsyncDuration
-        operations.synchronize = { file in
-            let began = Self.monotonicNow()
-            let code = FileOperations.system.synchronize(file)
-            if code == 0 { duration.observe(Self.monotonicNow() - began) }
-            return code
-        }
-        let opened = try files.open(identity, now: loop.now, operations: operations)
+        let opened = try files.open(identity, now: loop.now) { duration.observe($0) }
         let mailbox = loop.makeMailbox(capacity: 1 << 12) {
             [unowned self] (results: [Result<UInt64, DatabaseError>]) in
             for result in results { didPersist(result) }
@@ -229,25 +227,19 @@ final class MetadataRaftNode {
         let isAlone =
             opened.restored.membership.all.count == 1
             && !opened.restored.entries.contains { $0.kind == .membership }
-        let tuning = MetadataReplica.tuning
+        let tuning = settings.tuning
         // One that is alone promised nothing to anyone: no need to wait for promises to run out.
         let now = loop.now
         let since =
             isAlone ? Instant(nanoseconds: (now - .origin - tuning.leaseDuration).count) : now
         let replica = MetadataReplica(
             id: identity.replica, image: opened.image, restored: opened.restored, tuning: tuning,
-            seed: UInt64.random(in: 0...UInt64.max), now: since)
+            seed: Host.randomSeed(), now: since)
         let store = RaftMetadataStore(
             replica: replica, outlet: self, clock: { [loop] in loop.now })
         self.store = store
         followRoster()
         if isAlone { store.handle(.replication(.nominate(replica.core.term.next()))) }
-    }
-
-    private static func monotonicNow() -> Instant {
-        var now = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &now)
-        return Instant(nanoseconds: UInt64(now.tv_sec) * 1_000_000_000 + UInt64(now.tv_nsec))
     }
 
     /// All founding members are there and empty: nothing was ever founded.
@@ -274,7 +266,7 @@ final class MetadataRaftNode {
         }
         do throws(DatabaseError) {
             links.update([])
-            try found(UInt64.random(in: 1...UInt64.max))
+            try found(Host.randomSeed())
         } catch {
             onFailure(error)
         }
@@ -349,7 +341,7 @@ final class MetadataRaftNode {
     }
 
     private func maybeWriteSnapshot() {
-        guard bytesSinceSnapshot >= MetadataRaftFiles.snapshotAfterBytes, !isWritingSnapshot,
+        guard bytesSinceSnapshot >= settings.snapshotAfterBytes, !isWritingSnapshot,
             !isInstalling, let image = replica?.image
         else { return }
         isWritingSnapshot = true

@@ -1,10 +1,11 @@
-// The form for tests: what it holds ends with the process.
+// An in-memory store: the reference for the conformance tests.
 
 import KVBase
 import MetadataCore
+import MetadataStore
 
 /// A mutation is applied when it is submitted; its answer and its events leave with the next `flush`.
-public final class MemoryMetadataStore: MetadataStore {
+final class MemoryMetadataStore: MetadataStore {
     private var state = RevisionedState()
     /// Answers and events, in order.
     private var waiting: [() -> Void] = []
@@ -13,9 +14,9 @@ public final class MemoryMetadataStore: MetadataStore {
     /// The time last passed in; leases count from there.
     private var now: Instant
 
-    public init(now: Instant) { self.now = now }
+    init(now: Instant) { self.now = now }
 
-    public func commit(
+    func commit(
         _ transaction: MetadataTransaction, _ completion: @escaping Completion<Revision>
     ) {
         if let objection = state.objection(to: transaction) {
@@ -25,17 +26,17 @@ public final class MemoryMetadataStore: MetadataStore {
         answer(completion, .success(state.revision))
     }
 
-    public func get(_ key: Bytes, _ completion: @escaping Completion<MetadataRecord?>) {
+    func get(_ key: Bytes, _ completion: @escaping Completion<MetadataRecord?>) {
         answer(completion, .success(state.get(key)))
     }
 
-    public func range(prefix: Bytes, _ completion: @escaping Completion<MetadataSnapshot>) {
+    func range(prefix: Bytes, _ completion: @escaping Completion<MetadataSnapshot>) {
         let snapshot = MetadataSnapshot(
             revision: state.revision, records: state.range(prefix: prefix))
         answer(completion, .success(snapshot))
     }
 
-    public func watch(
+    func watch(
         prefix: Bytes, from: Revision, _ handler: @escaping Completion<MetadataEvent>
     ) throws(MetadataError) -> WatchID {
         let past = try state.events(prefix: prefix, from: from)
@@ -44,11 +45,11 @@ public final class MemoryMetadataStore: MetadataStore {
         return id
     }
 
-    public func cancel(_ watch: WatchID) { watches.cancel(watch) }
+    func cancel(_ watch: WatchID) { watches.cancel(watch) }
 
-    public func compact(below revision: Revision) { state.compact(below: revision) }
+    func compact(below revision: Revision) { state.compact(below: revision) }
 
-    public func grantLease(
+    func grantLease(
         ttl: Nanoseconds, now: Instant, _ completion: @escaping Completion<LeaseID>
     ) {
         self.now = max(self.now, now)
@@ -57,7 +58,7 @@ public final class MemoryMetadataStore: MetadataStore {
         answer(completion, .success(id))
     }
 
-    public func keepAlive(
+    func keepAlive(
         _ lease: LeaseID, now: Instant, _ completion: @escaping Completion<Void>
     ) {
         self.now = max(self.now, now)
@@ -65,7 +66,7 @@ public final class MemoryMetadataStore: MetadataStore {
         answer(completion, isKnown ? .success(()) : .failure(.leaseNotFound(lease)))
     }
 
-    public func revoke(_ lease: LeaseID, _ completion: @escaping Completion<Void>) {
+    func revoke(_ lease: LeaseID, _ completion: @escaping Completion<Void>) {
         guard state.hasLease(lease) else {
             return answer(completion, .failure(.leaseNotFound(lease)))
         }
@@ -73,12 +74,12 @@ public final class MemoryMetadataStore: MetadataStore {
         answer(completion, .success(()))
     }
 
-    public func tick(now: Instant) {
+    func tick(now: Instant) {
         self.now = max(self.now, now)
         for lease in state.expiredLeases(now: self.now) { mutate(.leaseEnded(lease)) }
     }
 
-    public func flush() {
+    func flush() {
         // A completion that flushes again is served by the loop that called it.
         guard !isDelivering else { return }
         isDelivering = true
