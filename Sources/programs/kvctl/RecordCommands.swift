@@ -91,7 +91,7 @@ extension Command {
         }
         if invocation.wantsJSON {
             let json: JSONValue = [
-                "key": .string(EscapedText.text(bytes(key))), "context": .string(context),
+                "key": .string(PrintedKey.escaped(bytes(key))), "context": .string(context),
                 "values": .array(values.map { .object(fields(of: $0)) }),
             ]
             Terminal.data(json.encoded(pretty: true))
@@ -217,7 +217,7 @@ extension Command {
     /// A record as JSON; the key with \xNN for what is not printable ASCII.
     private static func record(key: Bytes, value: Bytes, sequencer: String) -> JSONValue {
         var record = fields(of: value)
-        record["key"] = .string(EscapedText.text(key))
+        record["key"] = .string(PrintedKey.escaped(key))
         record["sequencer"] = .string(sequencer)
         return .object(record)
     }
@@ -226,6 +226,22 @@ extension Command {
     private static func fields(of value: Bytes) -> [String: JSONValue] {
         if let text = String(validating: value, as: UTF8.self) { return ["value": .string(text)] }
         return ["value": .null, "valueBase64": .string(Data(value).base64EncodedString())]
+    }
+}
+
+/// Record keys in the output. Unlike `EscapedText`, it has lowercase digits, which scripts may compare.
+enum PrintedKey {
+    /// Bytes outside printable ASCII, and the backslash, as `\xNN`.
+    static func escaped(_ bytes: Bytes) -> String {
+        var text = ""
+        for byte in bytes {
+            if byte >= 0x20, byte < 0x7F, byte != UInt8(ascii: "\\") {
+                text.unicodeScalars.append(Unicode.Scalar(byte))
+            } else {
+                text += "\\x" + hex(UInt64(byte), count: 2)
+            }
+        }
+        return text
     }
 }
 

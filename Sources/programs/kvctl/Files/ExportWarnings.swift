@@ -15,7 +15,7 @@ struct ExportWarnings: Codable {
     mutating func checkFormulas(in records: [FileRecord], _ writer: RecordFileWriter) {
         let found = writer.formulas(in: records)
         if formulas == 0, let first = found.first {
-            firstFormulaKey = TextTable.shortened(EscapedText.text(first.key))
+            firstFormulaKey = TextTable.shortened(PrintedKey.escaped(first.key))
         }
         formulas += found.count
     }

@@ -115,7 +115,7 @@ struct TableExport {
             var text: Bytes = []
             for record in page.records {
                 guard writer.append(record, to: &text) else {
-                    let key = TextTable.shortened(EscapedText.text(record.key))
+                    let key = TextTable.shortened(PrintedKey.escaped(record.key))
                     throw Failure(
                         .refused,
                         "the record '\(key)' cannot be written as text: leave --key-as and --value-as out, or "

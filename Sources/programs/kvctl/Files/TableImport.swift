@@ -234,7 +234,7 @@ struct TableImport {
                 "bytes": .integer(Int64(bytes)),
                 "expired": .integer(Int64(expired.count)),
                 "notes": .array((source.notes + expiryNotes).map { .string($0) }),
-                "first": .array(shown.map { .string(EscapedText.text($0.key)) }),
+                "first": .array(shown.map { .string(PrintedKey.escaped($0.key)) }),
             ]
             return Terminal.data(json.encoded(pretty: true))
         }
@@ -242,8 +242,8 @@ struct TableImport {
             "would write \(Quantity.grouped(pending)) of "
                 + "\(Quantity.grouped(count)) records with \(Quantity.bytes(bytes)) in all")
         for record in shown {
-            let value = EscapedText.text(Bytes(record.value.prefix(60)))
-            Terminal.data("\(EscapedText.text(record.key))\t\(value)")
+            let value = PrintedKey.escaped(Bytes(record.value.prefix(60)))
+            Terminal.data("\(PrintedKey.escaped(record.key))\t\(value)")
         }
     }
 

@@ -226,7 +226,7 @@ extension RESPReply {
 
 extension Failure {
     init(key: Bytes, _ problem: String) {
-        self.init(.refused, "key '\(TextTable.shortened(EscapedText.text(key)))': \(problem)")
+        self.init(.refused, "key '\(TextTable.shortened(PrintedKey.escaped(key)))': \(problem)")
     }
 
     init(unexpectedReplyTo command: String) {
