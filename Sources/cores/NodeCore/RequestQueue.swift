@@ -332,6 +332,10 @@ public struct RequestQueue: Sendable {
     /// Whether a write of the key with this hash may be under way.
     public func isWritten(_ keyHash: UInt64) -> Bool { lastWriter(keyHash) != nil }
 
+    public func isWritten(_ key: StorageKey) -> Bool {
+        !isEmpty && isWritten(stableHash(key.bytes))
+    }
+
     private func lastWriter(_ keyHash: UInt64) -> Int? {
         guard !isEmpty, !writes.isEmpty else { return nil }
         return place(of: writes[Self.slot(keyHash)].last)

@@ -48,8 +48,13 @@ import WireProtocol
         }
         try writer.bytes.withUnsafeBytes { try frames.append($0, (isLed: true, received: 7)) }
         outcome = lane.answer(
-            &frames, clock: clock * 1_000_000, waits: { Bytes($0.key) == Bytes(waiting.utf8) },
-            leased: { _ in LeasedGroup(store: fixture.store, requests: queue) })
+            &frames, clock: clock * 1_000_000,
+            isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) }, unconfirmed: UnconfirmedAnswers()
+        ) { _ in
+            ReadLane.Group(
+                admission: ReadAdmission(role: .leaseholder(canPropose: true), hasFetches: false),
+                store: fixture.store, requests: queue)
+        }
         var answers = [String?](repeating: nil, count: operations.count)
         try lane.responses.take().withUnsafeBytes { bytes in
             guard let frame = try Frame.parse(bytes) else { return }

@@ -3,7 +3,6 @@
 import KVBase
 import Metrics
 import NodeCore
-import ReplicationCore
 import ShardCore
 import Threads
 
@@ -53,8 +52,13 @@ extension NodeServer {
         let (postponed, unconfirmed) = (session.postponed, unconfirmed)
         return session.lane.answer(
             &session.unread, clock: clock,
-            waits: { postponed.precede($0) || unconfirmed.hasRead(ofKey: $0.key) },
-            leased: { refusesRequests ? nil : replicas[$0]?.leased(at: now) })
+            isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed
+        ) { group in
+            replicas[group].map {
+                ReadLane.Group(
+                    admission: $0.readAdmission(at: now), store: $0.store, requests: $0.requests)
+            }
+        }
     }
 
     private func note(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
@@ -69,15 +73,5 @@ extension NodeServer {
         metrics.gets.increment(by: UInt64(outcome.yield.answered))
         metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
         lanePace.didSift(outcome.yield, at: began)
-    }
-}
-
-extension GroupReplica {
-    /// Nil where `take` has more to do for a read than to answer it or to put it behind a write.
-    fileprivate func leased(at now: Instant) -> LeasedGroup? {
-        guard isLed, !isFailed, core.canServeReads(at: now), copies.fetches.isEmpty else {
-            return nil
-        }
-        return LeasedGroup(store: store, requests: requests)
     }
 }

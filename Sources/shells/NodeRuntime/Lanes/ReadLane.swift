@@ -8,17 +8,17 @@ import StorageAPI
 import ValueCore
 import WireProtocol
 
-/// Of a replica that leads under a lease.
-struct LeasedGroup {
-    var store: ReplicaStore
-    var requests: RequestQueue
-}
-
-/// Answers what the loop would answer at once and alike, and leaves everything else to it, in its order: a lane refuses
+/// Answers the reads that `ReadAdmission` admits at once, and leaves everything else to the loop, in order: a lane refuses
 /// nothing, and changes nothing but itself and the frames that it is given.
 final class ReadLane {
     /// Larger keys and records are the loop's, which knows when a connection has enough on its way.
     static let recordBytesMax = 4 << 10
+
+    struct Group {
+        var admission: ReadAdmission
+        var store: ReplicaStore
+        var requests: RequestQueue
+    }
 
     /// What the loop has to take note of.
     struct Outcome {
@@ -33,6 +33,7 @@ final class ReadLane {
 
     /// The lane's own, with constants only: threads that count references to one object slow each other down.
     private final class Source {
+        let admission: ReadAdmission
         let store: StoreID
         let state: GroupState
         let requests: RequestQueue
@@ -40,8 +41,9 @@ final class ReadLane {
         let reader: any QuickReader
         @exclusivity(unchecked) var tally = ReadTally()
 
-        init(_ group: LeasedGroup, _ reader: any QuickReader, clock: UInt64) {
+        init(_ group: Group, _ reader: any QuickReader, clock: UInt64) {
             (store, state, requests) = (group.store.id, group.store.state, group.requests)
+            admission = group.admission
             time = ReadTime(floor: state.floor, clock: clock)
             self.reader = reader
         }
@@ -50,11 +52,12 @@ final class ReadLane {
     private let key = StorageKey(keyBytesMax: recordBytesMax)
     @exclusivity(unchecked) private var random = SeededRandom(seed: .random(in: 0 ... .max))
 
-    /// Takes the reads that it answers out of the first of `frames`. `clock`: as `ReadTime` wants it. `waits`: an earlier
-    /// request for the key is not answered yet. `leased`: asked once for a group.
+    /// Takes the reads that it answers out of the first of `frames`. `clock`: as `ReadTime` wants it. `isPostponed`: an earlier
+    /// request for the key is not admitted yet. `replica`: asked once for a group.
     func answer(
-        _ frames: inout UnreadFrames, clock: UInt64, waits: (ClientOperation) -> Bool,
-        leased: (GroupID) -> LeasedGroup?
+        _ frames: inout UnreadFrames, clock: UInt64, isPostponed: (ClientOperation) -> Bool,
+        unconfirmed: UnconfirmedAnswers,
+        replica: (GroupID) -> Group?
     ) -> Outcome {
         var outcome = Outcome()
         var sources = Sources(clock: clock)
@@ -70,9 +73,9 @@ final class ReadLane {
             }
             let token = try reader.readUInt32()
             let operation = try ClientOperation(from: &reader)
-            guard operation.isPlainRead, !passed.precede(operation), !waits(operation),
-                let source = sources.source(of: operation.group, leased),
-                (try? answer(operation, token, from: source)) == true
+            guard operation.isPlainRead, !passed.precede(operation), !isPostponed(operation),
+                let source = sources.source(of: operation.group, replica),
+                (try? answer(operation, token, from: source, unconfirmed)) == true
             else {
                 passed.add(operation)
                 outcome.yield.leftBytes += operation.bytes.count
@@ -98,16 +101,15 @@ final class ReadLane {
 
     /// What it throws, the loop will tell.
     private func answer(
-        _ operation: ClientOperation, _ token: UInt32, from source: Source
+        _ operation: ClientOperation, _ token: UInt32, from source: Source,
+        _ unconfirmed: UnconfirmedAnswers
     ) throws(DatabaseError) -> Bool {
-        let owned = try source.state.owned(operation.shard, operation.epoch)
-        guard case .owned = owned.phase, operation.key.count <= Self.recordBytesMax else {
-            return false
-        }
-        try key.set(source.store, owned, operation.key)
-        guard source.requests.isEmpty || !source.requests.isWritten(stableHash(key.bytes)) else {
-            return false
-        }
+        guard operation.key.count <= Self.recordBytesMax else { return false }
+        let decision = source.admission.decide(
+            operation, key: key, locate: { try? locate(operation, in: source) },
+            hasPendingWrite: source.requests.isWritten(key),
+            hasUnconfirmedRead: unconfirmed.hasRead(ofKey: operation.key))
+        guard case .now(let owned) = decision else { return false }
         let names = try operation.fieldNames()
         return source.reader.get(key.bytes) { bytes in
             guard bytes?.count ?? 0 <= Self.recordBytesMax,
@@ -125,6 +127,14 @@ final class ReadLane {
         }
     }
 
+    private func locate(_ operation: ClientOperation, in source: Source) throws(DatabaseError)
+        -> OwnedShard
+    {
+        let owned = try source.state.shards.owned(operation.shard, operation.epoch)
+        try key.set(source.store, owned, operation.key)
+        return owned
+    }
+
     /// Of one round: readers must not outlast it.
     private struct Sources {
         let clock: UInt64
@@ -134,16 +144,16 @@ final class ReadLane {
 
         init(clock: UInt64) { self.clock = clock }
 
-        mutating func source(of group: GroupID, _ leased: (GroupID) -> LeasedGroup?) -> Source? {
+        mutating func source(of group: GroupID, _ replica: (GroupID) -> Group?) -> Source? {
             if let last, last.group == group { return last.source }
-            let source = all[group] ?? add(group, leased(group))
+            let source = all[group] ?? add(group, replica(group))
             last = (group, source)
             return source
         }
 
-        private mutating func add(_ group: GroupID, _ leased: LeasedGroup?) -> Source? {
-            let source = leased.flatMap { leased in
-                reader(of: leased.store.engine).map { Source(leased, $0, clock: clock) }
+        private mutating func add(_ group: GroupID, _ replica: Group?) -> Source? {
+            let source = replica.flatMap { replica in
+                reader(of: replica.store.engine).map { Source(replica, $0, clock: clock) }
             }
             all[group] = .some(source)
             return source
@@ -155,12 +165,5 @@ final class ReadLane {
             readers.append((engine, reader))
             return reader
         }
-    }
-}
-
-extension ClientOperation {
-    /// A read of one record that trusts the lease.
-    fileprivate var isPlainRead: Bool {
-        (code == .get || code == .look) && flags.isSubset(of: .withoutValue)
     }
 }

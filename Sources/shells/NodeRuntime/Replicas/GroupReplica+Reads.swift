@@ -22,10 +22,10 @@ extension GroupReplica {
     /// By which deadlines are judged now.
     var readTime: ReadTime { ReadTime(floor: store.state.floor, clock: node.versionTime) }
 
-    /// Answers a get or look now, or gives it its place between the writes of its key that are under way. False:
+    /// Answers a get or look now or, if `isOrdered`, gives it its place between the writes of its key that are under way. False:
     /// it has to come again. Precondition: `store.key` holds its key.
     func takeRead(
-        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter
+        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter, isOrdered: Bool
     ) throws(DatabaseError) -> Bool {
         let key = store.key.bytes
         let names = try operation.code == .look ? operation.fieldNames() : nil
@@ -44,7 +44,7 @@ extension GroupReplica {
             node.load.add(
                 bytes: presentBytes, to: owned, group: group, routedKey: store.key.routedKey)
             let place: RequestQueue.ReadPlace =
-                requests.isEmpty
+                !isOrdered || requests.isEmpty
                 ? .now
                 : requests.read(
                     operation.bytes, keyHash: stableHash(key), presentBytes: presentBytes, waiter)

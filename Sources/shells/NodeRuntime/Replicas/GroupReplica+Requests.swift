@@ -15,8 +15,6 @@ extension GroupReplica {
     /// Checks what can be checked now, so that a stale request costs no log entry; applying checks
     /// again, since the group's state may change in between. False: enough answers wait, for the router's
     /// connection or for a majority, and the operation has to come again.
-    ///
-    /// `ReadLane` answers plain reads without coming here: what holds a read back has to hold it back there too.
     func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isLed else {
             node.answer(
@@ -27,15 +25,10 @@ extension GroupReplica {
                 ))
             return true
         }
-        if operation.flags.contains(.stale), !needsDualRead(operation) {
-            return takeStale(operation, waiter)
+        guard operation.code.isWrite, !operation.flags.contains(.stale) else {
+            return admitRead(operation, waiter)
         }
-        let isRead = !operation.code.isWrite
-        // One moment for both looks at the lease; writes are spared the clock.
-        let now = isRead ? node.now : .origin
-        let isLeased =
-            isRead && !operation.flags.contains(.quorumRead) && core.canServeReads(at: now)
-        guard isLeased || core.canPropose, !isTooMuch(operation) else {
+        guard core.canPropose, !isTooMuch(operation) else {
             answerNotLeader(waiter)
             return true
         }
@@ -43,17 +36,59 @@ extension GroupReplica {
             node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
             return true
         }
-        var waiter = waiter
-        if isRead,
-            let event = node.unconfirmed.ask(group, key: operation.key, isLeased: isLeased, &waiter)
-        {
-            guard core.hasRoomForRead, node.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
-            else {
-                node.unconfirmed.withdraw(waiter)
-                return false
+        return takeInOrder(operation, waiter)
+    }
+
+    /// For any thread, while the loop changes nothing.
+    func readAdmission(at now: Instant) -> ReadAdmission {
+        let role: ReadAdmission.Role =
+            if !isLed || isFailed || node.refusesRequests {
+                .unavailable
+            } else if core.canServeReads(at: now) {
+                .leaseholder(canPropose: core.canPropose)
+            } else if core.canPropose {
+                .leader
+            } else {
+                isLeader ? .suspendedLeader : .follower
             }
-            step(event, at: now)
+        return ReadAdmission(role: role, hasFetches: !copies.fetches.isEmpty)
+    }
+
+    private func admitRead(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+        // The core must see the lease as the decision did.
+        let now = node.now
+        let decision = readAdmission(at: now).decide(
+            operation, key: store.key, locate: { try? store.locate(operation) },
+            hasPendingWrite: requests.isWritten(store.key),
+            hasUnconfirmedRead: node.unconfirmed.hasRead(ofKey: operation.key))
+        switch decision {
+        case .notLeader: answerNotLeader(waiter)
+        case .stale: return takeStale(operation, waiter)
+        case .now(let owned):
+            do throws(DatabaseError) {
+                guard try takeRead(operation, owned, waiter, isOrdered: false) else { return false }
+                count(operation, owned)
+            } catch {
+                refuse(waiter, error)
+            }
+        case .ordered(let isLeased):
+            var waiter = waiter
+            if let event = node.unconfirmed.ask(
+                group, key: operation.key, isLeased: isLeased, &waiter)
+            {
+                guard core.hasRoomForRead, node.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
+                else {
+                    node.unconfirmed.withdraw(waiter)
+                    return false
+                }
+                step(event, at: now)
+            }
+            return takeInOrder(operation, waiter)
         }
+        return true
+    }
+
+    private func takeInOrder(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         do throws(DatabaseError) {
             if waiter.acks == .all { try checkVoters() }
             // Routers send an operation on several keys only after the client's earlier writes to them are answered.
@@ -77,7 +112,7 @@ extension GroupReplica {
     /// The router keeps such a write, and tries again until its deadline. Each group gets one at a time whatever others
     /// do to the disk, and what has waited for a former owner was admitted before.
     private func isTooMuch(_ operation: ClientOperation) -> Bool {
-        operation.code.isWrite && !requests.isEmpty && !operation.flags.contains(.previousImported)
+        !requests.isEmpty && !operation.flags.contains(.previousImported)
             && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: node.now)
     }
 
@@ -106,7 +141,8 @@ extension GroupReplica {
                 operation.bytes, keyHash: stableHash(store.key.bytes), waiter: waiter)
             return true
         case .update, .updateName: return try takeUpdate(operation, waiter)
-        case .get, .look, .list, .transact, .lookMany: return try takeRead(operation, owned, waiter)
+        case .get, .look, .list, .transact, .lookMany:
+            return try takeRead(operation, owned, waiter, isOrdered: true)
         }
     }
 

@@ -9,14 +9,6 @@ import StorageAPI
 import WireProtocol
 
 extension GroupReplica {
-    /// The key has not been copied here yet. Only the leader can ask the former group, as for an ordinary read.
-    func needsDualRead(_ operation: ClientOperation) -> Bool {
-        guard isLeader, operation.code == .get, !store.imports.isEmpty,
-            let owned = try? store.locate(operation)
-        else { return false }
-        return !owned.isFinal(store.key.routedKey)
-    }
-
     /// Answers with what is applied here, and how old that may be. Such a read has no place among the writes of its
     /// key. Whoever cannot answer says so as one that does not lead, and the router asks another replica. False: it has
     /// to come again.

@@ -1,0 +1,79 @@
+// Decides how a replica serves a read. The event loop and the read lanes both call it.
+
+import KVBase
+import ShardCore
+
+/// The state of a replica that decides about reads, at one instant.
+public struct ReadAdmission: Sendable {
+    public enum Role: Sendable {
+        /// The replica has failed, belongs to a quorum table, or its node is stopping.
+        case unavailable
+        case follower
+        /// Still the leader, but without a lease and unable to propose, as during a transfer.
+        case suspendedLeader
+        /// Has no lease, but can ask a majority.
+        case leader
+        case leaseholder(canPropose: Bool)
+    }
+
+    public enum Decision {
+        /// The engine's record is the result. Read lanes serve only these.
+        case now(OwnedShard)
+        /// May have to wait: for earlier requests, for the shard's former owner or, without a lease, for a majority.
+        case ordered(isLeased: Bool)
+        /// From the applied state, if that is recent enough.
+        case stale
+        case notLeader
+    }
+
+    public let role: Role
+    /// Requests are waiting for a former owner. They may outlast the import.
+    public let hasFetches: Bool
+
+    @inlinable
+    public init(role: Role, hasFetches: Bool) {
+        self.role = role
+        self.hasFetches = hasFetches
+    }
+
+    /// - Parameters:
+    ///   - locate: Returns the operation's shard and sets `key`, or nil if the request is invalid here.
+    ///   - hasPendingWrite: Of `key`; evaluated after `locate`.
+    ///   - hasUnconfirmedRead: An earlier read of the key is waiting for a majority.
+    @inlinable @inline(__always)
+    public func decide(
+        _ operation: ClientOperation, key: StorageKey, locate: () -> OwnedShard?,
+        hasPendingWrite: @autoclosure () -> Bool, hasUnconfirmedRead: @autoclosure () -> Bool
+    ) -> Decision {
+        if operation.flags.contains(.stale) {
+            switch role {
+            case .unavailable: return .notLeader
+            case .follower: return .stale
+            case .suspendedLeader, .leader, .leaseholder:
+                // No replica has a key that is not copied yet, so the leader reads it from the former owner.
+                guard operation.code == .get, let owned = locate(), !owned.isFinal(key.routedKey)
+                else { return .stale }
+            }
+        }
+        switch role {
+        case .unavailable, .follower, .suspendedLeader: return .notLeader
+        case .leader: return .ordered(isLeased: false)
+        case .leaseholder(let canPropose):
+            if operation.flags.contains(.quorumRead) {
+                return canPropose ? .ordered(isLeased: false) : .notLeader
+            }
+        }
+        guard operation.isPlainRead, !hasFetches, let owned = locate(), case .owned = owned.phase,
+            !hasPendingWrite(), !hasUnconfirmedRead()
+        else { return .ordered(isLeased: true) }
+        return .now(owned)
+    }
+}
+
+extension ClientOperation {
+    /// A read of one record at the default consistency level, without side effects.
+    @inlinable
+    public var isPlainRead: Bool {
+        (code == .get || code == .look) && flags.isSubset(of: .withoutValue)
+    }
+}
