@@ -49,12 +49,14 @@ import WireProtocol
         try writer.bytes.withUnsafeBytes { try frames.append($0, (isLed: true, received: 7)) }
         outcome = lane.answer(
             &frames, clock: clock * 1_000_000,
-            isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) }, unconfirmed: UnconfirmedAnswers()
-        ) { _ in
-            ReadLane.Group(
-                admission: ReadAdmission(role: .leaseholder(canPropose: true), hasFetches: false),
-                store: fixture.store, requests: queue)
-        }
+            isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) },
+            unconfirmed: UnconfirmedAnswers(),
+            replica: { _ in
+                ReadLane.Group(
+                    admission: ReadAdmission(
+                        role: .leaseholder(canPropose: true), hasFetches: false),
+                    store: fixture.store, requests: queue)
+            })
         var answers = [String?](repeating: nil, count: operations.count)
         try lane.responses.take().withUnsafeBytes { bytes in
             guard let frame = try Frame.parse(bytes) else { return }

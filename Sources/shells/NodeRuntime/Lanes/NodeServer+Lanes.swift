@@ -52,13 +52,14 @@ extension NodeServer {
         let (postponed, unconfirmed) = (session.postponed, unconfirmed)
         return session.lane.answer(
             &session.unread, clock: clock,
-            isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed
-        ) { group in
-            replicas[group].map {
-                ReadLane.Group(
-                    admission: $0.readAdmission(at: now), store: $0.store, requests: $0.requests)
-            }
-        }
+            isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed,
+            replica: { group in
+                replicas[group].map {
+                    ReadLane.Group(
+                        admission: $0.readAdmission(at: now), store: $0.store, requests: $0.requests
+                    )
+                }
+            })
     }
 
     private func note(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {

@@ -5,6 +5,7 @@ import NodeCore
 import QuorumCore
 import ShardCore
 import StorageAPI
+import Threads
 import ValueCore
 import WireProtocol
 
@@ -50,7 +51,7 @@ final class ReadLane {
     }
 
     private let key = StorageKey(keyBytesMax: recordBytesMax)
-    @exclusivity(unchecked) private var random = SeededRandom(seed: .random(in: 0 ... .max))
+    @exclusivity(unchecked) private var random = SeededRandom(seed: Host.randomSeed())
 
     /// Takes the reads that it answers out of the first of `frames`. `clock`: as `ReadTime` wants it. `isPostponed`: an earlier
     /// request for the key is not admitted yet. `replica`: asked once for a group.
@@ -96,6 +97,7 @@ final class ReadLane {
         (outcome.yield.left, outcome.yield.groups) = (left, sources.all.count)
         outcome.tallies = sources.all.compactMap { group, source in source.map { (group, $0.tally) }
         }
+        outcome.tallies.sort { $0.group < $1.group }
         return outcome
     }
 
