@@ -198,7 +198,7 @@ package.targets += libraries(
     in: "Sources/shells",
     [
         "EventLoop": ["KVBase", "Threads", "Cryptography", "CUV"],
-        "Metrics": ["KVBase"],
+        "Metrics": ["KVBase", "Threads"],
         "AdminHTTP": ["KVBase", "SecurityCore", "EventLoop", "CMicroHTTPD"],
         "SystemdSupport": ["KVBase", "CSystemd"],
         "Configuration": ["KVBase", "SettingsCore"],

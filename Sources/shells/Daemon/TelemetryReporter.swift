@@ -7,6 +7,7 @@ import KVBase
 import Metrics
 import RPC
 import TelemetryCore
+import Threads
 import Trust
 import WireProtocol
 
@@ -29,7 +30,7 @@ public final class TelemetryReporter {
         self.loop = loop
         self.keyring = keyring
         jobs = BackgroundJobs(loop)
-        outbox = TelemetryOutbox(incarnation: UInt64.random(in: 1 ... .max), now: loop.now)
+        outbox = TelemetryOutbox(incarnation: Host.randomSeed(), now: loop.now)
     }
 
     /// Ends the interval, and adds the figures of the process to those given.

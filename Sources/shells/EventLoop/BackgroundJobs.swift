@@ -21,7 +21,8 @@ public final class BackgroundJobs {
     private var queue: [Job] = []
     /// The first of the queue is under way.
     private var isRunning = false
-    private var thread: NamedThread?
+    /// Waits for the thread of that job.
+    private var join: (() -> Void)?
     private let startThread: StartThread
     private let mailbox: Mailbox<Outcome>
 
@@ -68,8 +69,7 @@ public final class BackgroundJobs {
     public func close() {
         queue.removeAll()
         isRunning = false
-        thread?.join()
-        thread = nil
+        join.take()?()
     }
 
     private func start() {
@@ -77,8 +77,13 @@ public final class BackgroundJobs {
         isRunning = true
         let mailbox = mailbox
         let work = job.work
+        if let worker = Host.virtual?.makeWorker(name: job.name) {
+            join = { worker.end(runningQueuedJobs: true) }
+            return worker.submit { _ = mailbox.post(work()) }
+        }
         do throws(DatabaseError) {
-            thread = try startThread(job.name) { _ = mailbox.post(work()) }
+            let thread = try startThread(job.name) { _ = mailbox.post(work()) }
+            join = thread.join
         } catch {
             _ = mailbox.post(.failure(error))
         }
@@ -87,8 +92,7 @@ public final class BackgroundJobs {
     private func ended(_ outcome: Outcome) {
         guard isRunning else { return }
         isRunning = false
-        thread?.join()
-        thread = nil
+        join.take()?()
         let job = queue.removeFirst()
         job.completion(outcome)
         start()

@@ -1,8 +1,7 @@
-// The event loop: one libuv loop on one thread, with everything that it watches.
+// The event loop: one thread, with everything that it watches.
 
-import CUV
-import Glibc
 import KVBase
+import Threads
 
 /// One loop, driven by the thread that calls `run`, owner of its timers, listeners, connections and
 /// mailboxes. Neither the loop nor anything made from it may be touched by another thread; other
@@ -16,39 +15,29 @@ public final class EventLoop {
     /// Counters that other threads may read.
     public let progress = LoopProgress()
 
-    let uv: UnsafeMutablePointer<uv_loop_t>
+    let driver: any LoopDriver
     /// Every read of every connection lands here; its content lives for one callback.
     let readBuffer: UnsafeMutableRawBufferPointer
     /// Most bytes that a connection hands out at once.
     public static let readBytesMax = 256 << 10
     let handshakes = HandshakeTurns()
-    private let prepare: UnsafeMutablePointer<uv_prepare_t>
     private var turnEndBodies: [() -> Void] = []
     /// Nil while it waits. libuv can measure that too, but asks the kernel twice for each wait then.
     @exclusivity(unchecked) private var workBegan: Instant?
     /// From the start of `close` on: nothing new lives long.
     private(set) var isClosing = false
-    /// The libuv loop is gone.
-    private(set) var isClosed = false
 
     /// Throws `unavailable` when the system has no file descriptors or memory left for a loop.
-    public init() throws(DatabaseError) {
-        // A peer that closes while we write is an error of that write, not of the process.
-        signal(SIGPIPE, SIG_IGN)
-        uv = .allocate(capacity: 1)
-        let status = uv_loop_init(uv)
-        guard status == 0 else {
-            uv.deallocate()
-            throw DatabaseError(uv: status, "event loop")
-        }
+    public convenience init() throws(DatabaseError) {
+        let driver = try UVLoop()
+        self.init(driver: driver)
+        driver.loop = self
+    }
+
+    /// For a simulator, which calls `endTurn` and `close` instead of `run`.
+    public init(driver: any LoopDriver) {
+        self.driver = driver
         readBuffer = .allocate(byteCount: Self.readBytesMax, alignment: 4096)
-        prepare = .allocate(capacity: 1)
-        uv_prepare_init(uv, prepare)
-        prepare.pointee.data = Unmanaged.passUnretained(self).toOpaque()
-        uv_prepare_start(prepare) { handle in
-            let loop = Unmanaged<EventLoop>.fromOpaque(handle!.pointee.data)
-            loop.takeUnretainedValue().endTurn()
-        }
     }
 
     deinit { close() }
@@ -59,14 +48,14 @@ public final class EventLoop {
     public func run() {
         precondition(!isClosing, "internal error: the event loop was started twice")
         startHeartbeat()
-        uv_run(uv, UV_RUN_DEFAULT)
+        libuv.run()
         // What the last turn's callbacks prepared still goes out.
         for body in turnEndBodies { body() }
         close()
     }
 
     /// Ends `run` after the current turn. On the loop's thread only.
-    public func stop() { uv_stop(uv) }
+    public func stop() { driver.stop() }
 
     /// Closes every handle of a loop that has not run, or has ended; idempotent. Not from within
     /// a callback of the loop: there, call `stop`. What callbacks start meanwhile is closed too.
@@ -74,26 +63,8 @@ public final class EventLoop {
         guard !isClosing else { return }
         isClosing = true
         turnEndBodies = []
-        let closingPrepare = UnsafeMutableRawPointer(prepare)
-            .assumingMemoryBound(to: uv_handle_t.self)
-        uv_close(closingPrepare, nil)
-        repeat { tearDownHandles() } while uv_run(uv, UV_RUN_ONCE) != 0
-        let status = uv_loop_close(uv)
-        precondition(status == 0, "internal error: a handle was left open")
-        isClosed = true
-        prepare.deallocate()
+        driver.close()
         readBuffer.deallocate()
-        uv.deallocate()
-    }
-
-    private func tearDownHandles() {
-        uv_walk(
-            uv,
-            { handle, _ in
-                guard uv_is_closing(handle) == 0 else { return }
-                let owner: LoopHandle = LoopHandle.owner(handle!.pointee.data)
-                owner.tearDown()
-            }, nil)
     }
 
     // MARK: Time
@@ -105,21 +76,15 @@ public final class EventLoop {
 
     /// The same clock, for threads that have no loop.
     public static func monotonicNow() -> Instant {
-        var time = timespec()
-        clock_gettime(CLOCK_BOOTTIME, &time)
-        return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
+        Instant(nanoseconds: Host.nanoseconds(on: .boot))
     }
 
     /// The clock that stands still while the machine is suspended, as timers and devices do. Its instants
     /// mean nothing beside those of `now`.
-    public static func runningNow() -> Instant { Instant(nanoseconds: uv_hrtime()) }
+    public static func runningNow() -> Instant { .monotonic }
 
     /// Nanoseconds since 1970. May jump; only sequencers and displays use it.
-    public static func wallClockNanoseconds() -> UInt64 {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
-    }
+    public static func wallClockNanoseconds() -> UInt64 { Host.nanoseconds(on: .wall) }
 
     /// Runs `body` on the loop's thread once `after` has passed, then every `repeating` if given.
     /// The clock of timers ticks in milliseconds: a timer may come late, never early, and after the
@@ -129,7 +94,7 @@ public final class EventLoop {
     public func schedule(
         after: Nanoseconds, repeating: Nanoseconds? = nil, _ body: @escaping () -> Void
     ) -> LoopTimer {
-        LoopTimer(loop: self, after: after, repeating: repeating, body)
+        driver.schedule(after: after, repeating: repeating, body)
     }
 
     // MARK: Hooks
@@ -145,15 +110,14 @@ public final class EventLoop {
         capacity: Int, _ receive: @escaping ([Message]) -> Void
     ) -> Mailbox<Message> {
         let mailbox = Mailbox<Message>(capacity: capacity)
-        let waker = MailboxWaker(loop: self) { mailbox.deliver(to: receive) }
-        mailbox.attach(waker)
+        mailbox.attach(to: driver, receive)
         return mailbox
     }
 
     /// Runs `body` on the loop's thread whenever the process receives signal `number`. A program
     /// whose signals `Daemon` handles has no use for it.
     public func onSignal(_ number: Int32, _ body: @escaping () -> Void) {
-        SignalWatcher.start(loop: self, number: number, body)
+        SignalWatcher.start(driver: libuv, number: number, body)
     }
 
     /// Turns so far; see `LoopProgress.turns`.
@@ -163,12 +127,21 @@ public final class EventLoop {
 
     // MARK: Internals
 
+    /// For what a simulated loop cannot do.
+    var libuv: UVLoop {
+        guard let driver = driver as? UVLoop else {
+            preconditionFailure("internal error: this call needs a libuv loop")
+        }
+        return driver
+    }
+
     /// Called first by every callback.
     func beginWork() {
         if workBegan == nil { workBegan = Self.runningNow() }
     }
 
-    private func endTurn() {
+    /// Runs the `onTurnEnd` bodies. Only the driver calls it.
+    public func endTurn() {
         beginWork()
         handshakes.endTurn(of: self)
         var index = 0
@@ -177,8 +150,6 @@ public final class EventLoop {
             turnEndBodies[index]()
             index += 1
         }
-        // Else the wait for the next timer would be longer by all that the turn has taken.
-        uv_update_time(uv)
         progress.recordTurn(taking: workBegan.take().map { Self.runningNow() - $0 } ?? .zero)
     }
 

@@ -1,8 +1,6 @@
 // TCP connections: reading into the loop's buffer, gathered writing with back-pressure.
 
-import CUV
 import Cryptography
-import Glibc
 import KVBase
 
 /// What a connection tells its owner, always on the loop's thread. Each method may close this
@@ -21,7 +19,7 @@ public protocol TCPConnectionDelegate: AnyObject {
 }
 
 /// One TCP connection, with `TCP_NODELAY` and keep-alive. The loop keeps it until it is closed.
-public final class TCPConnection: LoopHandle {
+public final class TCPConnection {
     /// Kept until it has heard of the close. A weak reference would make each count of references to it slow.
     @exclusivity(unchecked) public var delegate: (any TCPConnectionDelegate)?
     /// Above this many unwritten bytes the owner should stop producing; see `connectionDidDrain`.
@@ -52,6 +50,8 @@ public final class TCPConnection: LoopHandle {
         case closed
     }
 
+    let loop: EventLoop
+    private let socket: any TCPSocket
     private var phase: Phase
     @exclusivity(unchecked) private var writes = WriteQueue()
     /// Nil for plain text, as soon as that is known.
@@ -64,16 +64,22 @@ public final class TCPConnection: LoopHandle {
     private var hasPeerEnded = false
     private var closeReason: DatabaseError?
     private var lingerTime = Nanoseconds.zero
-    private var peer: SocketAddress?
     /// Runs while the connection does not stand.
     private var connectTimer: LoopTimer?
-    /// Finds the address of a name that answers.
-    private var search: AddressSearch?
+    private var connectTimeout = Nanoseconds.zero
 
-    private init(loop: EventLoop, phase: Phase, peer: SocketAddress?) {
+    private init(loop: EventLoop, socket: any TCPSocket, phase: Phase, peer: SocketAddress) {
+        self.loop = loop
+        self.socket = socket
         self.phase = phase
-        self.peer = peer
-        super.init(loop: loop, byteCount: MemoryLayout<uv_tcp_t>.size)
+        remoteAddress = peer
+        socket.events = SocketEvents(connection: self)
+    }
+
+    convenience init(loop: EventLoop, accepted socket: any TCPSocket) {
+        // The system forgets it once the other side has reset the connection.
+        let peer = socket.remoteAddress ?? SocketAddress(host: "unknown", port: 0)
+        self.init(loop: loop, socket: socket, phase: .open, peer: peer)
     }
 
     // MARK: Opening
@@ -91,19 +97,17 @@ public final class TCPConnection: LoopHandle {
         loop: EventLoop, to address: SocketAddress, timeout: Nanoseconds,
         security: TLSContext? = nil, delegate: (any TCPConnectionDelegate)?
     ) -> TCPConnection {
-        let connection = TCPConnection(loop: loop, phase: .connecting, peer: address)
+        let connection = TCPConnection(
+            loop: loop, socket: loop.driver.makeSocket(), phase: .connecting, peer: address)
         if !loop.isClosing { connection.delegate = delegate }
-        let status = uv_tcp_init(loop.uv, connection.tcp)
-        precondition(status == 0, "internal error: uv_tcp_init failed")
-        connection.activate()
+        connection.connectTimeout = timeout
         if let security { connection.layer = SecureLayer(connection, dialling: security) }
-        if let targets = address.targets {
+        if address.targets != nil {
             connection.limit("connect to", to: timeout)
-            connection.connect(to: targets)
         } else {
             connection.limit("look up", to: lookupTimeout)
-            NameLookup.start(connection, address, timeout: timeout)
         }
+        connection.socket.connect(to: address)
         return connection
     }
 
@@ -132,70 +136,11 @@ public final class TCPConnection: LoopHandle {
         layer.begin()
     }
 
-    static func accept(loop: EventLoop, from listener: UnsafeMutablePointer<uv_stream_t>)
-        -> TCPConnection?
-    {
-        let connection = TCPConnection(loop: loop, phase: .open, peer: nil)
-        guard uv_tcp_init(loop.uv, connection.tcp) == 0 else {
-            connection.abandon()
-            return nil
-        }
-        connection.activate()
-        guard uv_accept(listener, connection.stream) == 0 else {
-            connection.close()
-            return nil
-        }
-        connection.setOptions()
-        // The system forgets it once the other side has reset the connection.
-        connection.peer = SocketAddress.of(connection.tcp, uv_tcp_getpeername)
-        return connection
-    }
-
-    func didLookUp(_ addresses: [sockaddr_storage], timeout: Nanoseconds) {
-        // One that was closed after writes still connects, to write them.
-        guard connectTimer != nil else { return }
-        limit("connect to", to: timeout)
-        connect(to: AddressOrder.sorted(addresses))
-    }
-
-    private func connect(to addresses: [sockaddr_storage]) {
-        guard addresses.count == 1 else {
-            search = AddressSearch(loop: loop, addresses) { [unowned self] status, descriptor in
-                search = nil
-                didConnect(status == 0 ? adopt(descriptor) : status)
-            }
-            return
-        }
-        let request = UnsafeMutablePointer<uv_connect_t>.allocate(capacity: 1)
-        let status = SocketAddress.withSockaddr(addresses[0]) { address in
-            uv_tcp_connect(request, tcp, address) { request, status in
-                let connection: TCPConnection = LoopHandle.owner(
-                    request!.pointee.handle.pointee.data)
-                request!.deallocate()
-                connection.didConnect(status)
-            }
-        }
-        if status != 0 {
-            request.deallocate()
-            didConnect(status)
-        }
-    }
-
-    private func adopt(_ descriptor: Int32) -> Int32 {
-        let status = uv_tcp_open(tcp, descriptor)
-        if status != 0 { Glibc.close(descriptor) }
-        return status
-    }
-
-    private func didConnect(_ status: Int32) {
+    private func didConnect() {
         guard phase == .connecting || (phase == .finishing && connectTimer != nil) else { return }
         connectTimer?.cancel()
         connectTimer = nil
-        guard status == 0 else {
-            close(reason: DatabaseError(uv: status, "connect to \(remoteAddress)"))
-            return
-        }
-        setOptions()
+        setSilenceMax()
         if phase == .connecting { phase = .open }
         if let layer {
             startReading()
@@ -209,22 +154,8 @@ public final class TCPConnection: LoopHandle {
         finishIfWritten()
     }
 
-    func lookupFailed(_ status: Int32) {
-        close(reason: DatabaseError(uv: status, "look up \(remoteAddress)"))
-    }
-
-    private func setOptions() {
-        uv_tcp_nodelay(tcp, 1)
-        uv_tcp_keepalive(tcp, 1, 30)
-        setSilenceMax()
-    }
-
     private func setSilenceMax() {
-        guard let silenceMax, let descriptor else { return }
-        var milliseconds = UInt32(clamping: silenceMax.count / 1_000_000)
-        setsockopt(
-            descriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT, &milliseconds,
-            socklen_t(MemoryLayout<UInt32>.size))
+        if let silenceMax, phase != .closed { socket.setSilenceMax(silenceMax) }
     }
 
     // MARK: Reading
@@ -236,9 +167,9 @@ public final class TCPConnection: LoopHandle {
     }
 
     private func stopReading() {
-        guard isReading, !isClosing else { return }
+        guard isReading, phase != .closed else { return }
         isReading = false
-        uv_read_stop(stream)
+        socket.stopReading()
     }
 
     /// Undoes `pauseReading`.
@@ -252,18 +183,7 @@ public final class TCPConnection: LoopHandle {
             phase == .open || phase == .finishing || phase == .lingering
         else { return }
         isReading = true
-        uv_read_start(
-            stream,
-            { handle, _, buffer in
-                let connection: TCPConnection = LoopHandle.owner(handle!.pointee.data)
-                let target = connection.room
-                buffer!.pointee = uv_buf_init(
-                    target.baseAddress!.assumingMemoryBound(to: CChar.self), UInt32(target.count))
-            },
-            { stream, count, buffer in
-                let connection: TCPConnection = LoopHandle.owner(stream!.pointee.data)
-                connection.didRead(count, buffer!.pointee.base)
-            })
+        socket.startReading()
     }
 
     /// Where the next bytes go. Of TLS, plain bytes are put in front of what they are made of.
@@ -274,29 +194,16 @@ public final class TCPConnection: LoopHandle {
         return UnsafeMutableRawBufferPointer(rebasing: whole[TLSSession.keptBytesMax...])
     }
 
-    private func didRead(_ count: Int, _ base: UnsafeMutablePointer<CChar>?) {
-        if phase == .lingering {
-            if count < 0 { close() }
-        } else if count > 0 {
-            let bytes = UnsafeRawBufferPointer(start: base, count: count)
-            guard let layer else {
-                delegate?.connection(self, didReceive: bytes)
-                return
-            }
-            layer.receive(bytes)
-        } else if count < 0 {
-            // Zero means "nothing now" and is no event.
-            let status = Int32(truncatingIfNeeded: count)
-            if status == UV_ENOBUFS.rawValue, let layer {
-                stopReading()
-                return layer.awaitTurn()
-            }
-            guard status == UV_EOF.rawValue else {
-                return close(reason: DatabaseError(uv: status, "read"))
-            }
-            if let error = layer?.errorAtEnd { return close(reason: error) }
-            peerDidFinish()
-        }
+    private func didRead(_ bytes: UnsafeRawBufferPointer) {
+        guard phase != .lingering else { return }
+        if let layer { return layer.receive(bytes) }
+        delegate?.connection(self, didReceive: bytes)
+    }
+
+    private func didReadEnd() {
+        guard phase != .lingering else { return close() }
+        if let error = layer?.errorAtEnd { return close(reason: error) }
+        peerDidFinish()
     }
 
     /// Nothing more comes, and the other side said so.
@@ -318,8 +225,7 @@ public final class TCPConnection: LoopHandle {
     /// Bytes that the kernel has taken since the connection was opened, those of TLS itself included. Stands still
     /// while the peer reads nothing and all buffers between are full.
     public var writtenBytes: Int {
-        let left = isClosing ? 0 : uv_stream_get_write_queue_size(stream)
-        return acceptedBytes - writes.pendingBytes + writes.bytesInFlight - left
+        acceptedBytes - writes.pendingBytes + writes.bytesInFlight - socket.unwrittenBytes
     }
 
     /// Sends `bytes` without copying them: at once as far as the kernel takes them, the rest when
@@ -357,12 +263,12 @@ public final class TCPConnection: LoopHandle {
     private func writeAtOnce(_ bytes: UnsafeRawBufferPointer) -> Int? {
         acceptedBytes += bytes.count
         guard isConnected, writes.isEmpty else { return 0 }
-        let status = withBuffer(bytes) { uv_try_write(stream, $0, 1) }
-        if status < 0, status != UV_EAGAIN.rawValue {
-            close(reason: DatabaseError(uv: status, "write"))
+        do throws(DatabaseError) {
+            return try socket.tryWrite(bytes)
+        } catch {
+            close(reason: error)
             return nil
         }
-        return max(0, Int(status))
     }
 
     private func queue(_ bytes: consuming [UInt8], from offset: Int) {
@@ -382,32 +288,15 @@ public final class TCPConnection: LoopHandle {
             ))
     }
 
-    private func withBuffer(
-        _ raw: UnsafeRawBufferPointer, _ body: (UnsafePointer<uv_buf_t>) -> Int32
-    ) -> Int32 {
-        var buffer = uv_buf_t()
-        buffer.base = UnsafeMutablePointer(
-            mutating: raw.baseAddress!.assumingMemoryBound(to: CChar.self))
-        buffer.len = raw.count
-        return body(&buffer)
-    }
-
     private func flush() {
         guard let batch = writes.startBatch() else { return }
-        let status = batch.send(on: stream) { [self] batch, status in
-            didWrite(batch, status)
-        }
-        if status != 0 { close(reason: DatabaseError(uv: status, "write")) }
+        do throws(DatabaseError) { try socket.write(batch) } catch { close(reason: error) }
     }
 
-    private func didWrite(_ batch: WriteBatch, _ status: Int32) {
-        loop.beginWork()
-        writes.finish(batch)
+    private func didWrite(failure: DatabaseError?) {
+        writes.finishBatch()
         guard phase != .closed else { return }
-        guard status == 0 else {
-            close(reason: DatabaseError(uv: status, "write"))
-            return
-        }
+        if let failure { return close(reason: failure) }
         flush()
         drainIfLow()
         finishIfWritten()
@@ -439,7 +328,7 @@ public final class TCPConnection: LoopHandle {
         guard phase == .open || phase == .connecting else { return }
         if !last.isEmpty {
             // Not in a handshake, which would wait for what fills the packet.
-            if layer?.isOpen != false { holdBack() }
+            if layer?.isOpen != false { socket.cork() }
             write(last)
             guard phase != .closed else { return }
         }
@@ -449,23 +338,13 @@ public final class TCPConnection: LoopHandle {
         finishIfWritten()
     }
 
-    /// What fills no packet leaves with what follows it, the end at the latest.
-    private func holdBack() {
-        guard let descriptor else { return }
-        var isOn: Int32 = 1
-        setsockopt(
-            descriptor, Int32(IPPROTO_TCP), TCP_CORK, &isOn, socklen_t(MemoryLayout<Int32>.size))
-    }
-
     private func finishIfWritten() {
         guard phase == .finishing, connectTimer == nil else { return }
         guard pendingWriteBytes == 0 else {
             if silenceMax == nil { silenceMax = Self.lastSilenceMax }
             return
         }
-        guard lingerTime > .zero, !hasPeerEnded, let descriptor,
-            shutdown(descriptor, Int32(SHUT_WR)) == 0
-        else { return close() }
+        guard lingerTime > .zero, !hasPeerEnded, socket.shutDownWrites() else { return close() }
         phase = .lingering
         isPaused = false
         startReading()
@@ -479,10 +358,7 @@ public final class TCPConnection: LoopHandle {
         layer?.didClose()
         connectTimer?.cancel()
         connectTimer = nil
-        search?.end()
-        search = nil
-        peer = remoteAddress
-        closeHandle()
+        socket.close()
     }
 
     // MARK: For TLS
@@ -520,17 +396,6 @@ public final class TCPConnection: LoopHandle {
         finishIfWritten()
     }
 
-    override func handleDidClose() {
-        let delegate = delegate
-        self.delegate = nil
-        delegate?.connectionDidClose(self, reason: closeReason)
-    }
-
-    override func tearDown() {
-        close(
-            reason: DatabaseError(.unavailable, "connection closed: the process is shutting down"))
-    }
-
     // MARK: Facts
 
     /// Of the other side, when it has proven one; nil for plain text.
@@ -546,43 +411,70 @@ public final class TCPConnection: LoopHandle {
     public var lacksHandshake: Bool { layer.map { $0.isSecure && !$0.isOpen } ?? false }
 
     /// Whether the other side has ended the connection, or its half of it: what it sent before may still be unread.
-    var hasPeerLeft: Bool {
-        guard let descriptor else { return true }
-        var info = tcp_info()
-        var length = socklen_t(MemoryLayout<tcp_info>.size)
-        let status = getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &length)
-        return status == 0 && [TCP_CLOSE_WAIT, TCP_CLOSE].contains { $0 == Int(info.tcpi_state) }
-    }
+    var hasPeerLeft: Bool { socket.hasPeerLeft }
 
     /// True from the connection's establishment until `close`.
     public var isOpen: Bool { isConnected && layer?.isOpen != false }
 
     /// The peer: as given to `connect`, or as the system names it.
-    public var remoteAddress: SocketAddress {
-        if let peer { return peer }
-        guard !isClosing, let found = SocketAddress.of(tcp, uv_tcp_getpeername) else {
-            return SocketAddress(host: "unknown", port: 0)
-        }
-        peer = found
-        return found
-    }
+    public let remoteAddress: SocketAddress
 
     /// This side's address; nil before the connection stands and after it was closed.
-    public var localAddress: SocketAddress? {
-        isClosing ? nil : SocketAddress.of(tcp, uv_tcp_getsockname)
-    }
+    public var localAddress: SocketAddress? { socket.localAddress }
 
     /// The system's number for it, the lowest that was free when it was opened; nil once it is closed.
-    public var descriptor: Int32? {
-        var number: Int32 = -1
-        return !isClosing && uv_fileno(uvHandle, &number) == 0 ? number : nil
-    }
+    public var descriptor: Int32? { socket.descriptor }
+}
 
-    private var tcp: UnsafeMutablePointer<uv_tcp_t> {
-        raw.assumingMemoryBound(to: uv_tcp_t.self)
-    }
+extension TCPConnection {
+    /// How a socket calls its connection, and keeps it alive.
+    public struct SocketEvents {
+        fileprivate let connection: TCPConnection
 
-    private var stream: UnsafeMutablePointer<uv_stream_t> {
-        raw.assumingMemoryBound(to: uv_stream_t.self)
+        /// The addresses of a host name are known, so the connect timeout begins.
+        func didLookUp() { connection.limit("connect to", to: connection.connectTimeout) }
+
+        public func didConnect() { connection.didConnect() }
+
+        /// Where the next read goes. Empty while a TLS handshake has to wait for its turn.
+        var readBuffer: UnsafeMutableRawBufferPointer { connection.room }
+
+        /// Stops reading until that turn has come. False if there is no handshake to wait for.
+        func deferRead() -> Bool {
+            guard connection.phase != .lingering, let layer = connection.layer else { return false }
+            connection.stopReading()
+            layer.awaitTurn()
+            return true
+        }
+
+        /// Between 1 and `EventLoop.readBytesMax` bytes.
+        public func didRead(_ bytes: UnsafeRawBufferPointer) { connection.didRead(bytes) }
+
+        public func didReadEnd() { connection.didReadEnd() }
+
+        public func didWrite(failure: DatabaseError?) { connection.didWrite(failure: failure) }
+
+        public func didFail(_ error: DatabaseError) {
+            connection.close(reason: connection.phase == .lingering ? nil : error)
+        }
+
+        public func loopWillClose() {
+            connection.close(
+                reason: DatabaseError(
+                    .unavailable, "connection closed: the process is shutting down"))
+        }
+
+        public func didClose() {
+            let delegate = connection.delegate.take()
+            delegate?.connectionDidClose(connection, reason: connection.closeReason)
+        }
+
+        /// Closes the connection and releases its owner without telling it: a simulated process has crashed.
+        public func abandon() {
+            connection.close()
+            connection.delegate = nil
+            connection.peerDidEnd = nil
+            connection.preamble = nil
+        }
     }
 }

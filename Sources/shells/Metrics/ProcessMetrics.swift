@@ -2,8 +2,10 @@
 
 import Glibc
 import KVBase
+import Threads
 
-/// Readings of the running process. Each reads /proc again; nil where it cannot be read.
+/// Readings of the running process. Each reads /proc again; nil where it cannot be read, and in a
+/// simulated process, whose run must not depend on the real one.
 public enum ProcessMetrics {
     /// Registers the usual `process_*` families.
     public static func register(in registry: MetricsRegistry) {
@@ -42,7 +44,7 @@ public enum ProcessMetrics {
     @Sendable public static func threads() -> Double? { stat().flatMap { Double($0[17]) } }
 
     @Sendable public static func openFileDescriptors() -> Double? {
-        guard let directory = opendir("/proc/self/fd") else { return nil }
+        guard Host.virtual == nil, let directory = opendir("/proc/self/fd") else { return nil }
         defer { closedir(directory) }
         // Not counted: `.`, `..` and the directory that is being read.
         var count = -3
@@ -52,7 +54,9 @@ public enum ProcessMetrics {
 
     @Sendable public static func maxFileDescriptors() -> Double? {
         var limit = rlimit()
-        guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else {
+        guard Host.virtual == nil,
+            getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0
+        else {
             return nil
         }
         return Double(limit.rlim_cur)
@@ -75,6 +79,7 @@ public enum ProcessMetrics {
     /// The fields of /proc/self/stat from the third one on: the second one, the program's name, may
     /// hold anything.
     private static func stat() -> [Substring]? {
+        guard Host.virtual == nil else { return nil }
         let descriptor = open("/proc/self/stat", O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return nil }
         defer { close(descriptor) }

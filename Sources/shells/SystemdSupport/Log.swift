@@ -39,6 +39,7 @@ public final class Log: Sendable {
     private let burstMax: Atomic<Int>
     private let counts: [LevelCount]
     private let limiter = LogLimiter()
+    private let sink: (@Sendable (LogRecord) -> Void)?
 
     private final class LevelCount: Sendable {
         let count = Atomic<UInt64>(0)
@@ -62,10 +63,20 @@ public final class Log: Sendable {
             journalSocket: Self.journalSocket)
     }
 
+    /// Hands every message to `sink` instead of writing it, without a rate limit.
+    public convenience init(
+        program: String, level: LogLevel, sink: @escaping @Sendable (LogRecord) -> Void
+    ) {
+        self.init(
+            program: program, format: .text, level: level, burst: 0, descriptor: -1,
+            journalSocket: Self.journalSocket, sink: sink)
+    }
+
     init(
         program: String, format: Format, level: LogLevel, burst: Int, descriptor: Int32,
-        journalSocket: String
+        journalSocket: String, sink: (@Sendable (LogRecord) -> Void)? = nil
     ) {
+        self.sink = sink
         self.program = program
         self.descriptor = descriptor
         let wanted = format == .automatic ? Self.choose(descriptor) : format
@@ -148,6 +159,7 @@ public final class Log: Sendable {
         let record = LogRecord(
             program: program, level: level, component: component, message: message,
             fields: fields, event: event)
+        if let sink { return sink(record) }
         let isTaken =
             switch format {
             // A journal that does not take it must not silence an error.

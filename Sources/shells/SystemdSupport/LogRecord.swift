@@ -4,13 +4,13 @@ import CSystemd
 import Glibc
 import KVBase
 
-struct LogRecord {
-    let program: String
-    let level: LogLevel
-    let component: String
-    let message: String
-    let fields: [LogField]
-    let event: LogEvent?
+public struct LogRecord: Sendable {
+    public let program: String
+    public let level: LogLevel
+    public let component: String
+    public let message: String
+    public let fields: [LogField]
+    public let event: LogEvent?
 
     /// `2026-01-31T12:00:00.123Z warning raft: message key=value`
     func textLine() -> Bytes {
@@ -18,7 +18,7 @@ struct LogRecord {
     }
 
     /// `message key=value`, on one line.
-    private var words: String {
+    public var words: String {
         var line: Bytes = []
         for byte in message.utf8 { line.append(byte < 0x20 ? 0x20 : byte) }
         for field in fields {

@@ -8,7 +8,8 @@ import KVBase
 /// The libuv structure is allocated here and freed in its close callback, never before; from
 /// `activate` until that callback libuv's `data` holds a strong reference to the object, so that a
 /// handle in use cannot go away under the loop.
-public class LoopHandle {
+class LoopHandle {
+    final let driver: UVLoop
     final let loop: EventLoop
     /// The libuv structure. Dangling once `isClosed`.
     final let raw: UnsafeMutableRawPointer
@@ -16,9 +17,10 @@ public class LoopHandle {
     final private(set) var isClosed = false
 
     /// Precondition: the loop has not ended.
-    init(loop: EventLoop, byteCount: Int) {
-        precondition(!loop.isClosed, "internal error: the event loop has already stopped")
-        self.loop = loop
+    init(driver: UVLoop, byteCount: Int) {
+        precondition(!driver.isClosed, "internal error: the event loop has already stopped")
+        self.driver = driver
+        loop = driver.loop
         raw = .allocate(byteCount: byteCount, alignment: 16)
     }
 

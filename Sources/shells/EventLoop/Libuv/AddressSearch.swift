@@ -10,7 +10,7 @@ final class AddressSearch {
     /// How long one address is waited for alone.
     private static let patience = Nanoseconds.milliseconds(250)
 
-    private let loop: EventLoop
+    private let driver: UVLoop
     private var rest: ArraySlice<sockaddr_storage>
     private var attempts: [ConnectAttempt] = []
     private var timer: LoopTimer?
@@ -20,14 +20,14 @@ final class AddressSearch {
     /// `completion` follows once, from the loop, unless `end` is called before: with a connected socket,
     /// which is then the caller's, or with the status of the last address.
     init(
-        loop: EventLoop, _ addresses: [sockaddr_storage],
+        driver: UVLoop, _ addresses: [sockaddr_storage],
         _ completion: @escaping (_ status: Int32, _ descriptor: Int32) -> Void
     ) {
-        self.loop = loop
+        self.driver = driver
         rest = addresses[...]
         self.completion = completion
         // Not from within this call.
-        timer = loop.schedule(after: .zero) { [weak self] in self?.tryNext() }
+        timer = driver.loop.schedule(after: .zero) { [weak self] in self?.tryNext() }
     }
 
     /// Lets go of everything. Idempotent.
@@ -41,7 +41,7 @@ final class AddressSearch {
     private func tryNext() {
         timer?.cancel()
         while let address = rest.popFirst() {
-            let attempt = ConnectAttempt(loop: loop) { [weak self] in self?.ended($0, $1) }
+            let attempt = ConnectAttempt(driver: driver) { [weak self] in self?.ended($0, $1) }
             failure = attempt.start(address)
             guard failure == 0 else {
                 attempt.end()
@@ -49,7 +49,8 @@ final class AddressSearch {
             }
             attempts.append(attempt)
             if !rest.isEmpty {
-                timer = loop.schedule(after: Self.patience) { [weak self] in self?.tryNext() }
+                timer = driver.loop.schedule(after: Self.patience) { [weak self] in self?.tryNext()
+                }
             }
             return
         }
@@ -79,10 +80,10 @@ final class AddressSearch {
 private final class ConnectAttempt: LoopHandle {
     private var completion: ((ConnectAttempt, Int32) -> Void)?
 
-    init(loop: EventLoop, _ completion: @escaping (ConnectAttempt, Int32) -> Void) {
+    init(driver: UVLoop, _ completion: @escaping (ConnectAttempt, Int32) -> Void) {
         self.completion = completion
-        super.init(loop: loop, byteCount: MemoryLayout<uv_tcp_t>.size)
-        let status = uv_tcp_init(loop.uv, tcp)
+        super.init(driver: driver, byteCount: MemoryLayout<uv_tcp_t>.size)
+        let status = uv_tcp_init(driver.uv, tcp)
         precondition(status == 0, "internal error: uv_tcp_init failed")
         activate()
     }

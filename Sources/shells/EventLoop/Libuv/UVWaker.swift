@@ -1,0 +1,39 @@
+// Wakes a libuv loop from other threads.
+
+import CUV
+
+/// The part of a mailbox's libuv handle that every thread may use.
+///
+/// `@unchecked`: `uv_async_send` is the one call of libuv that is safe on any thread, as long as
+/// the handle has not been closed; a mailbox sees to that by a lock.
+struct WakeHandle: @unchecked Sendable {
+    fileprivate let pointer: UnsafeMutablePointer<uv_async_t>
+    func callAsFunction() { uv_async_send(pointer) }
+}
+
+/// The libuv half of a mailbox.
+final class UVWaker: LoopHandle {
+    private var detach: (() -> Void)?
+    private var receive: (() -> Void)?
+
+    init(driver: UVLoop, receive: @escaping () -> Void, detach: @escaping () -> Void) {
+        self.detach = detach
+        self.receive = receive
+        super.init(driver: driver, byteCount: MemoryLayout<uv_async_t>.size)
+        let status = uv_async_init(driver.uv, raw.assumingMemoryBound(to: uv_async_t.self)) {
+            let waker: UVWaker = LoopHandle.owner($0!.pointee.data)
+            waker.receive?()
+        }
+        precondition(status == 0, "uv_async_init")
+        activate()
+    }
+
+    var handle: WakeHandle { WakeHandle(pointer: raw.assumingMemoryBound(to: uv_async_t.self)) }
+
+    override func tearDown() {
+        detach?()
+        detach = nil
+        receive = nil
+        closeHandle()
+    }
+}
