@@ -190,7 +190,7 @@ final class ControllerLink {
 
     fileprivate func endDidClose(_ place: Int) {
         if acting == place { acting = nil }
-        for (id, request) in requests where request.end == place {
+        for (id, request) in requests.sorted(by: { $0.key < $1.key }) where request.end == place {
             requests[id]!.end = nil
             if request.request.isRepeatable { continue }
             requests[id] = nil

@@ -15,6 +15,7 @@ import ShardCore
 import Synchronization
 import SystemdSupport
 import TelemetryCore
+import Threads
 import Trust
 import WireProtocol
 
@@ -88,7 +89,7 @@ final class RouterLoop: LoopService {
         descriptorsMax = Int(ProcessMetrics.maxFileDescriptors() ?? 1_024)
         router = Router(
             host: self, settings: options.core, security: credentials.state,
-            seed: UInt64.random(in: 0 ... .max))
+            seed: Host.randomSeed())
         // Before the transport's own hook: what this sends leaves in the same turn.
         loop.onTurnEnd { [unowned self] in endTurn() }
         transport = RPCTransport(loop: loop)
@@ -118,7 +119,7 @@ final class RouterLoop: LoopService {
             controllers.ping()
         }
         loop.schedule(after: Self.pingInterval, repeating: Self.pingInterval) { [unowned self] in
-            for node in nodes.values { node.ping() }
+            for node in sortedNodes { node.ping() }
         }
         loop.schedule(after: Self.surveyInterval, repeating: Self.surveyInterval) {
             [unowned self] in
@@ -196,8 +197,11 @@ final class RouterLoop: LoopService {
 
     // MARK: Nodes
 
+    /// By ID, so that a simulation is repeatable.
+    private var sortedNodes: [NodeClient] { nodes.values.sorted { $0.node < $1.node } }
+
     /// Nodes whose connection was refused or broke and is not made again, in order.
-    var lostNodes: [NodeID] { nodes.keys.sorted().filter { nodes[$0]?.isLost == true } }
+    var lostNodes: [NodeID] { sortedNodes.filter(\.isLost).map(\.node) }
 
     func mapDidChange() {
         for node in router.core.map.nodes.elements where nodes[node.id]?.address != node.rpcAddress
@@ -211,8 +215,8 @@ final class RouterLoop: LoopService {
                 log.error("node \(node.name) cannot be reached: \(error.message)")
             }
         }
-        for (id, client) in nodes where router.core.map.nodes[id] == nil {
-            nodes[id] = nil
+        for client in sortedNodes where router.core.map.nodes[client.node] == nil {
+            nodes[client.node] = nil
             client.close()
         }
     }
@@ -299,7 +303,7 @@ final class RouterLoop: LoopService {
         phase = .ended
         reportTelemetry(isLast: true)
         controllers.close()
-        for client in nodes.values { client.close() }
+        for client in sortedNodes { client.close() }
         loop.stop()
     }
 
