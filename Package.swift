@@ -283,6 +283,7 @@ package.targets += libraries(
             "NodeCore", "ControllerCore",
         ],
         "Scoreboard": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore", "FleetCore"],
+        "ClientModel": ["KVBase"],
         "TestKit": ["KVBase"],
         "StorageKit": ["KVBase", "StorageAPI"],
         "ClusterSimulator": ["KVBase"],
@@ -294,6 +295,7 @@ package.targets += tests(
 package.targets += tests([
     "ArchitectureTests": [],
     "KVBaseTests": ["KVBase", "TestKit"],
+    "ClientModelTests": ["KVBase", "ClientModel"],
     "ThreadsTests": ["KVBase", "Threads"],
     "QuorumCoreTests": ["KVBase", "QuorumCore"],
     "ShardCoreTests": ["KVBase", "QuorumCore", "ShardCore"],

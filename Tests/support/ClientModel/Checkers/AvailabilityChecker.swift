@@ -1,0 +1,28 @@
+/// Commands fail only during faults, or for a documented reason.
+enum AvailabilityChecker {
+    static func check(_ pipeline: [Exchange], _ faults: FaultTimeline) throws(ClientViolation) {
+        for (index, exchange) in pipeline.enumerated() where exchange.result == nil {
+            let (command, code) = (exchange.command, exchange.reply?.errorCode)
+            if code != nil, code == command.refusal { continue }
+            let excuse: ClusterCondition = command.level == .needsEveryReplica ? .failover : .faulty
+            if faults.worst(from: exchange.start, to: exchange.end) >= excuse { continue }
+            if code == "UNAVAILABLE",
+                pipeline[(index + 1)...].contains(where: { mayOvertake($0, exchange) })
+            {
+                continue
+            }
+            throw ClientViolation(.service, "failure without a fault: \(exchange.text)")
+        }
+    }
+
+    /// A command that a node refused is not retried after a later write to its key.
+    private static func mayOvertake(_ later: Exchange, _ earlier: Exchange) -> Bool {
+        later.command.isWrite && !later.command.isBarrier && later.start < earlier.end
+            && (later.result != nil || later.isUnknown)
+            && later.command.keys.contains { key in
+                earlier.command.keys.contains {
+                    $0 == key || ($0.table == key.table && key.mayBeInline)
+                }
+            }
+    }
+}

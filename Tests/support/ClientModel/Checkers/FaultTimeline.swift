@@ -1,0 +1,36 @@
+import KVBase
+
+/// What clients have to tolerate. Operator actions are not faults.
+public enum ClusterCondition: Comparable, Sendable {
+    case healthy
+    /// One node has failed in a way that routers must hide. `ACKS LEADER` writes may be lost.
+    case failover
+    /// Any command may fail.
+    case faulty
+}
+
+/// The cluster's condition over time.
+struct FaultTimeline {
+    private var changes = [(time: Instant.origin, condition: ClusterCondition.faulty)]
+
+    var current: ClusterCondition { changes[changes.count - 1].condition }
+
+    mutating func set(_ condition: ClusterCondition, at time: Instant) {
+        if condition != current { changes.append((time, condition)) }
+    }
+
+    func worst(from start: Instant, to end: Instant) -> ClusterCondition {
+        var worst = ClusterCondition.healthy
+        for change in changes.reversed() where change.time <= end {
+            worst = max(worst, change.condition)
+            if change.time <= start { break }
+        }
+        return worst
+    }
+
+    /// The first healthy moment from `time` on.
+    func recovery(after time: Instant) -> Instant {
+        guard worst(from: time, to: time) != .healthy else { return time }
+        return changes.first { $0.time > time && $0.condition == .healthy }?.time ?? .distantFuture
+    }
+}

@@ -1,0 +1,51 @@
+/// `MULTI` and `EXEC` around other commands, optionally after `WATCH`.
+final class Transaction {
+    private let client: Int
+    private var watched: [Key] = []
+    private var hasWatchFailed = false
+
+    init(client: Int) { self.client = client }
+
+    func watch(_ keys: [Key]) -> Command {
+        watched = keys
+        let parts = keys.map { key in
+            Command.write([], key) { [client] store, _ in
+                store.watch(key, by: client)
+                return .ok
+            }.with(\.isBarrier, true)
+        }
+        var command = Command.combining(["WATCH"] + keys.map(\.name), parts, .ok, isAtomic: false)
+        command.followUp = { exchange in
+            self.hasWatchFailed = exchange.result == nil
+            return nil
+        }
+        return command.with(\.isBarrier, true)
+    }
+
+    func execute(_ commands: [Command]) -> Command {
+        let body = Command.combining(["EXEC"], commands, .array, isAtomic: true)
+        var command = body
+        command.preamble = [["MULTI"]] + commands.map(\.words)
+        command.keys += watched
+        command.isBarrier = true
+        command.model = { [self] store, observed in
+            let aborts =
+                if hasWatchFailed {
+                    observed == .null || watched.contains(where: body.keys.contains)
+                } else {
+                    // Watching a missing key can cause a spurious conflict.
+                    watched.contains {
+                        store[$0].watchers & (1 << client) == 0
+                            || (observed == .null && !store[$0].exists)
+                    }
+                }
+            return aborts ? .null : body.model(&store, observed)
+        }
+        return command
+    }
+
+    func discard(_ commands: [Command]) -> Command {
+        Command.read(["DISCARD"], commands[0].keys[0]) { _, _ in .ok }
+            .with(\.preamble, [["MULTI"]] + commands.map(\.words))
+    }
+}

@@ -1,0 +1,85 @@
+/// A table that the workload creates.
+struct Table {
+    let name: String
+    var guarantee = Guarantee.linearizable
+    /// Of writes without `ACKS`.
+    var level = Command.Level.linearizable
+    /// The arguments of `KV.CREATE`.
+    var options: [String] = []
+
+    var hasLeader: Bool { guarantee == .linearizable }
+}
+
+extension Table {
+    /// The first table always has a leader and can be split at any key.
+    init(number: Int, formatVersion: Int, _ mix: Mix) {
+        name = "t\(number)"
+        options = ["ENGINE", mix.any(["LSM", "BTREE"])]
+        if number > 0, mix.oneIn(3) { options += ["PARTITION", "HASH", "VRANGES", "4"] }
+        if number > 0, formatVersion >= 5, !mix.oneIn(3) {
+            let kinds: [(Guarantee, [String])] = [
+                (.quorum, []), (.quorum, []), (.sloppy, ["SLOPPY"]),
+                (.siblings, ["CONFLICTS", "KEEP"]), (.weak, ["WEAK", "WRITE", "1", "READ", "1"]),
+            ]
+            let kind = mix.any(kinds)
+            guarantee = kind.0
+            options += ["CONSISTENCY", "QUORUM"] + kind.1
+        } else if formatVersion >= 4, mix.oneIn(4) {
+            level = .acksLeader
+            options += ["ACKS", "LEADER"]
+        }
+    }
+}
+
+/// A few keys that clients use together for a while. Short histories are cheap to check, and the last writes of each
+/// family stay in place for the final read.
+final class Family {
+    enum Layout {
+        /// Redis keys with one `{tag}`, of any data type.
+        case keys
+        case records(Table)
+        /// Fields of a hash that starts inline, and a Redis key with the same tag.
+        case fields(mayGrow: Bool)
+    }
+
+    /// What `KV.GET` returned, for a later conditional write.
+    struct Version {
+        var values: [String]
+        /// The sequencer or context.
+        var token: String
+    }
+
+    let number: Int
+    let layout: Layout
+    let keys: [Key]
+    /// The number of commands after which it is replaced.
+    var remainingCommands: Int
+    /// By slot.
+    var versions: [Int: Version] = [:]
+
+    init(_ layout: Layout, _ history: History, _ mix: Mix) {
+        let table: Table? = if case .records(let table) = layout { table } else { nil }
+        let number = history.addFamily(table?.guarantee ?? .linearizable)
+        // The random prefix spreads new families over all shards.
+        let tag = "\(mix.number(10...99))-\(number)"
+        let count = mix.choose(["one key": 1, "two keys": 2, "three keys": 3])
+        func key(_ slot: Int) -> Key { Key(family: number, slot: slot, name: "{\(tag)}:\(slot)") }
+        func records(of table: String) -> [Key] {
+            (0..<count).map { Key(family: number, slot: $0, table: table, name: "\(tag)-\($0)") }
+        }
+        switch layout {
+        case .keys: keys = (0..<count).map(key)
+        case .records(let table): keys = records(of: table.name)
+        case .fields: keys = records(of: "{\(tag)}:hash") + [key(count)]
+        }
+        (self.number, self.layout) = (number, layout)
+        remainingCommands = mix.choose(["brief families": 16, "lasting families": 160])
+        if mayGrow { remainingCommands = 300 }
+    }
+
+    var table: Table? { if case .records(let table) = layout { table } else { nil } }
+    var mayGrow: Bool { if case .fields(mayGrow: true) = layout { true } else { false } }
+    /// Whether commands on several of its fields are atomic.
+    var staysInline: Bool { table == nil && !mayGrow }
+    var hasLeader: Bool { table?.hasLeader ?? true }
+}

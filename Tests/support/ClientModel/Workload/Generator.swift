@@ -1,0 +1,146 @@
+import KVBase
+
+/// Draws pipelines over a changing set of families.
+final class Generator {
+    /// Each becomes a table.
+    private static let growingHashesMax = 4
+    /// The cost of checking a family can double with each.
+    private static let uncertainWritesMax = 3
+
+    let tables: [Table]
+    var formatVersion: Int
+    private(set) var families: [Family] = []
+    private let mix: Mix
+    private let history: History
+    private var active: [Family] = []
+    private var growingHashes = 0
+    /// By table; nil for Redis keys.
+    private var keys: [String?: [Key]] = [:]
+
+    init(formatVersion: Int, _ mix: Mix, _ history: History) {
+        (self.formatVersion, self.mix, self.history) = (formatVersion, mix, history)
+        tables = (0..<mix.number(1...3)).map {
+            Table(number: $0, formatVersion: formatVersion, mix)
+        }
+        active = (0..<mix.any([1, 2, 4, 8])).map { _ in addFamily() }
+    }
+
+    func pipeline(for client: Int) -> [Command] {
+        var family = nextFamily()
+        var key = mix.any(family.keys)
+        let isFocused = mix.choose(["pipelines on one key": true, "mixed pipelines": false])
+        let length = mix.choose(["single commands": 1, "short pipelines": 4, "long pipelines": 10])
+        var commands: [Command] = []
+        for _ in 0..<mix.number(1...length) {
+            if !isFocused {
+                family = nextFamily()
+                key = mix.any(family.keys)
+            }
+            let isTransaction = mix.oneIn(3) && mix.choose(["MULTI": true, "no MULTI": false])
+            if isTransaction, family.hasLeader, formatVersion >= 2 {
+                commands += transaction(in: family, for: client)
+            } else if key.table == nil, mix.oneIn(30) {
+                commands.append(acrossFamilies(key))
+            } else {
+                commands.append(command(family, key))
+            }
+        }
+        if mix.oneIn(mix.choose(["few scans": 300, "many scans": 30])) {
+            commands.append(scan(family, key))
+        }
+        return commands
+    }
+
+    /// Point reads of every key, and a scan of every table.
+    func readsOfEverything() -> [Command] {
+        let reads = families.flatMap(\.keys).flatMap {
+            $0.table == nil ? [Strings.get($0), Hashes.getAll($0)] : [Records.get($0)]
+        }
+        return reads + tables.map { scan(.whole(table: $0.name), of: $0.name) }
+            + (keys[nil] == nil ? [] : [scan(.keyspace, of: nil)])
+    }
+
+    private func command(_ family: Family, _ key: Key, isInTransaction: Bool = false) -> Command {
+        family.remainingCommands -= 1
+        return Target(
+            mix: mix, family: family, key: key, formatVersion: formatVersion,
+            isInTransaction: isInTransaction
+        ).command()
+    }
+
+    private func transaction(in family: Family, for client: Int) -> [Command] {
+        let transaction = Transaction(client: client)
+        let watchable = family.keys.filter { $0.table == nil }
+        var commands: [Command] = []
+        if !watchable.isEmpty, mix.oneIn(2) {
+            commands.append(transaction.watch(mix.some(watchable)))
+            if mix.oneIn(2) { commands.append(command(family, mix.any(family.keys))) }
+        }
+        let queued = (0..<mix.number(1...4)).map { _ in
+            command(family, mix.any(family.keys), isInTransaction: true)
+        }
+        var last = mix.oneIn(20) ? transaction.discard(queued) : transaction.execute(queued)
+        // Records of a table may be in different groups.
+        if !family.staysInline, last.keys.contains(where: { $0 != last.keys[0] }) {
+            last.refusal = "ERR"
+        }
+        return commands + [last]
+    }
+
+    /// The keys may be in different shards, so the command need not be atomic.
+    private func acrossFamilies(_ key: Key) -> Command {
+        let other = mix.any(keys[nil] ?? [key])
+        let both = other == key ? [key] : [key, other]
+        return mix.oneIn(2)
+            ? Strings.get(both, isAtomic: false)
+            : Strings.set(both.map { ($0, mix.value()) }, isAtomic: false)
+    }
+
+    private func scan(_ family: Family, _ key: Key) -> Command {
+        guard let table = key.table else { return scan(.keyspace, of: nil) }
+        let other = "\(mix.number(10...99))"
+        let range = mix.oneIn(4) ? nil : min(key.name, other)..<max(key.name, other)
+        let method: Scan.Method = mix.choose([
+            "KV.LIST": .list(
+                table: table, range: range, isQuorum: family.hasLeader && mix.oneIn(3)),
+            "HSCAN": .cursor(table: table), "HGETALL": .whole(table: table),
+        ])
+        return scan(method, of: table)
+    }
+
+    private func scan(_ method: Scan.Method, of table: String?) -> Command {
+        let pageSize = 1 + keys[table, default: []].count / mix.number(1...8)
+        return Scan(method, pageSize: min(pageSize, 1_000), history) { [unowned self] in
+            keys[table] ?? []
+        }.page()
+    }
+
+    private func nextFamily() -> Family {
+        // Old families have data that has been flushed, moved or copied since.
+        if mix.oneIn(12), case let old = mix.any(families), !isTooUncertain(old) { return old }
+        let index = mix.number(0...active.count - 1)
+        if active[index].remainingCommands <= 0 || isTooUncertain(active[index]) {
+            active[index] = addFamily()
+        }
+        return active[index]
+    }
+
+    private func isTooUncertain(_ family: Family) -> Bool {
+        history.uncertainWrites(in: family.number) >= Self.uncertainWritesMax
+    }
+
+    private func addFamily() -> Family {
+        var layout = Family.Layout.records(mix.choose(tables, name: \.name))
+        if formatVersion >= 2, !mix.oneIn(4) {
+            let mayGrow = growingHashes < Self.growingHashesMax && mix.oneIn(4)
+            layout = mix.choose([
+                "tables": layout, "Redis keys": .keys, "inline fields": .fields(mayGrow: mayGrow),
+            ])
+        }
+        let family = Family(layout, history, mix)
+        if family.mayGrow { growingHashes += 1 }
+        families.append(family)
+        for key in family.keys { keys[key.table, default: []].append(key) }
+        return family
+    }
+}
