@@ -286,7 +286,11 @@ package.targets += libraries(
         "ClientModel": ["KVBase"],
         "TestKit": ["KVBase"],
         "StorageKit": ["KVBase", "StorageAPI"],
-        "ClusterSimulator": ["KVBase"],
+        "SimulatedHosts": ["KVBase", "Threads", "EventLoop", "SimulationKit"],
+        "ClusterSimulator": [
+            "KVBase", "SimulatedHosts", "Configuration", "EventLoop", "Metrics", "SystemdSupport",
+            "Daemon", "Trust", "ShardCore", "RouterCore", "SessionCore", "RouterRuntime",
+        ],
     ])
 
 package.targets += tests(
