@@ -18,7 +18,7 @@ struct MoveState {
     /// Acts no more, though it may: a move is under way, or done.
     var isFrozen = false
     /// The one that this controller does, or the last that came to nothing.
-    var migration: MetadataMigration?
+    var migration: MigrationRunner?
     /// What is to be told in the audit log when this controller acts again.
     var untold: (error: DatabaseError, request: MigrationMarker.Request)?
     /// The one that this controller follows, and since when.
@@ -32,12 +32,14 @@ struct MoveState {
 }
 
 extension ControllerServer {
-    /// How long the active controller waits for the others to have the mark.
-    private static let markPatience = Nanoseconds.seconds(2)
-    private static let markPause = Nanoseconds.milliseconds(300)
     /// Without a leader for so long, a controller asks the others whether the metadata has left.
     private static let leaderPatience = Nanoseconds.seconds(2)
-    private static let preparePatience = Nanoseconds.seconds(10)
+
+    private var follower: MigrationFollower {
+        MigrationFollower(
+            backend: settings.form, cluster: home.cluster, state: home.state,
+            lastMove: settings.move)
+    }
 
     // MARK: Verbs
 
@@ -108,8 +110,8 @@ extension ControllerServer {
                 "nothing to migrate: the metadata backend is already "
                     + "\(to == .etcd ? "etcd" : "embedded")")
         }
-        if let running = moves.migration, running.failure == nil {
-            throw DatabaseError(.refused, "a migration to \(running.to) is in progress")
+        if let running = moves.migration?.core, running.failure == nil {
+            throw DatabaseError(.refused, "a migration to \(running.target.backend) is in progress")
         }
         let endpoints =
             to == .etcd ? arguments.endpoints ?? [] : settings.etcd?.etcd.endpoints ?? []
@@ -119,8 +121,8 @@ extension ControllerServer {
             throw DatabaseError(.invalidRequest, "a migration to etcd requires its endpoints")
         }
         let known = auditRequest(call.token, of: call.caller.id)
-        let migration = try MetadataMigration(
-            to: to, endpoints: endpoints, prefix: prefix,
+        let migration = try MigrationRunner(
+            MetadataMigration.Target(to, endpoints: endpoints, prefix: prefix),
             request: known
                 ?? MigrationMarker.Request(
                     number: 0, caller: "", address: "", verb: call.context.verb),
@@ -138,10 +140,11 @@ extension ControllerServer {
             let state = home.state
             call.succeed(
                 MigrationPlanView(
-                    id: hex(migration.id), from: "\(settings.form)", to: "\(to)",
+                    id: hex(migration.core.id), from: "\(settings.form)", to: "\(to)",
                     endpoints: endpoints, prefix: prefix, records: state?.records.count ?? 0,
-                    revision: state?.revision.rawValue ?? 0, controllers: migration.controllers,
-                    absent: migration.absent.sorted(), dryRun: call.isDry))
+                    revision: state?.revision.rawValue ?? 0,
+                    controllers: migration.core.participants.map(\.name),
+                    absent: migration.core.absent.sorted(), dryRun: call.isDry))
             if call.isDry {
                 moves.migration = nil
                 migration.close()
@@ -216,20 +219,7 @@ extension ControllerServer {
         let began = since ?? loop.now
         do throws(DatabaseError) {
             let move = try MetadataMove(try HexText.decode(arguments.move))
-            guard settings.form == .etcd, move.to == .embedded, move.cluster == home.cluster else {
-                throw DatabaseError(
-                    .refused, "this controller does not hold the metadata that is being migrated")
-            }
-            guard let state = home.state, state.revision.next() <= move.revision else {
-                throw DatabaseError(.refused, "the metadata changed during the migration")
-            }
-            guard state.revision.next() == move.revision, state.leases.isEmpty else {
-                guard loop.now - began < Self.preparePatience else {
-                    throw DatabaseError(
-                        .refused,
-                        "cannot migrate yet: this controller's copy of the etcd metadata "
-                            + "lags at revision \(state.revision); retry")
-                }
+            guard let state = try follower.stateToStage(for: move, waited: loop.now - began) else {
                 loop.schedule(after: .milliseconds(20)) { [weak self] in
                     self?.prepare(arguments, since: began, completion)
                 }
@@ -293,9 +283,8 @@ extension ControllerServer {
     @discardableResult
     func followMark() -> Bool {
         guard moves.following == nil else { return true }
-        guard settings.form == .embedded, let state = home.state else { return false }
         do throws(DatabaseError) {
-            guard let move = try state.move(), move.to != settings.form else { return false }
+            guard let move = try follower.committedMove() else { return false }
             follow(move)
         } catch {
             fail(error)
@@ -307,15 +296,9 @@ extension ControllerServer {
     /// it left.
     func follow(_ move: MetadataMove) {
         guard moves.following == nil, !isStopping else { return }
-        guard move.to != settings.form, move.revision > settings.move?.revision ?? .none else {
-            return fail(
-                DatabaseError(
-                    .storageFailed,
-                    "stale metadata: it records a migration to \(move.to) at revision "
-                        + "\(move.revision), but this controller has seen a later migration"))
-        }
-        freeze(DatabaseError(.unavailable, "the metadata was moved to \(move.to)"))
         do throws(DatabaseError) {
+            try follower.validate(move)
+            freeze(DatabaseError(.unavailable, "the metadata was moved to \(move.to)"))
             try settings.files.record(move)
         } catch {
             return fail(error)
@@ -332,10 +315,7 @@ extension ControllerServer {
         else {
             return
         }
-        let elapsed = loop.now - since
-        // Whoever leads the group sees to it that the others have the mark, and know that it counts.
-        if let quorum, quorum.leadership != nil, elapsed < Self.markPatience {
-            guard elapsed >= Self.markPause else { return }
+        if let quorum, quorum.leadership != nil {
             let others = quorum.replica?.image.roster.members ?? []
             let isBehind = others.contains { member in
                 guard let seen = quorum.replica?.progress(of: member.replica, now: loop.now) else {
@@ -343,7 +323,10 @@ extension ControllerServer {
                 }
                 return seen.isLive && seen.lag > 0
             }
-            if isBehind { return }
+            guard
+                MigrationFollower.mayLeaderRestart(
+                    waited: loop.now - since, hasLaggingFollower: isBehind)
+            else { return }
         }
         moves.isLeaving = true
         reexecute("the metadata was moved to \(move.to)")
@@ -383,11 +366,7 @@ extension ControllerServer {
             moves.isTold = true
             log.warning(objection)
         }
-        // What is empty is taken in nowhere by itself.
-        guard move.cluster == home.cluster, move.revision > home.state?.revision ?? .none else {
-            return
-        }
-        follow(move)
+        if follower.hasMissed(move) { follow(move) }
     }
 }
 
