@@ -19,6 +19,7 @@ let settings: [SwiftSetting] = [
 /// Large targets that mostly format text. Their loops over records and shards are in other targets.
 let optimizationOfColdCode = [
     "kvctl": "-Onone", "AdminAPI": "-Onone", "ControllerRuntime": "-Osize",
+    "ClusterReports": "-Osize",
     "DeployCore": "-Onone", "TopologyFile": "-Onone", "Deployment": "-Onone",
 ]
 
@@ -140,6 +141,7 @@ package.targets += libraries(
         ],
         "MetadataCore": ["KVBase", "ReplicationCore"],
         "BackupCore": ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore"],
+        "RestoreCore": ["KVBase", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore"],
         "FleetCore": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore"],
     ])
 
@@ -168,6 +170,10 @@ package.targets += libraries(
             "WireProtocol", "RedisCommands",
         ],
         "AdminAPI": ["KVBase", "SecurityCore"],
+        "ClusterReports": [
+            "KVBase", "QuorumCore", "ShardCore", "SecurityCore", "BalanceCore", "ControllerCore",
+            "BackupCore", "RestoreCore", "TelemetryCore", "HealthCore", "AdminAPI",
+        ],
         "MetadataStore": [
             "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
             "MetadataCore", "ReplicatedLog",
@@ -235,7 +241,7 @@ package.targets += libraries(
             "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "Trust", "AdminHTTP", "Configuration", "SystemdSupport", "FleetCore", "OperatorClient",
             "CConsole", "BalanceCore", "AdminAPI", "RecordFiles", "ValueCore", "TelemetryCore",
-            "HealthCore",
+            "HealthCore", "RestoreCore", "ClusterReports",
         ],
         "Deployment": [
             "KVBase", "Threads", "DeployCore", "TopologyFile", "ChildProcess", "Cryptography",
@@ -369,7 +375,15 @@ package.targets += tests([
         "MetadataBackup", "WireProtocol", "RPC", "ReplicationCore", "MetadataCore",
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
         "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore", "AdminAPI", "OperatorClient",
-        "TelemetryCore", "HealthCore",
+        "TelemetryCore", "HealthCore", "ClusterReports",
+    ],
+    "RestoreCoreTests": [
+        "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore",
+        "RestoreCore", "TestKit",
+    ],
+    "ClusterReportsTests": [
+        "KVBase", "ShardCore", "BalanceCore", "ControllerCore", "TelemetryCore", "HealthCore",
+        "AdminAPI", "ClusterReports", "ControllerKit", "TestKit",
     ],
     "ShellTests": [
         "KVBase", "Threads", "SecurityCore", "Cryptography", "EventLoop", "Metrics", "AdminHTTP",

@@ -3,7 +3,6 @@
 
 import ControllerCore
 import EventLoop
-import HealthCore
 import KVBase
 import RPC
 import ShardCore
@@ -74,36 +73,4 @@ extension ControllerServer {
         return sessions.values.filter(\.isClockAhead).map(\.id)
     }
 
-    /// Daemons whose wall clock is too far from this controller's.
-    func clockFindings() -> [Finding] {
-        var offsets: [Subject: Int64] = [:]
-        for session in sessions.values {
-            guard let peer = session.connection.peer,
-                let offset = session.connection.peerClockOffset
-            else { continue }
-            let kind: Subject.Kind =
-                switch peer.role {
-                case .node: .node
-                case .router: .router
-                case .controller: .controller
-                case .operatorTool, .joiner: .client
-                }
-            offsets[Subject(kind, peer.name)] = offset
-        }
-        let found = offsets.filter { $0.value.magnitude > ClockOffset.warningBound.count }
-        let isOwnSuspect = HealthPolicy.isOwnClockSuspect(skewed: found.count, of: offsets.count)
-        return found.sorted { $0.key.name < $1.key.name }.map { daemon, offset in
-            let millis = offset.magnitude / 1_000_000
-            return Finding(
-                .clockSkew, .warning, about: [daemon],
-                text: "the clock of \(daemon.name) is "
-                    + (millis < 10_000 ? "\(millis) ms " : "\((millis + 500) / 1_000) s ")
-                    + (offset > 0 ? "ahead of" : "behind")
-                    + " that of the active controller, \(settings.core.name)",
-                advice: isOwnSuspect
-                    ? "most clocks differ: check the clock of \(settings.core.name) first (timedatectl)"
-                    : "correct the clock: check the time service on that machine (timedatectl, chronyc tracking)"
-            )
-        }
-    }
 }

@@ -4,6 +4,7 @@
 // runs on the loop's thread; the metadata log is written by a thread of its own.
 
 import BuildInfo
+import ClusterReports
 import ControllerCore
 import Daemon
 import EventLoop

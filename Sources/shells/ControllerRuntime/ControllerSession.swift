@@ -111,7 +111,7 @@ final class ControllerSession: RPCConnectionDelegate {
             var clients: [ClientHeat] = []
             while !reader.isAtEnd { clients.append(try ClientHeat(from: &reader)) }
             server.step(.clientHeat(clients))
-            server.health.detectors.record(clients, from: id, server)
+            server.health.record(clients, from: id, server)
         case .quotaUsage:
             var usage: [QuotaUsage] = []
             while !reader.isAtEnd { usage.append(try QuotaUsage(from: &reader)) }

@@ -7,7 +7,7 @@ enum ArchitectureChecks {
     ) -> [String] {
         let source = SourceText(text)
         var found = imports(of: source, target: target, layers: layers)
-        if layers.isCore(target) { found += forbiddenConstructs(in: source) }
+        if layers.isCore(target) { found += forbiddenConstructs(in: source, at: path) }
         found += looseEnds(in: source)
         return found.map { "\(path):\($0)" }
     }
@@ -38,8 +38,9 @@ enum ArchitectureChecks {
         }
     }
 
-    private static func forbiddenConstructs(in source: SourceText) -> [String] {
-        Rules.forbiddenInCores.flatMap { word, why in
+    private static func forbiddenConstructs(in source: SourceText, at path: String) -> [String] {
+        let exempt = Rules.mayUseDouble.contains(path) ? "Double" : nil
+        return Rules.forbiddenInCores.filter { $0.word != exempt }.flatMap { word, why in
             source.lines(containing: word).map { "\($0): \(word) in a core: \(why)" }
         }
     }

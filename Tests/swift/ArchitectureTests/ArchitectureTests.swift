@@ -116,6 +116,14 @@ enum Repository {
         ("import Glibc", "NodeCore", "f:1: NodeCore is pure and must do without Glibc"),
         ("import Glibc", "SessionCore", "f:1: SessionCore is pure and must do without Glibc"),
         ("import Threads", "SessionCore", "f:1: the layers do not let SessionCore import Threads"),
+        (
+            "import Threads", "ClusterReports",
+            "f:1: the layers do not let ClusterReports import Threads"
+        ),
+        (
+            "let x: Double", "ClusterReports",
+            "f:1: Double in a core: floating point rounds differently"
+        ),
         ("import Dispatch", "EventLoop", "f:1: unknown module Dispatch"),
         ("import RESP", "ShardCore", "f:1: the layers do not let ShardCore import RESP"),
         (

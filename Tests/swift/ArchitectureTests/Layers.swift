@@ -16,8 +16,8 @@ struct Layers {
     static let testKit = "TestKit"
 
     /// Cores that are in `parts` because they use these codecs. All other rules for cores apply to them.
-    static let protocolCores = ["RedisCommands", "SessionCore"]
-    static let codecs = ["RESP", "WireProtocol"]
+    static let protocolCores = ["RedisCommands", "SessionCore", "ClusterReports"]
+    static let codecs = ["RESP", "WireProtocol", "AdminAPI"]
 
     func isCore(_ target: String) -> Bool {
         folders[target] == "cores" || Self.protocolCores.contains(target)
@@ -75,6 +75,11 @@ enum Rules {
         "kvctl", "AdminAPI", "OperatorClient", "ControllerRuntime", "kvbench", Layers.testKit,
         "EtcdMetadata",
     ]
+
+    /// These fill in fractional numbers of the admin API. No decision depends on them.
+    static let mayUseDouble = ["ClusterOverview", "OperationViews", "RunbookSteps"].map {
+        "Sources/parts/ClusterReports/Views/\($0).swift"
+    }
 
     /// What a core must not contain, as whole words in code: clocks, threads, randomness, floating
     /// point and whatever differs from run to run. The reason stands beside.

@@ -1,6 +1,7 @@
 // Backup maintenance on a store with the latency, concurrency and storage classes of a bucket.
 
 import BackupCore
+import ClusterReports
 import DataBackup
 import EventLoop
 import Glibc
@@ -109,7 +110,7 @@ private struct Fleet {
         }
     }
 
-    func round(at seconds: UInt64) throws -> DataBackupManager.Summary {
+    func round(at seconds: UInt64) throws -> DataBackupSummary {
         let clocks = RetentionClocks(
             controller: seconds * Self.second, nodes: [], store: nil, newestObject: 0)
         return try DataBackupManager.keep(

@@ -1,6 +1,7 @@
 // One round of the controller over the backup of the data.
 
 import BackupCore
+import ClusterReports
 import DataBackup
 import EventLoop
 import KVBase
@@ -67,7 +68,7 @@ private final class SmallStore: ObjectStore {
 
     private func keep(
         _ time: UInt64, inUse: Sequencer? = nil, stored: [GroupID: LogIndex] = [:], folds: Int = 1
-    ) throws -> DataBackupManager.Summary {
+    ) throws -> DataBackupSummary {
         try DataBackupManager.keep(
             archive, [],
             RetentionClocks(controller: Self.hour, nodes: [], store: nil, newestObject: 0),

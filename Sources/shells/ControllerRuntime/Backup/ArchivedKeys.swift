@@ -6,6 +6,7 @@ import DataBackup
 import EventLoop
 import KVBase
 import RecordFiles
+import RestoreCore
 import ShardCore
 import ValueCore
 

@@ -4,7 +4,6 @@ import AdminAPI
 import Configuration
 import ControllerCore
 import EventLoop
-import HealthCore
 import KVBase
 import MetadataBackup
 import MetadataCore
@@ -207,27 +206,6 @@ extension ControllerServer {
         view.isEncrypted = backup.service.archive.isEncrypted
         view.sharedDestination = settings.backup?.sharedDestination
         return view
-    }
-
-    /// What is wrong with the backup.
-    func backupFinding() -> Finding? {
-        guard let backup else { return nil }
-        let status = backup.service.status
-        let lag = status.lag(at: loop.now)
-        guard
-            let severity = HealthPolicy.metadataBackup(
-                lag: .milliseconds(lag), hasFailed: status.problem != nil)
-        else {
-            return nil
-        }
-        let place = backup.service.destination.description
-        return Finding(
-            .metadataBackupLagging, severity,
-            text: "the backup of the metadata in \(place) is \(lag / 1_000) s behind"
-                + (status.problem.map { ": \($0)" } ?? ""),
-            advice: "kvctl backup status; the backup catches up once its destination works. If the "
-                + "existing backup is refused, it is left unchanged: set another backup.destination or backup.to"
-        )
     }
 
     // MARK: Verbs

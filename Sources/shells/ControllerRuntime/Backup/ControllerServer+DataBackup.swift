@@ -2,14 +2,15 @@
 
 import AdminAPI
 import BackupCore
+import ClusterReports
 import ControllerCore
 import DataBackup
 import EventLoop
-import HealthCore
 import KVBase
 import MetadataBackup
 import ObjectStore
 import RPC
+import RestoreCore
 import SecurityCore
 import ShardCore
 import WireProtocol
@@ -67,53 +68,6 @@ extension ControllerServer {
         }
     }
 
-    /// Of what the cluster's records do not tell.
-    func dataBackupFinding() -> Finding? {
-        guard let controller, controller.isActing else { return nil }
-        guard let keeper = dataBackup else {
-            guard controller.hasDataBackup else { return nil }
-            return Finding(
-                .dataBackupMaintenance, .warning,
-                text:
-                    "nodes write a data backup, but the active controller \(settings.core.name) has none configured: old "
-                    + "objects are not deleted, and names of new tables are not stored",
-                advice: "give every controller the backup settings of the nodes, and restart it")
-        }
-        // A new cluster comes to its level by itself, and until then there is nothing to be done.
-        if controller.level >= .fourth, let obstacle = controller.dataBackupObstacle,
-            controller.nodes.elements.contains(where: \.isLive)
-        {
-            return Finding(
-                .dataBackupNotConfigured, .warning,
-                text: "nothing is stored in the data backup: \(obstacle.message)",
-                advice: "give nodes the data-backup settings of the controllers, and restart them")
-        }
-        if let time = keeper.emptiedAfter {
-            return Finding(
-                .dataBackupMaintenance, .warning,
-                text:
-                    "\(keeper.place.store.description) was emptied after \(Sequencer(endOf: time * 1_000_000).utc): no earlier point "
-                    + "in time can be restored",
-                advice:
-                    "check for a missing mount, or find out what deletes objects there. A new full backup is in progress"
-            )
-        }
-        let failure = keeper.problem ?? keeper.summary?.placeProblem
-        guard let problem = failure ?? keeper.summary?.retentionProblem else { return nil }
-        return Finding(
-            .dataBackupMaintenance, failure == nil ? .notice : .warning,
-            text:
-                "cannot maintain the data backup in \(keeper.place.store.description): \(problem)",
-            advice: "fix the cause; until then the backup keeps growing")
-    }
-
-    func dataBackupGapFinding() -> Finding? {
-        guard let controller, controller.isActing, controller.hasDataBackup, let dataBackup else {
-            return nil
-        }
-        return views(of: controller).dataBackupGapFinding(dataBackup.summary?.holes ?? [])
-    }
-
     // MARK: Verbs
 
     func dataKeeper() throws(DatabaseError) -> DataBackupManager {
@@ -122,7 +76,7 @@ extension ControllerServer {
     }
 
     func showDataBackup(_ call: APICall<API.DataBackupStatus>) throws(DatabaseError) {
-        call.succeed(try views().dataBackup(try dataKeeper()))
+        call.succeed(try views().dataBackup(DataBackupState(try dataKeeper())))
     }
 
     func startDataBackup(_ call: APICall<API.BackUpData>) throws(DatabaseError) {
@@ -291,7 +245,7 @@ extension ControllerServer {
         _ progress: JobProgress
     ) throws(DatabaseError) -> RestoreRequest {
         var inquiry = inquiry
-        inquiry.objects = archive
+        inquiry.estimateSize = { RestoreSize(of: $0).bytes(in: archive) }
         var known = try archive.load { progress.set(done: $0, total: $1) }
         known.adopt(live, at: inquiry.moment)
         // Clocks of nodes differ a little, and nothing that was found is of later than now.

@@ -3,6 +3,7 @@
 // all on background threads.
 
 import BackupCore
+import ClusterReports
 import ControllerCore
 import DataBackup
 import EventLoop
@@ -13,33 +14,8 @@ import ShardCore
 
 /// Data backup state, confined to the event loop thread.
 final class DataBackupManager {
-    /// What the last look at the backup found.
-    struct Summary: Sendable {
-        /// Milliseconds since 1970; `oldest`: how far back some table can go, 0 for not known.
-        var at: UInt64 = 0
-        var oldest: UInt64 = 0
-        var objects = 0
-        var bytes: UInt64 = 0
-        /// Keys that cannot be had as they are now.
-        var holes: [BackupHole] = []
-        /// Restorable keys that need new pages, so that their deleted records can expire.
-        var renewals: [BackupHole] = []
-        /// Why not everything that is too old was deleted; nil when it was, or nothing is.
-        var retentionProblem: String?
-        /// What nodes have stored and this machine does not find; nil when all is there.
-        var sharingProblem: String?
-        /// Set while objects are in an archive storage class.
-        var storageClassProblem: String?
-        var placeProblem: String? { sharingProblem ?? storageClassProblem }
-        /// More can be put together than one round does.
-        var hasMore = false
-        var hadCatalogue = true
-    }
-
     /// Between two catalogues, unless a table came or went.
     static let interval = Nanoseconds.seconds(300)
-    /// While some table cannot be had as it is now.
-    static let holesInterval = Nanoseconds.seconds(60)
     /// While an operator waits for the first copies of a table.
     private static let arrivalInterval = Nanoseconds.seconds(1)
     /// By then what follows a gap is stored, which makes it a hole.
@@ -56,7 +32,7 @@ final class DataBackupManager {
     /// Restores that were planned, by job: what was shown is what is started.
     private var plans: [UInt64: (at: Instant, requests: [RestoreRequest])] = [:]
 
-    private(set) var summary: Summary?
+    private(set) var summary: DataBackupSummary?
     private(set) var problem: String?
     /// When the last look was before the place was found empty, in milliseconds since 1970; nil: nothing is missing.
     private(set) var emptiedAfter: UInt64?
@@ -174,7 +150,7 @@ final class DataBackupManager {
         let reportedGaps = Dictionary(
             uniqueKeysWithValues: controller.dataBackup.elements.map { ($0.group, $0.gap) })
         let known = knownLongSince(stored, now: now)
-        upkeep.run("data-catalogue") { () throws(DatabaseError) -> Summary in
+        upkeep.run("data-catalogue") { () throws(DatabaseError) -> DataBackupSummary in
             try Self.expect(awaited, in: archive)
             return try Self.keep(
                 archive, present, clocks, keep: keep.count, inUse: inUse, streams: streams,
@@ -188,7 +164,7 @@ final class DataBackupManager {
             case .success(var found):
                 if known.isEmpty, awaited.isEmpty { found.sharingProblem = summary?.sharingProblem }
                 if !awaited.isEmpty, found.holes.isEmpty { harmlessGaps = reportedGaps }
-                if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
+                if isTorn || !found.holes.isEmpty { nextAt = now + DataBackupState.holesInterval }
                 for hole in found.holes where settled[hole.source] == nil && !hole.table.isStream {
                     arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)
                 }
@@ -237,7 +213,7 @@ final class DataBackupManager {
     }
 
     /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
-    private func noteEmptying(_ found: Summary) {
+    private func noteEmptying(_ found: DataBackupSummary) {
         if let last = summary, last.oldest != 0, !found.hadCatalogue {
             emptiedAfter = emptiedAfter ?? last.at
         } else if let time = emptiedAfter,
@@ -299,10 +275,10 @@ final class DataBackupManager {
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
         inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
         stored: [GroupID: LogIndex] = [:], folds: Int? = nil
-    ) throws(DatabaseError) -> Summary {
+    ) throws(DatabaseError) -> DataBackupSummary {
         var known = try archive.load()
         _ = known.recordTables(present, at: Sequencer(endOf: clocks.controller))
-        var summary = Summary(at: clocks.controller / 1_000_000)
+        var summary = DataBackupSummary(at: clocks.controller / 1_000_000)
         summary.hadCatalogue = !known.catalogue.isEmpty
         // What is likely to be wanted next stays as it is.
         let recent = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.foldAfter))

@@ -2,10 +2,12 @@
 
 import AdminAPI
 import BackupCore
+import ClusterReports
 import ControllerCore
 import DataBackup
 import EventLoop
 import KVBase
+import RestoreCore
 import SecurityCore
 import ShardCore
 

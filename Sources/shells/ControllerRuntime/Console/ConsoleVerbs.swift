@@ -1,6 +1,7 @@
 // What kvctl puts together itself from answers of many daemons, for who has only a browser: by the same functions.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import EventLoop
 import FleetCore

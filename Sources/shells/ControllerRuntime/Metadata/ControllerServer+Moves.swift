@@ -6,7 +6,6 @@ import Cryptography
 import EtcdMetadata
 import EventLoop
 import Glibc
-import HealthCore
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -87,17 +86,6 @@ extension ControllerServer {
             revision: home.state?.revision.rawValue ?? 0, move: move.map { MoveView($0) },
             moveBytes: move.map { HexText.encode($0.encode()) }, migration: moves.migration?.view,
             staleness: settings.staleness, marked: quorum?.marked)
-    }
-
-    func stalenessFinding() -> Finding? {
-        settings.staleness.map {
-            Finding(
-                .staleBackendSettings, .notice, related: [.controller(settings.core.name)],
-                text: "settings of controller \(settings.core.name): \($0)",
-                advice:
-                    "update the settings on every controller; kvctl metadata show lists the changes"
-            )
-        }
     }
 
     /// `metadata.migrate`: answered when the checks are over, and with `dryRun` nothing else happens.

@@ -1,9 +1,9 @@
 // The controllers among themselves, as nodes, routers and operators see them.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import EventLoop
-import HealthCore
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -57,54 +57,6 @@ extension ControllerServer {
 
     /// The term in which this controller acts alone.
     private var actingTerm: UInt64? { isActing ? controller?.term.rawValue ?? 0 : nil }
-
-    /// Controllers that are missing or not in order.
-    func controllerFindings() -> [Finding] {
-        let views = controllerViews()
-        // A controller alone needs no address, nor do those of a cluster on one machine.
-        let needsHosts = views.count > 1 && ownHost != nil
-        return views.compactMap { view in
-            let name = view.name
-            let (text, advice): (String, String)
-            switch view.state {
-            case "member" where view.reachable:
-                guard needsHosts, (try? SocketAddress.parse(view.rpc))?.isEveryInterface == true
-                else { return nil }
-                (text, advice) = (
-                    "controller \(name) announces \(view.rpc), which other machines cannot reach",
-                    "set announce.rpc = HOST:PORT in its settings, and restart it"
-                )
-            case "member":
-                (text, advice) = (
-                    "controller \(name) does not answer",
-                    "start it; if it is permanently lost: " + Shell.kvctl("controller remove", name)
-                )
-            case "empty":
-                (text, advice) = (
-                    "controller \(name) has lost its data",
-                    "check its data setting and mounts; if the data is gone: "
-                        + "\(Shell.kvctl("controller remove", name)), then: "
-                        + Shell.kvctl("controller add", name, view.rpc)
-                )
-            case "joining" where !view.reachable:
-                (text, advice) = (
-                    "controller \(name) is joining and does not answer",
-                    "start it at \(view.rpc) with an empty data directory, and with a join "
-                        + "token if the cluster requires authentication; or: "
-                        + Shell.kvctl("controller remove", name)
-                )
-            default:
-                (text, advice) = (
-                    "controller \(name) is \(view.state)",
-                    "wait for it, or remove it: " + Shell.kvctl("controller remove", name)
-                )
-            }
-            return Finding(
-                .controllerMissing, .warning, about: [.controller(name)],
-                text: text,
-                advice: advice)
-        }
-    }
 
     // MARK: Verbs
 

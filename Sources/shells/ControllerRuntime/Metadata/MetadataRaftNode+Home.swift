@@ -1,6 +1,7 @@
 // The replicated metadata as a controller's server sees it.
 
 import AdminAPI
+import ClusterReports
 import EventLoop
 import HealthCore
 import KVBase
@@ -85,27 +86,18 @@ extension MetadataRaftNode: MetadataBackend {
     /// What was said by its address, or by who answers there.
     private func problem(of member: ControllerMember) -> String? {
         if let stray = strays(now: loop.now).first(where: { $0.place.name == member.name }) {
-            let finding = finding(about: stray)
+            let finding = describe(stray).finding(seenBy: settings.name)
             return "\(finding.text): \(finding.advice)"
         }
         guard let link = links[member.replica], !link.isIntroduced else { return nil }
         return link.lastError?.message
     }
 
-    func strayFindings(now: Instant) -> [Finding] { strays(now: now).map(finding) }
+    func strayControllers(now: Instant) -> [StrayController] { strays(now: now).map(describe) }
 
-    private func finding(about stray: Stray) -> Finding {
-        let place = "controller \(stray.place.name) at \(stray.place.address)"
-        return Finding(
-            .strayController, .warning, about: [.controller(stray.place.name)],
-            text: place
-                + (stray.isNewer
-                    ? " belongs to a newer metadata group of this cluster"
-                    : " has metadata from a different metadata group, and may become a second active controller"),
-            advice: stray.isNewer
-                ? "if the metadata was restored: stop \(settings.name) and move its data directory away"
-                : "it was removed, or the metadata was restored without it: stop it and move its data "
-                    + "directory away")
+    private func describe(_ stray: Stray) -> StrayController {
+        StrayController(
+            name: stray.place.name, address: stray.place.address, isNewer: stray.isNewer)
     }
 
     private func role(of member: ReplicaID, _ replica: MetadataReplica) -> String {

@@ -1,5 +1,6 @@
 // The figures of the backup of the data as the active controller sees it. Nodes have their own.
 
+import ClusterReports
 import ControllerCore
 import EventLoop
 import KVBase
@@ -63,7 +64,7 @@ struct DataBackupMetrics: Sendable {
         )
     }
 
-    func update(_ controller: Controller, _ summary: DataBackupManager.Summary?, now: Instant) {
+    func update(_ controller: Controller, _ summary: DataBackupSummary?, now: Instant) {
         keeping.isOn = controller.hasDataBackup
         let lags = controller.dataBackup.elements.map { $0.lag(now: now) }
         risk.set(Int64((lags.max() ?? .zero).count / 1_000_000_000))

@@ -1,6 +1,8 @@
 // The verbs that show what the cluster is made of, and those about tables.
 
+import ClusterReports
 import ControllerCore
+import EventLoop
 import HealthCore
 import KVBase
 import QuorumCore
@@ -64,8 +66,8 @@ extension ControllerServer {
     func showOverview(_ call: APICall<API.Overview>) throws(DatabaseError) {
         let overview = ClusterOverview(
             views: try views(), telemetry: telemetry, controllers: controllerViews(),
-            metadataBackup: backup?.service.status,
-            hasBackupHoles: dataBackup?.summary?.holes.contains { $0.known.time > 0 } ?? false)
+            metadataBackup: backup.map { MetadataBackupState($0.service, now: loop.now) },
+            dataBackup: dataBackup?.summary)
         call.succeed(overview.view)
     }
 

@@ -1,5 +1,6 @@
 // Authorizes, audits and dispatches admin requests from every transport.
 
+import ClusterReports
 import ControllerCore
 import EventLoop
 import KVBase
@@ -66,10 +67,13 @@ extension ControllerServer {
     }
 
     func views(of controller: Controller) -> ClusterViews {
-        ClusterViews(
-            controller: controller, now: loop.now, storing: backup?.service.progress,
-            verifying: [backup?.verifications.progress, dataBackup?.verifications.progress]
-                .compactMap(\.self))
+        var views = ClusterViews(
+            controller: controller, now: loop.now,
+            wallClockNanoseconds: EventLoop.wallClockNanoseconds())
+        views.storing = backup?.service.progress.map(SnapshotProgress.init)
+        views.verifying = [backup?.verifications.progress, dataBackup?.verifications.progress]
+            .compactMap(\.self)
+        return views
     }
 
     /// Of this controller, which acts.

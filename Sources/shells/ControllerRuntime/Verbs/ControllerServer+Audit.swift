@@ -1,6 +1,7 @@
 // The audit log: every request that may change something, before it is carried out, and its answer.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import Cryptography
 import EventLoop

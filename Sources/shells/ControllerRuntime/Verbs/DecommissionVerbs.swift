@@ -1,6 +1,7 @@
 // The handler of `node.decommission.check`.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import KVBase
 import ShardCore

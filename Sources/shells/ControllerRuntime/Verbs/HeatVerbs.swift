@@ -1,25 +1,11 @@
 // The verbs about the history of load.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import KVBase
 import OperatorClient
 import ShardCore
-
-/// What a picture is to show.
-struct HeatQuestion: Sendable {
-    /// Beside the measures of the history.
-    static let slow = "slow"
-
-    var by: String
-    var frame: HeatMap.Frame
-    var node: String?
-    var client: String?
-    /// What one has to know to read it right.
-    var notes: [String] = []
-    /// The note about routers that do not answer.
-    var silence: String?
-}
 
 extension ControllerServer {
     func showHeat(_ call: APICall<API.Heat>) throws(DatabaseError) {

@@ -1,5 +1,6 @@
 // The verbs about run-time settings and about nodes.
 
+import ClusterReports
 import ControllerCore
 import KVBase
 import ShardCore
@@ -52,17 +53,5 @@ extension ControllerServer {
 
     func removeNode(_ call: APICall<API.RemoveNode>) throws(DatabaseError) {
         submit(.removeNode(call.request.node), call)
-    }
-}
-
-extension ClusterViews {
-    func settings() -> SettingsView {
-        SettingsView(
-            settings: controller.configuration.map { setting in
-                SettingView(
-                    name: setting.name, value: setting.value, default: setting.defaultValue,
-                    isDefault: setting.isDefault, description: setting.meaning,
-                    allowed: setting.allowed)
-            })
     }
 }

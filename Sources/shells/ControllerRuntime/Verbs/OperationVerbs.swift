@@ -1,5 +1,6 @@
 // The verbs about operations and decisions.
 
+import ClusterReports
 import ControllerCore
 import EventLoop
 import KVBase

@@ -1,6 +1,7 @@
 // Translates placement calls into requests to the controller's core.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import KVBase
 import ShardCore

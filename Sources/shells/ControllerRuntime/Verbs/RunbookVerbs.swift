@@ -1,6 +1,7 @@
 // The call that shows a runbook.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import HealthCore
 import KVBase

@@ -1,6 +1,7 @@
 // The verbs about connections, certificates and users.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import Cryptography
 import EventLoop
@@ -14,7 +15,7 @@ extension ControllerServer {
     }
 
     private func securityView() throws(DatabaseError) -> SecurityView {
-        var view = try views().security(strangers: strangers())
+        var view = try views().security(strangers: strangers(), describe: AuthorityView.init)
         view.authorities = operatorsAuthorities ?? view.authorities
         if signer != nil, view.authorities.count == 1 {
             view.nextAuthority = AuthorityView(try authority(.coming, acting().security))
@@ -86,7 +87,7 @@ extension ControllerServer {
     // MARK: Certificates
 
     func listCertificates(_ call: APICall<API.ListCertificates>) throws(DatabaseError) {
-        var view = try views().certificates()
+        var view = try views().certificates(describe: AuthorityView.init)
         view.authorities = operatorsAuthorities ?? view.authorities
         call.succeed(view)
     }
@@ -241,5 +242,15 @@ extension ControllerServer {
     private func submit<Request>(_ request: SecurityRequest, _ call: APICall<Request>)
     where Request.Response == NothingView {
         step(.securityRequest(operationRequest(from: call.caller, call.token), request))
+    }
+}
+
+extension AuthorityView {
+    init(_ authority: CertificateAuthority) {
+        let known = Certificate(der: authority.certificate)
+        self.init(
+            number: authority.number, phase: "\(authority.phase)",
+            fingerprint: known.map { HexText.encode(SHA256.digest($0.publicKey)) } ?? "",
+            certificate: known.map { String(decoding: $0.pem, as: UTF8.self) } ?? "")
     }
 }

@@ -1,6 +1,7 @@
 // The calls that read the event log, and the findings and alerts that the shell adds to it.
 
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import HealthCore
 import KVBase

@@ -1,0 +1,268 @@
+// What a restore of a table would read and make, before anything is changed.
+
+import BackupCore
+import ControllerCore
+import KVBase
+import ShardCore
+
+/// What an operator asks for.
+public struct RestoreInquiry: Sendable {
+    /// The uncompressed bytes that the plans read; nil if unknown.
+    public typealias SizeEstimator = @Sendable ([RestorePlan]) -> UInt64?
+
+    public var table: String
+    /// Nil: the newest one that each group has stored.
+    public var moment: Sequencer?
+    /// What it is to be called.
+    var name: String
+    /// Of users' keys.
+    public var keys: KeyRange
+    /// The cluster that stored the records.
+    var cluster: UInt64
+    /// Groups that would take it, about.
+    var groups: Int
+    /// How late it is, in nanoseconds since 1970, where the moment is a time. Nil: it is a sequencer.
+    public var clock: UInt64?
+    /// Without it a plan has only the compressed size.
+    public var estimateSize: SizeEstimator?
+
+    public init(
+        table: String, moment: Sequencer? = nil, name: String, keys: KeyRange = .all,
+        cluster: UInt64, groups: Int, clock: UInt64? = nil
+    ) {
+        self.table = table
+        self.moment = moment
+        self.name = name
+        self.keys = keys
+        self.cluster = cluster
+        self.groups = groups
+        self.clock = clock
+    }
+
+    private static let shardsPerGroup = 4
+    /// As they are stored. Smaller shards restore no faster.
+    private static let shardBytesMin: UInt64 = 16 << 20
+
+    /// Throws `.refused` where the backup cannot give all of it, with the cause and the nearest moments.
+    public func plan(in archive: Archive) throws(DatabaseError) -> RestoreRequest {
+        let present = archive.tables(at: moment)
+        guard let source = present.first(where: { $0.name == table }) else {
+            let named = Set(archive.tables.map(\.table.id))
+            throw noTable(
+                archive.entries(named: table), unnamed: present.filter { !named.contains($0.id) })
+        }
+        let request = try plan(source, Coverage(archive))
+        if let moment, let clock, source.quorum == nil,
+            let ahead = archive.ahead(
+                of: clock, source.id, source.partitioning == .range ? keys : .all, at: moment)
+        {
+            throw DatabaseError(
+                .refused,
+                "table \(table) cannot be restored\(time): writes since \(ahead.since.lastWholeMillisecond.utc) have timestamps up to "
+                    + "\(ahead.last.utc), ahead of the clock, and would be missing; use a time up to "
+                    + "the first, or the second once it has passed")
+        }
+        return request
+    }
+
+    private func plan(
+        _ source: Table, _ coverage: Coverage
+    ) throws(DatabaseError) -> RestoreRequest {
+        guard source.quorum == nil else { return try planCopies(source, coverage) }
+        let range = source.partitioning == .range ? keys : .all
+        let plan: RestorePlan
+        do throws(CoverageGap) {
+            plan = try coverage.plan(source.id, range, at: moment)
+        } catch {
+            let nearest = moment.map { coverage.nearest(to: $0, source.id, range) } ?? (nil, nil)
+            throw refusal(error, nearest, source)
+        }
+        let cuts = cuts(of: plan)
+        let ranges = ranges(of: plan, cuts)
+        let moments = moment == nil ? moments(of: plan, ranges) : []
+        for (range, moment) in zip(ranges, moments)
+        where pieces(of: plan, in: range).contains(where: { $0.moment != moment }) {
+            do throws(CoverageGap) {
+                _ = try coverage.plan(source.id, range, at: moment)
+            } catch {
+                throw refusal(error, (nil, nil), source)
+            }
+        }
+        var request = RestoreRequest(
+            records: ArchivedRecords(
+                cluster: cluster, table: source.id,
+                moment: moment ?? plan.moments.upperBound, keys: keys), source: source, name: name,
+            cuts: cuts, moments: moments, bytes: plan.bytes)
+        request.uncompressedBytes = estimateSize?([plan])
+        return request
+    }
+
+    /// Between pages, so that a shard reads few that others read too, and where the newest moment is another one. A table
+    /// begins with so many shards at most: where it would be more, neighbours share the lower moment, if that is little older.
+    private func cuts(of plan: RestorePlan) -> [Bytes] {
+        guard plan.partitioning == .range else { return [] }
+        var spread: UInt64 = 0
+        while true {
+            let cuts = cuts(of: plan, spread: spread)
+            let isPossible =
+                cuts.count < Limits.initialShardsMax
+                && cuts.reduce(0) { $0 + $1.count } <= Limits.splitBytesMax
+            guard !isPossible, spread < Self.spreadMax else { return cuts }
+            spread = max(1_000_000, spread * 2)
+        }
+    }
+
+    /// Beyond it, in nanoseconds, a table is refused rather than restored without its newest records.
+    private static let spreadMax: UInt64 = 60_000_000_000
+
+    /// `spread`: of the newest moments in one shard, in nanoseconds; 0: they are equal.
+    private func cuts(of plan: RestorePlan, spread: UInt64) -> [Bytes] {
+        let shards = min(max(1, groups * Self.shardsPerGroup), Limits.initialShardsMax / 2)
+        let target = max(Self.shardBytesMin, plan.bytes / UInt64(shards))
+        var cuts = keys.start.isEmpty ? [] : [keys.start]
+        var gathered: UInt64 = 0
+        var last: RestorePlan.Piece?
+        /// Of the shard at hand.
+        var (lowest, highest) = (Sequencer.highest, Sequencer.zero)
+        for piece in plan.pieces {
+            (lowest, highest) = (min(lowest, piece.moment), max(highest, piece.moment))
+            let isOther =
+                spread == 0 ? lowest != highest : highest.time - lowest.time > spread
+            // Transactions on `_keys` must work as before, so it is cut only between its former groups.
+            let mayCut =
+                name != Table.ofNames
+                || piece.page.map { $0.header.group != last?.page?.header.group } == true
+            if gathered >= target && mayCut || isOther, keys.contains(piece.range.start),
+                cuts.last != piece.range.start
+            {
+                cuts.append(piece.range.start)
+                gathered = 0
+                (lowest, highest) = (piece.moment, piece.moment)
+            }
+            if piece.page != last?.page { gathered += piece.page?.bytes ?? 0 }
+            last = piece
+        }
+        if let end = keys.end { cuts.append(end) }
+        return cuts
+    }
+
+    /// Of the shards, in order.
+    private func ranges(of plan: RestorePlan, _ cuts: [Bytes]) -> [KeyRange] {
+        switch plan.partitioning {
+        case .hash(let count):
+            (0..<count).map { plan.partitioning.routedRange(ofVirtualRange: $0) }
+        case .range:
+            (0...cuts.count).map {
+                KeyRange(
+                    start: $0 == 0 ? [] : cuts[$0 - 1], end: $0 == cuts.count ? nil : cuts[$0])
+            }
+        }
+    }
+
+    /// The newest that can be had of each shard.
+    private func moments(of plan: RestorePlan, _ ranges: [KeyRange]) -> [Sequencer] {
+        ranges.map { range in
+            pieces(of: plan, in: range).map(\.moment).min() ?? plan.moments.lowerBound
+        }
+    }
+
+    /// Those that have keys of the range. There may be many thousands.
+    private func pieces(
+        of plan: RestorePlan, in range: KeyRange
+    ) -> ArraySlice<RestorePlan.Piece> {
+        // The first that begins behind the start of the range.
+        var (low, high) = (0, plan.pieces.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if compareBytes(plan.pieces[middle].range.start, range.start) <= 0 {
+                low = middle + 1
+            } else {
+                high = middle
+            }
+        }
+        return plan.pieces[max(0, low - 1)...].prefix { $0.range.overlaps(range) }
+    }
+
+    // MARK: All tables
+
+    /// All tables of a lost cluster in order of ID, and what they lack. An incomplete table is planned up
+    /// to its break, unless the source skips gaps.
+    static func all(
+        from source: RestoreSource, _ assessment: RestoreAssessment, at moment: Sequencer?,
+        groups: Int, estimateSize: SizeEstimator? = nil
+    ) -> (requests: [RestoreRequest], problems: [(table: String, problem: String)]) {
+        let coverage = Coverage(assessment.archive)
+        let skipping = source.skipsGaps ? Coverage(assessment.archive, skipsGaps: true) : coverage
+        var requests: [RestoreRequest] = []
+        var problems = assessment.problems.map { (table: $0.name, problem: $0.problem) }
+        for found in assessment.tables where found.gaps.first?.reason != .unfinished {
+            let (table, skipsGaps) = (found.table, source.skipsGaps && !found.isComplete)
+            var inquiry = RestoreInquiry(
+                table: table.name, moment: moment, name: table.name, cluster: source.cluster,
+                groups: groups)
+            inquiry.estimateSize = estimateSize
+            if !found.isComplete, !skipsGaps, moment != nil || found.recoveryPoint == nil {
+                guard let latest = found.latestRestorable else { continue }
+                inquiry.moment = table.quorum == nil ? latest : latest.lastWholeMillisecond
+            }
+            do throws(DatabaseError) {
+                var request = try inquiry.plan(table, skipsGaps ? skipping : coverage)
+                (request.keepsID, request.skipsGaps) = (true, skipsGaps)
+                (request.location, request.secrets) = (source.location, source.secrets)
+                requests.append(request)
+            } catch {
+                problems.append((table.name, error.message))
+            }
+        }
+        return (requests, problems)
+    }
+
+    // MARK: Words
+
+    var time: String { moment.map { " as it was at \($0.utc)" } ?? "" }
+
+    private func noTable(_ entries: [TableEntry], unnamed: [Table]) -> DatabaseError {
+        let others = unnamed.prefix(8).map(\.name).joined(separator: ", ")
+        let times = entries.suffix(5).map { entry in
+            (entry.since == .zero ? "" : "from \(entry.since.utc) ")
+                + (entry.until.map { "until \($0.utc)" } ?? "until now")
+        }
+        return DatabaseError(
+            .tableNotFound,
+            "the backup has no table \(table)" + time
+                + (times.isEmpty
+                    ? "; see: kvctl data-backup list"
+                    : ": there was one " + times.joined(separator: ", and one "))
+                + (others.isEmpty ? "" : "; it lacks the names of: \(others)"))
+    }
+
+    private func keys(of gap: CoverageGap, _ partitioning: Partitioning) -> String {
+        let start = gap.range.start.isEmpty ? nil : KeyText.bound(gap.range.start, of: partitioning)
+        let end = gap.range.end.map { KeyText.bound($0, of: partitioning) }
+        let bounds = [start.map { "from \($0)" }, end.map { "up to \($0)" }].compactMap { $0 }
+        return bounds.isEmpty ? "" : " (keys \(bounds.joined(separator: " ")))"
+    }
+
+    private func refusal(
+        _ gap: CoverageGap, _ nearest: (before: Sequencer?, after: Sequencer?), _ source: Table
+    ) -> DatabaseError {
+        let moments = [nearest.before?.lastWholeMillisecond, nearest.after].compactMap { $0?.utc }
+        // The next objects may bring it.
+        let mayCome =
+            switch gap.reason {
+            case .ends, .handover: true
+            default: false
+            }
+        return DatabaseError(
+            mayCome ? .unavailable : .refused,
+            "table \(table) cannot be restored\(time): "
+                + gap.message + keys(of: gap, source.partitioning)
+                + (moments.isEmpty
+                    ? "" : "; it can be restored at " + moments.joined(separator: " and at ")))
+    }
+}
+
+extension ClosedRange<Sequencer> {
+    /// Of a span that a backup covers, also one that lies within a millisecond.
+    public var newestToAskFor: Sequencer { Swift.max(lowerBound, upperBound.lastWholeMillisecond) }
+}

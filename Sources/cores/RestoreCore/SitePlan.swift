@@ -1,0 +1,97 @@
+// What a restore of all tables of a lost cluster would create, and what it would lack.
+
+import BackupCore
+import ControllerCore
+import KVBase
+import QuorumCore
+import ShardCore
+
+public struct SitePlan: Sendable {
+    public let source: RestoreSource
+    public let newest: Sequencer
+    /// An intact object, with which nodes test their access.
+    public let sample: String?
+    /// The caller's metadata changed the tables' names, which permissions depend on.
+    public let usesCallersNames: Bool
+    public private(set) var requests: [RestoreRequest]
+    public private(set) var problems: [(table: String, problem: String)]
+    public private(set) var notes: [String] = []
+
+    /// `moment` nil: the latest recovery point of each key range.
+    public init(
+        _ source: RestoreSource, _ assessment: RestoreAssessment, at moment: Sequencer?,
+        groups: Int,
+        usesCallersNames: Bool, estimateSize: RestoreInquiry.SizeEstimator? = nil
+    ) {
+        self.source = source
+        self.usesCallersNames = usesCallersNames
+        newest = assessment.archive.newest
+        sample = assessment.inputs.last(where: assessment.archive.isUsable)
+        (requests, problems) = RestoreInquiry.all(
+            from: source, assessment, at: moment, groups: groups, estimateSize: estimateSize)
+    }
+
+    /// `wanted` nil: the only other cluster. `clusters`: those with a backup at `location`.
+    public static func lostCluster(
+        wanted: UInt64?, own: UInt64, location: String,
+        clusters: () throws(DatabaseError) -> [UInt64]
+    ) throws(DatabaseError) -> UInt64 {
+        guard wanted != own else {
+            throw DatabaseError(
+                .refused,
+                "this cluster wrote the backup: restore it into a new cluster, or use kvctl restore-table"
+            )
+        }
+        let others = try clusters().filter { $0 != own }
+        if let wanted, others.contains(wanted) { return wanted }
+        if wanted == nil, others.count == 1 { return others[0] }
+        let found = others.map { hex($0) }.joined(separator: ", ")
+        throw DatabaseError(
+            .refused,
+            others.isEmpty
+                ? "the active controller finds no data backup of another cluster in \(location): "
+                    + "check --from and --data-from; a directory must be shared by all daemons"
+                : "\(location) holds backups of the clusters \(found): choose one with --cluster"
+        )
+    }
+
+    public mutating func limitReplicas(to limit: UInt8) {
+        for index in requests.indices where requests[index].source.replicas > limit {
+            let (table, bytes) = (requests[index].source, requests[index].tableBytes)
+            requests[index].source.replicas = limit
+            guard let quorum = table.quorum else { continue }
+            requests[index].source.quorum = quorum.among(Int(limit))
+            // The estimate counts every replica's backup.
+            requests[index].uncompressedBytes = bytes * UInt64(limit)
+        }
+    }
+
+    // MARK: Names
+
+    public func keyspace(in known: Archive) -> RestorePlan? {
+        guard let keys = requests.first(where: { $0.name == Table.ofNames }) else { return nil }
+        return try? Coverage(known, skipsGaps: keys.skipsGaps)
+            .plan(keys.records.table, at: keys.moments.isEmpty ? keys.records.moment : nil)
+    }
+
+    /// For a table whose creation had not finished.
+    public mutating func omit(_ table: TableID) { requests.removeAll { $0.source.id == table } }
+
+    /// For a table whose name is only in `_keys`.
+    public mutating func name(_ table: TableID, _ name: String) {
+        guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
+        (requests[index].name, requests[index].source.name) = (name, name)
+        notes.append("table \(name) gets default options, because the backup lacks its own")
+    }
+
+    /// For a table whose name is unknown or taken.
+    public mutating func useFallbackName(for table: TableID, because problem: String) {
+        guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
+        report(problem, about: requests[index].name)
+        requests[index].name = "recovered-\(table)"
+    }
+
+    public mutating func report(_ problem: String, about table: String) {
+        problems.append((table, problem))
+    }
+}

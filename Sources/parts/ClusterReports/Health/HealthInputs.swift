@@ -1,0 +1,50 @@
+// What the health checks need to know beyond the controller core's state.
+
+import AdminAPI
+import ControllerCore
+import HealthCore
+import KVBase
+import TelemetryCore
+
+/// The active controller's own settings, connections and services.
+public struct HealthInputs {
+    /// The RPC address that other daemons use.
+    let address: String
+    /// Whether that address names a host other than loopback.
+    public var hasExternalHost = false
+    public var controllers: [ControllerView] = []
+    public var strayControllers: [StrayController] = []
+    public var connectedRouters = 0
+    /// The daemon or tool behind each connection.
+    public var peers: [ConnectionID: Subject] = [:]
+    public var clocks: ClockSkewCheck?
+    /// Hosts whose connections are refused repeatedly.
+    public var refusedHosts: [(host: String, reason: String)] = []
+    public var canSignCertificates = false
+    public var acceptsOtherClusters = false
+    public var usesEtcd = false
+    /// What to change in settings that still name the previous metadata backend.
+    public var staleSettings: String?
+    /// Overrides `health.limit.percent` for disks.
+    public var diskNoticePercent: UInt64?
+    /// Nil if not configured.
+    public var metadataBackup: MetadataBackupState?
+    public var dataBackup: DataBackupState?
+
+    public init(address: String) { self.address = address }
+}
+
+/// For the checks that run once a second.
+public struct TelemetryInputs {
+    let telemetry: ClusterTelemetry
+    let checksTraffic: Bool
+    /// The names of live daemons whose version sends telemetry.
+    public var nodes: [String] = []
+    public var routers: Set<String> = []
+    /// Of the active controller, which sends no telemetry.
+    public var ownCertificates: [CertificateValidity] = []
+
+    public init(_ telemetry: ClusterTelemetry, checksTraffic: Bool) {
+        (self.telemetry, self.checksTraffic) = (telemetry, checksTraffic)
+    }
+}

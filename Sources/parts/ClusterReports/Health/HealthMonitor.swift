@@ -1,0 +1,95 @@
+// Runs all health checks, and keeps their state between reports.
+
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+public struct HealthMonitor {
+    public var detectors = Detectors()
+    private var tracker = HealthTracker()
+    private var spareCapacity = SpareCapacityScan()
+    private var layouts = CachedCheck<ShardLayout>()
+
+    public init() {}
+
+    public mutating func report(_ inputs: HealthInputs, _ views: ClusterViews) -> HealthReport {
+        let controller = views.controller
+        let awaitsReports =
+            !controller.groups.isEmpty
+            && (inputs.connectedRouters == 0
+                || views.currentNodes.contains { !$0.hasReported && !$0.isInMaintenance })
+        let found = findings(inputs, views)
+        return tracker.report(
+            found, awaitsReports: awaitsReports, now: views.now, wallClock: views.wallClock)
+    }
+
+    /// The list of checks. Their order does not matter: the report is ranked.
+    private mutating func findings(_ inputs: HealthInputs, _ views: ClusterViews) -> [Finding] {
+        let (controller, now) = (views.controller, views.now)
+        let layout = layouts.value(items: controller.shards.elements.count, now: now) {
+            ShardLayout(controller)
+        }
+        var findings = ownFindings(inputs, views)
+        findings += views.nodeFindings()
+        findings +=
+            RouterFindings(
+                members: controller.routers.all, hasConnection: inputs.connectedRouters > 0,
+                controllerAddress: inputs.address
+            ).findings
+        findings += views.diskFindings(noticePercent: inputs.diskNoticePercent)
+        findings += views.partitionFindings(peers: inputs.peers)
+        findings += detectors.findings
+        findings += views.groupFindings(tables: layout.tables)
+        findings += views.repairFindings(unplaceable: spareCapacity.example(controller, now: now))
+        findings += views.operationFindings()
+        findings += views.dataBackupFindings(tables: layout.tables)
+        findings += views.leaderlessFindings()
+        findings += views.spaceFindings()
+        findings += views.domainFindings()
+        findings += views.overloadFindings()
+        findings += views.hotspotFindings()
+        findings += controller.keyspaceExcesses(now: now).map(Finding.outgrownKeyspace)
+        if let split = layout.splitKeyspace { findings.append(split) }
+        return findings
+    }
+
+    /// From the active controller's own connections, settings and backups.
+    private func ownFindings(_ inputs: HealthInputs, _ views: ClusterViews) -> [Finding] {
+        let (controller, name) = (views.controller, views.controller.settings.name)
+        let holes =
+            controller.isActing && controller.hasDataBackup
+            ? inputs.dataBackup?.summary?.holes : nil
+        var findings = [
+            inputs.metadataBackup?.finding, views.dataBackupMaintenanceFinding(inputs.dataBackup),
+            holes.flatMap(views.dataBackupGapFinding), inputs.stalenessFinding(controller: name),
+            inputs.clusterBindingFinding(),
+        ].compactMap(\.self)
+        findings += views.securityFindings(canSign: inputs.canSignCertificates)
+        findings += inputs.controllerFindings()
+        findings += inputs.strayControllers.map { $0.finding(seenBy: name) }
+        findings += inputs.clocks?.findings(controller: name) ?? []
+        findings +=
+            DeploymentFindings(
+                machines: controller.machineCount, routers: inputs.connectedRouters,
+                zones: Set(controller.nodes.elements.map(\.record.zone)),
+                // The operator of etcd is responsible for its backup.
+                isBackedUp: inputs.metadataBackup != nil || inputs.usesEtcd,
+                // A backup that only some daemons have is reported as RK064 or RK065.
+                hasDataBackup: inputs.dataBackup != nil || controller.hasDataBackup
+            ).findings
+        return findings + inputs.refusedHosts.map { .refused(.host($0.host), $0.reason) }
+    }
+
+    /// Scans one batch of groups. After a complete pass, returns the number of irreplaceable replicas.
+    public mutating func scanSpareCapacity(_ controller: Controller, now: Instant) -> Int? {
+        spareCapacity.advance(controller, now: now)
+    }
+
+    public mutating func standDown() {
+        detectors.standDown()
+        tracker = HealthTracker()
+        spareCapacity = SpareCapacityScan()
+        layouts = CachedCheck()
+    }
+}

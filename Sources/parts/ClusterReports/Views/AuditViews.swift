@@ -1,0 +1,55 @@
+// The audit log as operators see it.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+
+/// The commands of the audit log, each with its answer. Entries never change, so each is decoded once.
+public struct AuditedCommands {
+    /// Oldest first.
+    public private(set) var all: [AuditedCommandView] = []
+    /// The number of the entry behind those that were taken.
+    public private(set) var next: UInt64 = 1
+
+    public init() {}
+
+    /// `records`: all that the store has of the log, in order; it may still lack the newest that `head` counts.
+    public mutating func follow(_ records: [MetadataRecord], head: AuditHead) {
+        let new = records.suffix(Int(clamping: head.next - min(next, head.next)))
+        take(AuditTrail(Array(new), head: head).entries.filter { $0.number >= next })
+        all.removeFirst(all.firstIndex { $0.number >= head.first } ?? all.count)
+    }
+
+    public mutating func take(_ entries: [AuditEntry]) {
+        for entry in entries {
+            next = entry.number &+ 1
+            switch entry.event {
+            case .requested(let arguments):
+                all.append(
+                    AuditedCommandView(
+                        number: entry.number, at: entry.at, caller: entry.caller,
+                        proven: Nullable(entry.proven), address: entry.address, verb: entry.verb,
+                        arguments: arguments,
+                        outcome: "unknown",
+                        text:
+                            "no result was recorded: the controller failed over or lost its metadata store"
+                    ))
+            case .answered(let request, let isDone, let text):
+                guard let place = all.lastIndex(where: { $0.number <= request }),
+                    all[place].number == request
+                else { continue }
+                all[place].outcome = isDone ? "done" : "refused"
+                all[place].text = text
+            }
+        }
+    }
+}
+
+extension AuditTrail {
+    /// All that are kept, oldest first.
+    public func commands() -> [AuditedCommandView] {
+        var commands = AuditedCommands()
+        commands.take(entries)
+        return commands.all
+    }
+}

@@ -1,0 +1,31 @@
+// The prediction of a decision and its result, as `kvctl why --json` has them.
+
+import AdminAPI
+import BalanceCore
+import ControllerCore
+
+extension CheckView {
+    init(_ check: DecisionCheck) {
+        self.init(
+            id: check.id, beforePermille: check.before, expectedPermille: check.expected,
+            measuredPermille: check.measured, verdict: "\(check.verdict)")
+    }
+}
+
+extension [Decision] {
+    /// Gives each prediction its result, which a later entry has, so that a filter or a limit does not part them.
+    func withVerdicts() -> [Decision] {
+        var results: [UInt64: DecisionCheck] = [:]
+        var decisions = self
+        for index in indices.reversed() {
+            guard let check = self[index].check else { continue }
+            if check.verdict != .pending {
+                results[check.id] = check
+            } else if let result = results[check.id] {
+                decisions[index].check?.measured = result.measured
+                decisions[index].check?.verdict = result.verdict
+            }
+        }
+        return decisions
+    }
+}

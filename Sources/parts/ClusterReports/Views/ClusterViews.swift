@@ -1,0 +1,233 @@
+// The cluster as operators see it, computed from the controller's state.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+import QuorumCore
+import ShardCore
+
+public struct ClusterViews {
+    public let controller: Controller
+    public let now: Instant
+    /// Nanoseconds since 1970, at `now`.
+    public let wallClockNanoseconds: UInt64
+    /// Of the metadata snapshot that is being backed up.
+    public var storing: SnapshotProgress?
+    /// Objects that verifications of backups have read.
+    public var verifying: [(operation: OperationID, done: Int, total: Int)] = []
+
+    public init(controller: Controller, now: Instant, wallClockNanoseconds: UInt64) {
+        self.controller = controller
+        self.now = now
+        self.wallClockNanoseconds = wallClockNanoseconds
+    }
+
+    /// In milliseconds since 1970.
+    public var wallClock: UInt64 { wallClockNanoseconds / 1_000_000 }
+
+    public func nodes() -> [NodeView] {
+        controller.nodes.elements.map { node in
+            NodeView(
+                name: node.record.name, id: node.record.id.rawValue, state: node.stateName,
+                zone: node.record.zone, rpc: node.record.rpcAddress,
+                admin: node.record.adminAddress, replicas: node.replicas, leaders: node.leaders,
+                heartbeatAgeMillis: (now - node.lastHeard).count / 1_000_000,
+                weight: node.weight,
+                maintenanceUntil: node.maintenanceEnd.map {
+                    wallClock + ($0 - now).count / 1_000_000
+                },
+                probationUntil: node.probation.end.map { wallClock + ($0 - now).count / 1_000_000 },
+                disks: node.disks.map { disk in
+                    DiskView(
+                        path: disk.path, state: "\(disk.state)",
+                        fileSystem: disk.fileSystem, totalBytes: disk.totalBytes,
+                        freeBytes: disk.freeBytes, dataBytes: disk.dataBytes,
+                        logDelayMillis: disk.logDelay.count / 1_000_000,
+                        engineDelayMillis: disk.engineDelay.count / 1_000_000)
+                })
+        }
+    }
+
+    public func groups() -> [GroupView] {
+        let arriving = openOperations.map(\.record).filter { $0.new.replica != .none }
+        return controller.groups.elements.map { group in
+            let leaderIndex = group.record.placements.firstIndex { $0.node == group.leader.node }
+            let head = leaderIndex.flatMap { group.reports[$0]?.lastIndex.rawValue } ?? 0
+            let replicas = group.record.placements.enumerated().map { index, placement in
+                let report = group.reports[index]
+                let last = report?.lastIndex.rawValue ?? 0
+                return ReplicaView(
+                    node: nodeName(placement.node), replica: placement.replica.rawValue,
+                    role: group.record.isLed ? "\(report?.role ?? .follower)" : "owner",
+                    state: state(report, placement),
+                    lag: head > last ? head - last : 0)
+            }
+            let load = load(of: group.record.id)
+            return GroupView(
+                id: group.record.id.rawValue, engine: "\(group.record.engine)",
+                state: "\(group.record.state)", term: group.leader.term.rawValue,
+                leader: Nullable(group.hasLeader ? nodeName(group.leader.node) : nil),
+                leaderless: group.record.isLed ? nil : true,
+                served: group.record.isLed
+                    ? nil : controller.serves(group) && controller.canBeRead(group),
+                reads: load?.reads, writes: load?.writes, replicasWanted: group.wanted,
+                replicas: replicas + incoming(group, head: head, arriving)
+                    + substitutes(of: group, arriving),
+                health: group.health(in: controller).name)
+        }
+    }
+
+    /// What they hold is not theirs, so they are no replicas that the group wants.
+    private func substitutes(of group: GroupStatus, _ arriving: [OperationRecord]) -> [ReplicaView]
+    {
+        group.substitutes.filter { place in
+            !arriving.contains { $0.new.replica == place.replica }
+        }.map { place in
+            ReplicaView(
+                node: nodeName(place.node), replica: place.replica.rawValue, role: "substitute",
+                state: controller.nodes[place.node]?.isLive == true ? "active" : "unreachable",
+                lag: 0)
+        }
+    }
+
+    /// The replica that an operation brings into a group.
+    private func incoming(_ group: GroupStatus, head: UInt64, _ arriving: [OperationRecord])
+        -> [ReplicaView]
+    {
+        guard
+            let record = arriving.last(where: {
+                $0.group == group.record.id && controller.groups.newcomers[$0.new.replica] != nil
+            }), let report = controller.groups.newcomers[record.new.replica]
+        else { return [] }
+        let last = report.lastIndex.rawValue
+        return [
+            ReplicaView(
+                node: nodeName(record.new.node), replica: record.new.replica.rawValue,
+                role: group.record.isLed ? "\(report.role)" : "learner",
+                state: state(report, record.new),
+                lag: head > last ? head - last : 0)
+        ]
+    }
+
+    public func routerMembers() -> [RouterMemberView] {
+        controller.routers.all.map {
+            RouterMemberView(
+                name: $0.identity.name, resp: $0.identity.resp, admin: $0.identity.admin,
+                state: "\($0.state)", version: $0.version, since: $0.since)
+        }
+    }
+
+    public func shards(of table: Table? = nil) -> [ShardView] {
+        views(of: orderedShards(of: table))
+    }
+
+    /// In order of tables and keys.
+    func orderedShards(of table: Table?) -> [Shard] {
+        let chosen = controller.shards.elements.filter { table == nil || $0.table == table?.id }
+        return chosen.sorted { left, right in
+            left.table == right.table
+                ? compareBytes(left.range.start, right.range.start) < 0 : left.table < right.table
+        }
+    }
+
+    func views(of shards: some Sequence<Shard>) -> [ShardView] {
+        shards.compactMap { shard in
+            controller.tables[shard.table].map { view(shard, $0) }
+        }
+    }
+
+    /// All tables if `name` is nil.
+    public func tables(named name: String? = nil) -> [TableView] {
+        let tables = controller.tables.elements.filter { name == nil || $0.name == name }
+        let only = tables.count == 1 ? tables[0].id : nil
+        // One walk over all shards, however many tables there are.
+        var totals: [TableID: (shards: Int, bytes: UInt64, records: UInt64, groups: Set<GroupID>)] =
+            [:]
+        for shard in controller.shards.elements where only == nil || shard.table == only {
+            let report = controller.shards.reports[shard.id]
+            var total = totals[shard.table] ?? (0, 0, 0, [])
+            total.shards += 1
+            total.bytes += report?.bytes ?? 0
+            total.records += report?.records ?? 0
+            total.groups.insert(shard.group)
+            totals[shard.table] = total
+        }
+        let loads = loadsOfTables()
+        return tables.map { table in
+            let total = totals[table.id] ?? (0, 0, 0, [])
+            var ranges: UInt16?
+            if case .hash(let count) = table.partitioning { ranges = count }
+            return TableView(
+                name: table.name, id: table.id.rawValue, partitioning: "\(table.partitioning)",
+                virtualRanges: ranges, engine: "\(table.engine)", replicas: table.replicas,
+                state: "\(table.state)", shards: .count(total.shards),
+                groups: total.groups.sorted().map(\.rawValue), bytes: total.bytes,
+                records: total.records, acks: "\(table.acks)",
+                quorum: table.quorum.map { QuorumView($0) }, reads: loads[table.id]?.reads ?? 0,
+                writes: loads[table.id]?.writes ?? 0)
+        }
+    }
+
+    public func settings() -> SettingsView {
+        SettingsView(
+            settings: controller.configuration.map { setting in
+                SettingView(
+                    name: setting.name, value: setting.value, default: setting.defaultValue,
+                    isDefault: setting.isDefault, description: setting.meaning,
+                    allowed: setting.allowed)
+            })
+    }
+
+    // MARK: Helpers
+
+    public func view(_ shard: Shard, _ table: Table) -> ShardView {
+        let report = controller.shards.reports[shard.id]
+        let load = load(of: shard)
+        return ShardView(
+            id: shard.id.rawValue, table: table.name,
+            start: KeyText.bound(shard.range.start, of: table.partitioning),
+            end: Nullable(shard.range.end.map { KeyText.bound($0, of: table.partitioning) }),
+            group: shard.group.rawValue, state: "\(shard.state)", epoch: shard.epoch.rawValue,
+            bytes: Nullable(report?.bytes), records: Nullable(report?.records), reads: load?.reads,
+            writes: load?.writes)
+    }
+
+    /// Leaders leave shards without requests out of their reports.
+    func load(of shard: Shard) -> ShardLoad? {
+        guard hasCurrentLoad(shard.group) else { return nil }
+        if let load = controller.loads.shards[shard.id] { return load }
+        guard controller.loads.groups[shard.group] != nil else { return nil }
+        return ShardLoad(shard: shard.id, epoch: shard.epoch, reads: 0, writes: 0)
+    }
+
+    public func nodeName(_ node: NodeID) -> String {
+        controller.nodes[node]?.record.name ?? "node \(node) (removed)"
+    }
+
+    func state(_ report: ReplicaReport?, _ placement: Placement) -> String {
+        guard let node = controller.nodes[placement.node], node.isLive, node.hasReported else {
+            return "unreachable"
+        }
+        if report?.state == .active, !controller.isUpToDate(placement.replica) { return "lagging" }
+        return report.map { "\($0.state)" } ?? "restoring"
+    }
+}
+
+extension ControllerView {
+    /// With a wildcard admin address replaced by the host of `rpc`.
+    public var placed: ControllerView {
+        var view = self
+        if let host = try? SocketAddress.parse(rpc).host {
+            view.admin = SocketAddress.text(admin, reachedAt: host)
+        }
+        return view
+    }
+}
+
+extension QuorumView {
+    init(_ terms: QuorumPolicy) {
+        self.init(
+            write: terms.writes, read: terms.reads, conflicts: "\(terms.conflicts)",
+            sloppy: terms.isSloppy, weak: terms.isWeak)
+    }
+}

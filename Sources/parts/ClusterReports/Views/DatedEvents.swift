@@ -1,0 +1,82 @@
+// Decisions and commands with bounds on their times. Their order is reliable, but the clock of the
+// controller that dated them may have been wrong.
+
+import AdminAPI
+import ControllerCore
+
+public struct DatedEvents {
+    /// In milliseconds, as the next ones. Clocks that are kept may differ by so much.
+    private static let tolerance: UInt64 = 60_000
+    /// Up to this it does little harm to blame the wrong clock for a step back.
+    private static let smallStep: UInt64 = 3_600_000
+    /// No clock is taken to have been faster from the beginning of a log on.
+    private static let leadMax: UInt64 = 30 * 86_400_000
+
+    /// In the order of their logs.
+    public let decisions: [Decision]
+    public let commands: [AuditedCommandView]
+
+    /// `now`: the wall clock.
+    init(_ dated: some Collection<Decision>, _ commands: [AuditedCommandView], now: UInt64) {
+        decisions = Self.inOrder(Array(dated), by: \.at, now: now) {
+            if case .leadersChanged = $0.event { true } else { false }
+        }
+        // No other command need follow one of a wrong clock, but decisions do.
+        var ofCommand: [UInt64: UInt64] = [:]
+        var ended: UInt64?
+        for (old, new) in zip(dated, decisions) where new.at != old.at {
+            if new.at < old.at { ended = new.at }
+            if old.kind != .relief, ofCommand[old.cause] == nil { ofCommand[old.cause] = new.at }
+        }
+        var (commands, last) = (commands, UInt64(0))
+        for (place, command) in commands.enumerated() {
+            if let at = ofCommand[command.number] {
+                commands[place].at = at
+            } else if let ended, command.at > now + Self.tolerance {
+                commands[place].at = max(ended, last)
+            }
+            last = commands[place].at
+        }
+        self.commands = Self.inOrder(commands, by: \.at, now: now) { _ in false }
+    }
+
+    /// Where time steps back, either the clock before was fast or the one behind is slow. A fast one has left a gap where
+    /// it began, and what it wrote gets the time of what follows; what a slow one wrote gets that of what came before.
+    /// `isBackdated`: on purpose.
+    private static func inOrder<Entry>(
+        _ log: [Entry], by time: WritableKeyPath<Entry, UInt64>, now: UInt64,
+        isBackdated: (Entry) -> Bool
+    ) -> [Entry] {
+        var log = log
+        // The latest time up to each entry.
+        var reached: [UInt64] = []
+        for place in 0...log.count {
+            let isEntry = place < log.count
+            let (at, before) = (isEntry ? log[place][keyPath: time] : now, reached.last ?? 0)
+            let step = before - min(before, at)
+            if step == 0 || step <= smallStep && isEntry && isBackdated(log[place]) {
+                reached.append(max(at, before))
+                continue
+            }
+            let first = reached.lastIndex { $0 <= at }.map { $0 + 1 } ?? 0
+            let gap = first == 0 ? leadMax : reached[first] - reached[first - 1]
+            guard step <= max(gap, smallStep) else {
+                if isEntry { log[place][keyPath: time] = before }
+                reached.append(before)
+                continue
+            }
+            for ahead in first..<place {
+                log[ahead][keyPath: time] = min(log[ahead][keyPath: time], at)
+                reached[ahead] = at
+            }
+            reached.append(at)
+        }
+        return log
+    }
+}
+
+extension ClusterViews {
+    func annals(_ commands: [AuditedCommandView] = []) -> DatedEvents {
+        DatedEvents(controller.storedDecisions, commands, now: wallClock)
+    }
+}

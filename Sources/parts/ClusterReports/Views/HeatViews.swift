@@ -1,0 +1,115 @@
+// The history of load as operators see it, with what was decided about its keys.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+import ShardCore
+
+/// What a picture is to show.
+public struct HeatQuestion: Sendable {
+    /// Beside the measures of the history.
+    public static let slow = "slow"
+
+    public var by: String
+    public var frame: HeatMap.Frame
+    public var node: String?
+    public var client: String?
+    /// What one has to know to read it right.
+    public var notes: [String] = []
+    /// The note about routers that do not answer.
+    public var silence: String?
+
+    public init(by: String, frame: HeatMap.Frame, node: String? = nil, client: String? = nil) {
+        (self.by, self.frame, self.node, self.client) = (by, frame, node, client)
+    }
+}
+
+extension ClusterViews {
+    private static let marksMax = 200
+
+    public func heat(_ map: HeatMap, _ question: HeatQuestion) -> HeatView {
+        var subject = question.frame.table.map { EventSubject.table($0) }
+        var tables: [String]?
+        switch question.frame.part {
+        case .node(let node): subject = subject ?? .node(node, question.node ?? "")
+        case .client: tables = map.tables.elements.map(\.name)
+        case nil: break
+        }
+        let (marks, omitted) = marks(in: map, about: subject, among: tables)
+        return HeatView(
+            by: question.by, node: question.node, client: question.client,
+            notes: question.notes + (question.silence.map { [$0] } ?? []),
+            stepSeconds: UInt64(map.step) * 60,
+            columns: map.columns.map {
+                HeatView.Column(at: UInt64($0.start) * 60_000, seconds: $0.seconds)
+            },
+            rows: map.rows.map { row in
+                let table = map.tables[row.table]
+                let partitioning = table?.partitioning ?? .range
+                return HeatView.Row(
+                    table: Nullable(
+                        row.table == .none ? nil : table?.name ?? "table \(row.table)"),
+                    dropped: row.table != .none && controller.tables[row.table] == nil ? true : nil,
+                    start: KeyText.bound(row.range.start, of: partitioning),
+                    end: Nullable(row.range.end.map { KeyText.bound($0, of: partitioning) }),
+                    amounts: row.amounts)
+            }, marks: marks, omitted: omitted)
+    }
+
+    /// The newest decisions that have to do with keys, and who came to lead them; and how many earlier ones there are.
+    private func marks(
+        in map: HeatMap, about subject: EventSubject?, among tables: [String]?
+    ) -> (marks: [HeatView.Mark], omitted: Int) {
+        guard let first = map.columns.first?.start, let last = map.columns.last?.start else {
+            return ([], 0)
+        }
+        let (from, step) = (UInt64(first) * 60_000, UInt64(map.step) * 60_000)
+        let time = from..<UInt64(last) * 60_000 + step
+        // An operation may have begun at another time.
+        let told = entries([], about: subject, steps: false, where: time.contains)
+            .filter { entry in
+                entry.decisions.allSatisfy {
+                    $0.table.isEmpty || tables?.contains($0.table) != false
+                }
+            }
+            .compactMap { entry in
+                time.contains(entry.at) ? wayToMore(of: entry).map { (entry, $0) } : nil
+            }
+        let marks = told.suffix(Self.marksMax).map { entry, show in
+            let entry = view(entry)
+            let operation = entry.operation.map { OperationID($0) }
+            return HeatView.Mark(
+                at: entry.at, column: Int((entry.at - from) / step),
+                row: Nullable(row(of: entry, in: map)), kind: entry.kind, text: entry.text,
+                operation: entry.operation, show: show,
+                undo: Nullable(operation.flatMap { controller.wayBack(of: $0) }))
+        }
+        return (marks, told.count - marks.count)
+    }
+
+    /// Nil for what has nothing to do with keys.
+    private func wayToMore(of entry: EventEntry) -> String? {
+        guard entry.operation == .none else {
+            let isAboutKeys = controller.storedOperation(entry.operation)?.record.work != nil
+            return isAboutKeys || entry.shard != nil ? "kvctl story op \(entry.operation)" : nil
+        }
+        guard let decision = entry.decisions.first else { return nil }
+        return switch decision.kind {
+        case .leaders: decision.groups.first.map { "kvctl story group \($0)" }
+        case .decision: entry.shard.map { "kvctl why shard \($0)" }
+        case .daemon, .finding, .relief, .alert: nil
+        }
+    }
+
+    private func row(of entry: StoryEntryView, in map: HeatMap) -> Int? {
+        guard entry.kind != "leaders" else { return nil }
+        let work = entry.operation.flatMap {
+            controller.storedOperation(OperationID($0))?.record.work
+        }
+        let shard = controller.shards[
+            work.map { $0.moving == .none ? $0.shard : $0.moving } ?? ShardID(entry.shard ?? 0)]
+        guard let table = work?.table ?? shard?.table, let key = work?.cut ?? shard?.range.start
+        else { return nil }
+        return map.rows.firstIndex { $0.table == table && $0.range.contains(key) }
+    }
+}

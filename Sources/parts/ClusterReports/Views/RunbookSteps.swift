@@ -1,0 +1,200 @@
+// The steps of a runbook: which of its commands are done and which is next, by how the cluster is.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+import ShardCore
+
+/// A command of a mitigation of which the cluster shows whether it is done, by whomever. All others stay text.
+public enum RunbookStep: Equatable {
+    case replace(node: String)
+    case replaceReplica(GroupID, node: String)
+    case drain(node: String)
+    case forget(node: String)
+    case maintain(node: String, seconds: Double)
+    case endMaintenance(node: String)
+    case lighten(node: String, weight: UInt8)
+    case set(String, to: String)
+    case resume(OperationID)
+    case apply(OperationID)
+
+    public enum Standing: Equatable {
+        case done
+        case due
+        /// An operation is at it.
+        case running(OperationID)
+        /// Not done, and why it should not be now.
+        case needless(String)
+    }
+
+    /// `words`: behind `kvctl`, with their names.
+    init?(_ words: [String]) {
+        var words = words
+        if ["--wait", "--yes"].contains(words.last ?? "") { words.removeLast() }
+        func read(_ form: String) -> [String]? {
+            let wanted = form.split(separator: " ")
+            guard wanted.elementsEqual(words, by: { $0 == "*" || $0 == $1 }) else { return nil }
+            return zip(wanted, words).filter { $0.0 == "*" }.map(\.1)
+        }
+        if let given = read("replace *") {
+            self = .replace(node: given[0])
+        } else if let given = read("replace --group * --replica *"), let id = UInt32(given[0]) {
+            self = .replaceReplica(GroupID(id), node: given[1])
+        } else if let given = read("drain *") {
+            self = .drain(node: given[0])
+        } else if let given = read("node remove *") {
+            self = .forget(node: given[0])
+        } else if let given = read("node maintenance * --for *"),
+            let count = UInt16(given[1].dropLast()),
+            let unit = ["m": 60.0, "h": 3_600][String(given[1].suffix(1))]
+        {
+            self = .maintain(node: given[0], seconds: Double(count) * unit)
+        } else if let given = read("node maintenance * --end") {
+            self = .endMaintenance(node: given[0])
+        } else if let given = read("node weight * *"), let weight = UInt8(given[1]) {
+            self = .lighten(node: given[0], weight: weight)
+        } else if let given = read("config set * *") {
+            self = .set(given[0], to: given[1])
+        } else if let given = read("ops resume *"), let id = UInt32(given[0]) {
+            self = .resume(OperationID(id))
+        } else if let given = read("apply *"), let id = UInt32(given[0]) {
+            self = .apply(OperationID(id))
+        } else {
+            return nil
+        }
+    }
+
+    /// What kvctl sends for it.
+    public var request: any APIRequest {
+        switch self {
+        case .replace(let node): API.Replace(node: node)
+        case .replaceReplica(let id, let node): API.Replace(node: node, group: id.rawValue)
+        case .drain(let node): API.Drain(node: node)
+        case .forget(let node): API.RemoveNode(node: node)
+        case .maintain(let node, let seconds): API.BeginMaintenance(node: node, seconds: seconds)
+        case .endMaintenance(let node): API.EndMaintenance(node: node)
+        case .lighten(let node, let weight): API.SetNodeWeight(node: node, weight: Int(weight))
+        case .set(let name, let value): API.SetSetting(name: name, value: value)
+        case .resume(let id): API.ResumeOperation(operation: id.rawValue)
+        case .apply(let id): API.ApplyProposal(operation: id.rawValue)
+        }
+    }
+}
+
+extension StepView {
+    /// Of one behind none but those that are done. `isCalledFor`: what is found or fires now is about its names.
+    /// `isFound`: something is.
+    init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool, isFound: Bool) {
+        var (standing, isCalledFor) = (standing, isCalledFor)
+        switch step {
+        // It takes back a step, after which the alert usually ends.
+        case .endMaintenance: isCalledFor = true
+        // The node need never have had one.
+        case .replaceReplica where standing == .done && isFound && !isCalledFor:
+            standing = .needless("the current finding is not about that node")
+        default: break
+        }
+        switch standing {
+        case .done: self.init(state: "done")
+        case .running(let id): self.init(state: "running", operation: id.rawValue)
+        case .needless(let why): self.init(state: "needless", reason: why)
+        case .due where isCalledFor:
+            let request = step.request
+            self.init(
+                state: "next", verb: type(of: request).endpoint.verb,
+                arguments: .object(request.arguments))
+        case .due: self.init(state: "needless", reason: "no active finding or alert calls for it")
+        }
+    }
+
+    static let later = StepView(state: "later")
+}
+
+extension ClusterViews {
+    public func standing(of step: RunbookStep) -> RunbookStep.Standing {
+        switch step {
+        case .replace(let name):
+            guard let node = node(named: name), node.replicas > 0 else { return .done }
+            // An alert may be about one that only Prometheus has lost.
+            let isWell = node.isLive && !node.isIll
+            return emptying(node)
+                ?? (isWell ? .needless("\(name) is up and healthy") : ofLost(node))
+        case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
+        case .drain(let name):
+            guard let node = node(named: name),
+                node.replicas > 0 || controller.hasSubstitute(node.record.id)
+            else { return .done }
+            return emptying(node) ?? .due
+        case .forget(let name):
+            guard let node = node(named: name) else { return .done }
+            return node.connection == nil ? .due : .needless("\(name) still runs")
+        case .maintain(let name, _): return standing(name, isDone: \.isInMaintenance)
+        case .endMaintenance(let name): return standing(name) { !$0.isInMaintenance }
+        case .lighten(let name, let weight): return standing(name) { $0.weight <= weight }
+        case .set(let name, let value):
+            let isSet = controller.configuration.contains { $0.name == name && $0.value == value }
+            return isSet ? .done : .due
+        case .resume(let id): return standing(id, isDue: \.isPaused)
+        case .apply(let id): return standing(id) { $0.step == .proposed }
+        }
+    }
+
+    private func ofLost(_ node: NodeStatus) -> RunbookStep.Standing {
+        guard silentZones.contains(where: { $0.zone == node.record.zone }) else { return .due }
+        return .needless(
+            "no node of its zone sends heartbeats; first check what its machines share")
+    }
+
+    private func standing(whileOpen record: OperationRecord) -> RunbookStep.Standing {
+        if record.step == .proposed { return .needless("operation \(record.id) is only proposed") }
+        return record.isPaused
+            ? .needless("operation \(record.id) is paused; see: kvctl runbook RK041")
+            : .running(record.id)
+    }
+
+    private func node(named name: String) -> NodeStatus? {
+        controller.nodes.elements.first { $0.record.name == name }
+    }
+
+    private func standing(_ name: String, isDone: (NodeStatus) -> Bool) -> RunbookStep.Standing {
+        guard let node = node(named: name) else { return .needless("\(name) was removed") }
+        return isDone(node) ? .done : .due
+    }
+
+    private func standing(
+        _ id: OperationID, isDue: (OperationRecord) -> Bool
+    ) -> RunbookStep.Standing {
+        guard let record = controller.storedOperation(id)?.record else {
+            return .needless("operation \(id) is no longer in the history")
+        }
+        guard record.isFinished else { return isDue(record) ? .due : standing(whileOpen: record) }
+        return record.step == .done ? .done : .needless("operation \(id) \(record.step.predicate)")
+    }
+
+    /// What moves its replicas away: all of them, or else one.
+    private func emptying(_ node: NodeStatus) -> RunbookStep.Standing? {
+        let moving = openOperations.map(\.record).filter {
+            $0.old.node == node.record.id && $0.step != .proposed
+        }
+        let whole = moving.first { $0.kind == .replaceNode || $0.kind == .drain }
+        return (whole ?? moving.first { $0.kind == .replaceReplica }).map(standing(whileOpen:))
+    }
+
+    private func standing(ofReplicaOf id: GroupID, on name: String) -> RunbookStep.Standing {
+        guard let group = controller.groups[id],
+            let index = group.record.placements.firstIndex(where: { nodeName($0.node) == name })
+        else { return .done }
+        let place = group.record.placements[index]
+        let replacing = openOperations.map(\.record).first {
+            $0.kind == .replaceReplica && $0.group == id && $0.old.replica == place.replica
+                && $0.step != .proposed
+        }
+        if let replacing { return standing(whileOpen: replacing) }
+        guard !controller.isLagging(place.replica) else { return .due }
+        return switch state(group.reports[index], place) {
+        case "active": .needless("its replica on \(name) is active")
+        case "lagging", "restoring": .needless("its replica on \(name) is catching up")
+        default: controller.nodes[place.node].map(ofLost) ?? .due
+        }
+    }
+}

@@ -1,0 +1,218 @@
+// A runbook applied to the current cluster: urgency, diagnosis with actual names, and step
+// progress.
+
+import AdminAPI
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+/// The current state of a kind of finding or alert.
+public struct AlertState: Sendable {
+    typealias Case = RunbookView.Case
+
+    /// The kinds of subjects that runbook commands have placeholders for.
+    static let placeholderKinds = ["table", "group", "node", "shard", "operation"]
+
+    /// By kind.
+    var names: [String: String]
+    /// What is found or fires now, as far as it is about these names.
+    var cases: [Case]
+    /// For each case those of the names that it is about; all of them for an alert that the story does not know.
+    public var present: [[String: String]]
+    /// Of an alert: the story has its end.
+    var isOver: Bool
+    /// The first critical finding, with any code.
+    var worst: Case?
+}
+
+extension RunbookView {
+    private static let casesMax = 8
+
+    public init(
+        _ runbook: Runbook, _ matter: AlertState, standing: (RunbookStep) -> RunbookStep.Standing
+    ) {
+        let assessment = Self.verdict(on: runbook, matter)
+        self.init(
+            code: runbook.code, title: runbook.title, urgency: assessment.urgency,
+            verdict: assessment.text,
+            cases: Array(matter.cases.prefix(Self.casesMax)),
+            omitted: max(0, matter.cases.count - Self.casesMax), names: matter.names,
+            blocks: runbook.blocks.map { Self.filled($0, matter.names) })
+        if let worst = matter.worst, worst.severity == "critical",
+            matter.cases.first?.severity != "critical"
+        {
+            (urgency, verdict, first) = ("now", "Yes: \(worst.text).", worst.code)
+        }
+        tick(runbook.changes, matter, standing)
+    }
+
+    /// One after the other: a step that takes an earlier one back is not done before that one is.
+    private mutating func tick(
+        _ changes: [(place: Int, words: [String])], _ matter: AlertState,
+        _ standing: (RunbookStep) -> RunbookStep.Standing
+    ) {
+        var isReached = true
+        for (place, written) in changes {
+            guard let words = Self.filled(written, names), let step = RunbookStep(words) else {
+                continue
+            }
+            let isCalledFor = matter.present.contains { Self.filled(written, $0) != nil }
+            let view =
+                isReached
+                ? StepView(
+                    step, standing(step), isCalledFor: isCalledFor, isFound: !matter.cases.isEmpty)
+                : .later
+            isReached = view.state == "done"
+            (blocks[place].text, blocks[place].step) = (Self.line(words, template: written), view)
+        }
+    }
+
+    private static func verdict(on runbook: Runbook, _ matter: AlertState) -> (
+        urgency: String, text: String
+    ) {
+        guard runbook.code.hasPrefix("KV") else {
+            switch matter.cases.first?.severity ?? "" {
+            case "": return ("no", "No: this finding is not active.")
+            case "critical": return ("now", "Yes: this is critical.")
+            case "warning":
+                return ("later", "No: this is a warning and can wait for working hours.")
+            default: return ("no", "No: it is a notice.")
+            }
+        }
+        if matter.isOver {
+            // A new notification may not have arrived yet.
+            return runbook.severity.contains("critical")
+                ? ("perhaps", "No, unless it fires again: it was last reported as resolved.")
+                : ("no", "No: the alert is resolved.")
+        }
+        switch runbook.severity {
+        case "critical":
+            // Not everybody has Alertmanager tell the controllers.
+            return matter.cases.isEmpty
+                ? ("perhaps", "Yes, if the alert fires: it is critical.")
+                : ("now", "Yes: this alert is critical.")
+        case "warning":
+            return ("later", "No: this alert is a warning and can wait for working hours.")
+        case "none": return ("no", "No.")
+        default:
+            return (
+                "perhaps", "Yes, if the alert says critical; a warning can wait for working hours."
+            )
+        }
+    }
+
+    /// Only the diagnosis and the steps: elsewhere `NODE` may be the one that is to take over, and a wrong name would do
+    /// harm.
+    private static func filled(_ block: Block, _ names: [String: String]) -> Block {
+        guard let template = block.words else { return block }
+        var block = block
+        block.words = filled(template, names)
+        if let words = block.words { block.text = line(words, template: template) }
+        return block
+    }
+
+    /// Nil where a name is lacking.
+    private static func filled(_ words: [String], _ names: [String: String]) -> [String]? {
+        var words = words
+        for place in words.indices.dropFirst() where words[place].allSatisfy(\.isUppercase) {
+            let noun = words[place] == "ID" ? words[place - 1] : words[place].lowercased()
+            guard let name = names[["op", "show"].contains(noun) ? "operation" : noun] else {
+                return nil
+            }
+            words[place] = name
+        }
+        return words
+    }
+
+    /// `template`: the words as the page has them. Only it tells a flag from a name that looks like one.
+    private static func line(_ words: [String], template: [String]) -> String {
+        let count = template.prefix { !$0.hasPrefix("-") }.count
+        return Shell.kvctl(words: Array(words[..<count]), flags: Array(words[count...]))
+    }
+}
+
+extension ClusterViews {
+    /// `told`: the text of the originating finding or alert. `findings`: all findings, most severe
+    /// first.
+    public func matter(
+        of code: String, about subject: EventSubject?, told: String, findings: [Finding]
+    ) -> AlertState {
+        let decisions = controller.storedDecisions
+        // A page stays with its node when the last step has forgotten it.
+        let legacy = LegacyLinks(
+            nodes: Set(controller.nodes.elements.map(\.record.name))
+                .union(forgottenNodes.values),
+            tables: Set(controller.tables.elements.map(\.name)))
+        // A command must not be filled in with a router, or with a node that was never admitted.
+        func known(_ links: [EventLinks.Link]) -> [EventLinks.Link] {
+            links.filter { $0.kind != Subject.Kind.node.rawValue || legacy.nodes.contains($0.name) }
+        }
+        func links(of decision: Decision) -> [EventLinks.Link] {
+            known(decision.links?.all ?? legacy.all(in: decision.text))
+        }
+        var wanted = legacy.all(in: String(told.prefix(1_024))).placeholders
+        if let link = subject?.link { wanted[link.kind] = link.name }
+        // What else a finding names changes while it lasts.
+        let main = AlertState.placeholderKinds.first { wanted[$0] != nil }
+        func isMeant(_ links: [EventLinks.Link]) -> Bool {
+            guard let main, let name = wanted[main] else { return true }
+            return links.contains(EventLinks.Link(main, name))
+                || !links.contains { $0.kind == main }
+        }
+        let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
+        let alerts = decisions.filter {
+            guard $0.kind == .alert, case .alert(let name, _) = $0.event else { return false }
+            return name.prefix { $0 != " " } == code && isMeant(links(of: $0))
+        }
+        var cases: [(view: AlertState.Case, links: [EventLinks.Link])] = []
+        for finding in findings where finding.code.rawValue == code {
+            let subjects = known(EventLinks(finding).all)
+            if isMeant(subjects) { cases.append((AlertState.Case(finding), subjects)) }
+        }
+        for alert in alerts.reversed() where !over.contains(alert.number) {
+            cases.append((AlertState.Case(code: code, text: alert.text), links(of: alert)))
+        }
+        // A finding that is resolved takes its names from its last entry.
+        let logged =
+            alerts.last
+            ?? decisions.last {
+                guard $0.kind == .finding, case .finding(code, _) = $0.event else { return false }
+                return isMeant(links(of: $0))
+            }
+        let last = cases.first?.links ?? logged.map(links(of:)) ?? []
+        let names = wanted.merging(last.placeholders) { given, _ in given }
+        let isAlert = code.hasPrefix("KV")
+        let present = cases.map { one in
+            // Some alerts are about the whole cluster.
+            names.filter { kind, name in
+                one.links.contains(EventLinks.Link(kind, name))
+                    || isAlert && !one.links.contains { $0.kind == kind }
+            }
+        }
+        // Not everybody has Alertmanager tell the controllers.
+        let isUnheard = isAlert && alerts.isEmpty
+        return AlertState(
+            names: names, cases: cases.map(\.view), present: isUnheard ? [names] : present,
+            isOver: cases.isEmpty && !alerts.isEmpty,
+            worst: findings.first { $0.severity == .critical }.map { AlertState.Case($0) })
+    }
+}
+
+extension RunbookView.Case {
+    fileprivate init(_ finding: Finding) {
+        self.init(
+            code: finding.code.rawValue, severity: finding.severity.name, text: finding.text,
+            advice: finding.advice)
+    }
+}
+
+extension [EventLinks.Link] {
+    /// The first name of each kind.
+    var placeholders: [String: String] {
+        let pairs = filter { AlertState.placeholderKinds.contains($0.kind) }.map {
+            ($0.kind, $0.name)
+        }
+        return Dictionary(pairs) { first, _ in first }
+    }
+}

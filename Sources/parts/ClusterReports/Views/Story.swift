@@ -1,0 +1,342 @@
+// The event log: decisions, observations, and operator commands with their outcomes.
+
+import AdminAPI
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+/// What `kvctl why` and `kvctl story` are asked about.
+public enum EventSubject {
+    case table(String)
+    /// `.none`: neither the cluster nor the log has a node of this name.
+    case node(NodeID, String)
+    case group(GroupID)
+    case shard(ShardID)
+    case operation(OperationID)
+
+    var link: EventLinks.Link {
+        switch self {
+        case .table(let name): EventLinks.Link(.table(name))
+        case .node(_, let name): EventLinks.Link(.node(name))
+        case .group(let id): EventLinks.Link(.group(id))
+        case .shard(let id): EventLinks.Link(.shard(id))
+        case .operation(let id): EventLinks.Link(.operation(id))
+        }
+    }
+
+    /// Whether the arguments of a command, as the audit log has them, name it.
+    func isNamed(by verb: String, _ arguments: String) -> Bool {
+        let fields: [String]
+        switch self {
+        case .table(let name):
+            let text = JSONText.quoted(name)
+            fields = ["\"table\":\(text)"] + (verb.hasPrefix("table.") ? ["\"name\":\(text)"] : [])
+        case .node(_, let name):
+            fields = ["node", "with"].map { "\"\($0)\":\(JSONText.quoted(name))" }
+        case .group(let id): fields = ["\"group\":\(id)", "\"to\":\"\(id)\""]
+        case .shard(let id): fields = ["\"shard\":\(id)"]
+        case .operation(let id): fields = ["\"operation\":\(id)"]
+        }
+        return fields.contains { arguments.mentions($0) }
+    }
+}
+
+extension String {
+    /// Whether `words` stand in it, not as part of a longer name or number.
+    func mentions(_ words: String) -> Bool {
+        let (text, part) = (Array(utf8), Array(words.utf8))
+        guard !part.isEmpty, text.count >= part.count else { return false }
+        func isOfName(_ index: Int) -> Bool {
+            guard text.indices.contains(index) else { return false }
+            let byte = text[index]
+            return byte >= 0x80 || UInt8(ascii: "0")...UInt8(ascii: "9") ~= byte
+                || UInt8(ascii: "a")...UInt8(ascii: "z") ~= byte | 0x20
+                || byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_")
+        }
+        return (0...text.count - part.count).contains { start in
+            text[start] == part[0] && text[start..<start + part.count].elementsEqual(part)
+                && !isOfName(start - 1) && !isOfName(start + part.count)
+        }
+    }
+}
+
+/// An event log entry. A command or operation with several decisions appears once.
+public struct EventEntry {
+    var command: AuditedCommandView?
+    /// In order.
+    public var decisions: [Decision]
+    /// The one that all of it is part of.
+    public var operation = OperationID.none
+
+    public var at: UInt64 { command?.at ?? decisions.first?.at ?? 0 }
+    var shard: ShardID? { decisions.first { $0.shard != .none }?.shard }
+
+    public var kind: String {
+        operation != .none
+            ? "operation" : command != nil ? "command" : "\(decisions.first?.kind ?? .decision)"
+    }
+
+    /// What a person has changed: no login, nothing that was refused, none of the tables that clients create and drop
+    /// through a router. kvctl calls itself `user@host`.
+    public var isChange: Bool {
+        guard operation == .none, let command else { return false }
+        return (command.caller == "console" || command.caller.contains("@"))
+            && command.outcome != "refused"
+            && !["console.login", "certs.issue"].contains(command.verb)
+    }
+}
+
+/// A case-insensitive filter: an entry must contain all of these words.
+public struct EventWording {
+    /// Each is looked for in thousands of texts, on the loop.
+    private static let countMax = 8
+    private static let bytesMax = 256
+
+    private let words: [Bytes]
+
+    public init(_ text: String) throws(DatabaseError) {
+        // Arguments are shown as `name=orders`, and kept as JSON.
+        words = text.lowercased().split { $0.isWhitespace || $0 == "=" }.map { Bytes($0.utf8) }
+        guard words.count <= Self.countMax, text.utf8.count <= Self.bytesMax else {
+            throw DatabaseError(
+                .invalidRequest,
+                "the search is too long: use at most \(Self.countMax) words and \(Self.bytesMax) bytes"
+            )
+        }
+    }
+
+    /// In any step of an operation.
+    public func areIn(_ entry: EventEntry) -> Bool {
+        guard !words.isEmpty else { return true }
+        var texts = entry.decisions.flatMap { [$0.text, $0.table] }
+        if let one = entry.command {
+            texts += [
+                one.caller, one.proven.value ?? "", one.address, one.verb, one.arguments,
+                one.outcome, one.text,
+            ]
+        }
+        let joined = texts.joined(separator: " ")
+        // By the tables of Unicode it takes many times as long.
+        let text =
+            words.joined().allSatisfy { $0 < 0x80 }
+            ? Bytes(joined.utf8).map { $0 &- UInt8(ascii: "A") < 26 ? $0 | 0x20 : $0 }
+            : Bytes(joined.lowercased().utf8)
+        return words.allSatisfy { text[...].firstIndex(ofBytes: $0) != nil }
+    }
+}
+
+extension EventView {
+    init(_ event: ClusterEvent) {
+        let record = EventRecord(event)
+        var fields: [String: JSONValue] = [:]
+        for field in record.fields {
+            switch field.value {
+            case .string(let value): fields[field.name] = .string(value)
+            case .number(let value): fields[field.name] = .unsigned(value)
+            case .bool(let value): fields[field.name] = .bool(value)
+            }
+        }
+        self.init(type: record.type, fields: .object(fields))
+    }
+}
+
+extension ClusterViews {
+    // MARK: Subjects
+
+    public func subject(_ arguments: some SubjectRequest) throws(DatabaseError) -> EventSubject? {
+        if let name = arguments.table {
+            return .table(try checked(name, of: "table", bytesMax: Limits.tableNameBytesMax))
+        }
+        if let name = arguments.node {
+            let node = controller.nodes.elements.first { $0.record.name == name }
+            return .node(
+                node?.record.id ?? forgottenNodes.filter { $0.value == name }.keys.max()
+                    ?? NodeID.none,
+                try checked(name, of: "node", bytesMax: Limits.daemonNameBytesMax))
+        }
+        if let id = arguments.group { return .group(GroupID(id)) }
+        if let id = arguments.shard { return .shard(ShardID(id)) }
+        return arguments.operation.map { .operation(OperationID($0)) }
+    }
+
+    /// Their names, as far as the story still has them.
+    public var forgottenNodes: [NodeID: String] {
+        let told = controller.storedDecisions.filter {
+            $0.nodes.contains { controller.nodes[$0] == nil }
+        }
+        return EventChanges(told, since: 0).names
+    }
+
+    /// It is looked for in thousands of texts, on the loop.
+    private func checked(
+        _ name: String, of thing: String, bytesMax: Int
+    ) throws(DatabaseError) -> String {
+        guard name.utf8.count <= bytesMax else {
+            throw DatabaseError(
+                .refused, "there is no \(thing) with a name of more than \(bytesMax) bytes")
+        }
+        return name
+    }
+
+    /// Refuses what there is not, unless decisions or commands of another time tell of it.
+    public func checkKnown(
+        _ subject: EventSubject?, _ commands: [AuditedCommandView]
+    ) throws(DatabaseError) {
+        guard let subject, !controller.storedDecisions.contains(where: { isAbout(subject, $0) }),
+            !commands.contains(where: {
+                $0.outcome != "refused" && subject.isNamed(by: $0.verb, $0.arguments)
+            })
+        else { return }
+        switch subject {
+        case .node(let id, let name):
+            guard id != .none else {
+                throw DatabaseError(.refused, "there is no node named \(name)")
+            }
+        case .table(let name):
+            guard controller.tables.elements.contains(where: { $0.name == name }) else {
+                throw DatabaseError(.tableNotFound, "there is no table named \(name)")
+            }
+        case .group(let id): try controller.checkKnown(id, nil, nil)
+        case .shard(let id): try controller.checkKnown(nil, id, nil)
+        case .operation(let id): try controller.checkKnown(nil, nil, id)
+        }
+    }
+
+    func isAbout(_ subject: EventSubject, _ decision: Decision) -> Bool {
+        switch subject {
+        case .node(.none, _): return false
+        case .node(let id, _): if decision.nodes.contains(id) { return true }
+        case .group(let id):
+            if decision.group == id || decision.groups.contains(id) { return true }
+        case .shard(let id): if decision.shard == id || works(decision, on: id) { return true }
+        case .operation(let id): if decision.operation == id { return true }
+        case .table(let name): if isAbout(table: name, decision) { return true }
+        }
+        switch decision.kind {
+        case .decision, .leaders, .daemon: return false
+        case .finding, .relief, .alert:
+            let link = subject.link
+            let links =
+                decision.links?.all
+                ?? LegacyLinks(nodes: [link.name], tables: [link.name]).all(in: decision.text)
+            return links.contains(link)
+        }
+    }
+
+    /// Decisions name the shard that an operation began with; the others of its work count too.
+    private func works(_ decision: Decision, on shard: ShardID) -> Bool {
+        controller.storedOperation(decision.operation)?.record.work?.names(shard) == true
+    }
+
+    private func isAbout(table name: String, _ decision: Decision) -> Bool {
+        if !decision.table.isEmpty { return decision.table == name }
+        // Below level 3 the table is not noted.
+        let table =
+            controller.shards[decision.shard]?.table
+            ?? controller.storedOperation(decision.operation)?.record.work?.table
+        return table.flatMap { controller.tables[$0]?.name } == name
+    }
+
+    // MARK: The story
+
+    /// `steps`: each decision by itself.
+    public func entries(
+        _ commands: [AuditedCommandView], about subject: EventSubject?, steps: Bool,
+        where isAsked: (UInt64) -> Bool
+    ) -> [EventEntry] {
+        let groups = subject.flatMap(groupsOfTable) ?? []
+        return EventEntry.list(annals(commands), steps: steps, root: root).filter { entry in
+            guard isAsked(entry.at) || entry.decisions.contains(where: { isAsked($0.at) }) else {
+                return false
+            }
+            guard let subject else { return true }
+            if let command = entry.command, subject.isNamed(by: command.verb, command.arguments) {
+                return true
+            }
+            return entry.decisions.contains { decision in
+                isAbout(subject, decision)
+                    || decision.kind == .leaders && decision.groups.contains(where: groups.contains)
+            }
+        }
+    }
+
+    /// Who leads them matters to the clients of a table.
+    private func groupsOfTable(_ subject: EventSubject) -> Set<GroupID>? {
+        guard case .table(let name) = subject,
+            let table = controller.tables.elements.first(where: { $0.name == name })
+        else { return nil }
+        return Set(controller.shards.elements.filter { $0.table == table.id }.map(\.group))
+    }
+
+    /// The operation that one is part of, as far as it is still known.
+    private func root(of id: OperationID) -> OperationID {
+        let parent = controller.storedOperation(id)?.record.parent ?? .none
+        return parent == .none ? id : parent
+    }
+
+    public func view(_ entry: EventEntry) -> StoryEntryView {
+        let decisions = entry.decisions
+        var texts = decisions.map(text)
+        // What an operation did in between is told by `kvctl story op ID`.
+        if entry.operation != .none, texts.count > 2 { texts = [texts[0], texts[texts.count - 1]] }
+        let groups = Set(decisions.flatMap { [$0.group] + $0.groups }).filter { $0 != .none }
+        let last = decisions.last?.at ?? 0
+        var view = StoryEntryView(
+            at: entry.at, until: last > entry.at ? last : nil,
+            kind: entry.kind,
+            text: texts.joined(separator: "; "), events: decisions.map { EventView($0.event) },
+            nodes: Set(decisions.flatMap(\.nodes)).sorted().map { nodeName($0) },
+            groups: groups.sorted().map(\.rawValue), shard: entry.shard?.rawValue,
+            table: decisions.first { !$0.table.isEmpty }?.table,
+            operation: entry.operation == .none ? nil : entry.operation.rawValue,
+            command: entry.command)
+        view.subjects = decisions.first?.links?.all.map {
+            SubjectView(kind: $0.kind, name: $0.name)
+        }
+        return view
+    }
+}
+
+extension EventEntry {
+    /// In the order of time. `root`: the operation that one is part of.
+    public static func list(
+        _ annals: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
+    ) -> [EventEntry] {
+        let (commands, decisions) = (annals.commands, annals.decisions)
+        var entries = commands.map { EventEntry(command: $0, decisions: []) }
+        // For look-up only.
+        var ofCommand: [UInt64: Int] = [:]
+        var ofOperation: [OperationID: Int] = [:]
+        for (place, command) in commands.enumerated() { ofCommand[command.number] = place }
+        for decision in decisions {
+            let command = decision.kind == .relief ? nil : ofCommand[decision.cause]
+            var place: Int?
+            if steps {
+                place = nil
+            } else if decision.operation != .none {
+                let operation = root(decision.operation)
+                place = ofOperation[operation]
+                if place == nil, let command, entries[command].operation == .none {
+                    entries[command].operation = operation
+                    place = command
+                }
+                ofOperation[operation] = place ?? entries.count
+            } else {
+                place = command
+            }
+            if let place {
+                entries[place].decisions.append(decision)
+            } else {
+                entries.append(
+                    EventEntry(
+                        command: nil, decisions: [decision],
+                        operation: steps || decision.operation == .none
+                            ? .none : root(decision.operation)))
+            }
+        }
+        let times = entries.map(\.at)
+        return entries.indices.sorted { (times[$0], $0) < (times[$1], $1) }
+            .map { entries[$0] }
+    }
+}

@@ -1,0 +1,73 @@
+// What Alertmanager sends to this controller, until its loop takes it.
+
+import AdminHTTP
+import ClusterReports
+import ControllerCore
+import EventLoop
+import KVBase
+import Synchronization
+
+/// Filled by the admin server's thread, emptied by the loop.
+final class AlertInbox: Sendable {
+    /// Every controller gets them: one that comes to act within this time tells those that the one before it did not.
+    private static let memory = Nanoseconds.seconds(60)
+    private static let countMax = 1_000
+    private static let textBytesMax = 400
+    /// Labels that tell nothing within one cluster.
+    private static let common: Set<String> = ["alertname", "cluster", "job", "severity"]
+
+    /// As Alertmanager posts it to a webhook, as far as it is of use here.
+    private struct Notification: Decodable {
+        struct Alert: Decodable {
+            var status: String
+            var labels: [String: String]
+            var annotations: [String: String]?
+        }
+
+        var alerts: [Alert]
+    }
+
+    /// The newest word on each, by its name.
+    private let waiting = Mutex<[String: (alert: Alert, at: Instant)]>([:])
+
+    func receive(_ body: Bytes) -> AdminResponse {
+        guard let notification: Notification = try? AdminJSON.decode(body) else {
+            return .text("the request body is not an Alertmanager notification\n", status: 400)
+        }
+        let now = EventLoop.monotonicNow()
+        let hasRoom = waiting.withLock { waiting in
+            waiting = waiting.filter { now - $0.value.at <= Self.memory }
+            guard waiting.count + notification.alerts.count <= Self.countMax else { return false }
+            for alert in notification.alerts.map(Self.alert) { waiting[alert.name] = (alert, now) }
+            return true
+        }
+        return hasRoom
+            ? .text("noted\n") : .text("too many alerts are queued; retry later\n", status: 503)
+    }
+
+    func takeAll() -> [Alert] {
+        let now = EventLoop.monotonicNow()
+        return waiting.withLock { waiting in
+            defer { waiting.removeAll() }
+            return waiting.values.filter { now - $0.at <= Self.memory }
+                .sorted { ($0.at, $0.alert.name) < ($1.at, $1.alert.name) }.map(\.alert)
+        }
+    }
+
+    /// `KVDiskLow (disk 0, instance node-3:7400)`.
+    private static func alert(_ alert: Notification.Alert) -> Alert {
+        let labels = alert.labels.filter { !common.contains($0.key) }.sorted { $0.key < $1.key }
+            .map { "\($0.key) \($0.value)" }
+        let name = alert.labels["alertname"] ?? "alert"
+        return Alert(
+            name: plain(labels.isEmpty ? name : "\(name) (\(labels.joined(separator: ", ")))"),
+            summary: plain(alert.annotations?["summary"] ?? ""), isFiring: alert.status == "firing",
+            links: EventLinks(alertLabels: alert.labels.mapValues(plain)))
+    }
+
+    /// One line of text that is not too long.
+    private static func plain(_ text: String) -> String {
+        String(
+            decoding: text.utf8.prefix(textBytesMax).map { $0 < 0x20 ? 0x20 : $0 }, as: UTF8.self)
+    }
+}
