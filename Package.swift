@@ -343,7 +343,7 @@ package.targets += tests([
     "RecordFilesTests": ["KVBase", "RecordFiles", "TestKit"],
     "MetadataStoreTests": [
         "KVBase", "Checksum", "ReplicationCore", "MetadataCore", "ReplicatedLog", "MetadataStore",
-        "HTTPClient", "EtcdMetadata", "TestKit",
+        "HTTPClient", "EtcdMetadata", "ControllerCore", "Cryptography", "TestKit",
     ],
     "HTTPClientTests": ["KVBase", "HTTPClient", "TestKit"],
     "MetadataBackupTests": [
