@@ -294,6 +294,7 @@ package.targets += libraries(
         "StorageKit": ["KVBase", "StorageAPI"],
         "SimulatedHosts": ["KVBase", "Threads", "EventLoop", "SimulationKit"],
         "ClusterSimulator": [
+            "ClientModel", "RESP",
             "KVBase", "SimulatedHosts", "Configuration", "EventLoop", "Metrics", "SystemdSupport",
             "Daemon", "Trust", "ShardCore", "RouterCore", "SessionCore", "RouterRuntime",
         ],

@@ -83,6 +83,12 @@ struct Command {
         }
     }
 
+    /// The name, with any option that selects a consistency level or a condition.
+    var label: String {
+        let options = ["QUORUM", "STALE", "leader", "majority", "all", "IF", "CONTEXT"]
+        return words.first(where: options.contains).map { "\(words[0]).\($0)" } ?? words[0]
+    }
+
     var text: String {
         (preamble + [words]).map { $0.map(\.abbreviated).joined(separator: " ") }
             .joined(separator: "; ")

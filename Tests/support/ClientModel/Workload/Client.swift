@@ -8,6 +8,10 @@ public protocol ClientHost: AnyObject {
     func send(_ bytes: [UInt8], from client: Int)
     /// No more events of that connection are delivered.
     func disconnect(_ client: Int)
+    /// For coverage and traces.
+    func didComplete(_ command: String, error: String?, description: () -> String)
+    /// Called at most once.
+    func didFind(_ violation: ClientViolation)
 }
 
 /// Sends one pipeline at a time, and matches the replies to its commands.

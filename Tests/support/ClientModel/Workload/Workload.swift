@@ -36,6 +36,8 @@ public final class Workload {
     public var pace = Pace.busy { didSet { if pace != oldValue { wakeClients() } } }
     /// The largest offset of a wall clock during the whole run. Nil if there is no bound.
     public var clockError: Nanoseconds?
+    /// A canary: writes count as acknowledged when they are sent, which the checkers must notice.
+    public var acknowledgesEarly = false
     /// The first one. Clients stop after it.
     public private(set) var violation: ClientViolation?
     public private(set) var statistics = WorkloadStatistics()
@@ -156,7 +158,9 @@ public final class Workload {
     private enum Ending { case answered, disconnected, abandoned }
 
     private func report(_ violation: ClientViolation) {
-        self.violation = self.violation ?? violation
+        guard self.violation == nil else { return }
+        self.violation = violation
+        host.didFind(violation)
     }
 
     /// Retries the command until it has a result.
@@ -217,7 +221,11 @@ public final class Workload {
     private func finish(_ pipeline: [Exchange], of client: Client, _ ending: Ending) {
         var followUps: [Command] = []
         do {
-            for exchange in pipeline {
+            for var exchange in pipeline {
+                host.didComplete(exchange.command.label, error: exchange.reply?.errorCode) {
+                    exchange.text
+                }
+                if acknowledgesEarly, exchange.command.isWrite { exchange.end = exchange.start }
                 try history.record(exchange)
                 if let next = try exchange.command.followUp?(exchange) { followUps.append(next) }
             }
