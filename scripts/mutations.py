@@ -1,18 +1,17 @@
 #!/usr/bin/env python3
-"""Puts known faults back, one at a time, and tells which of them the machines find.
+"""Reintroduces known bugs, one at a time, and reports which of them the randomized tests find.
 
-    scripts/mutations.py [--only NAME ...] [--seconds 300] [--jobs 3] [--check] [--list]
+    scripts/mutations.py [--only NAME ...] [--seconds 300] [--jobs 3] [--cluster] [--check] [--list]
 
-The faults are in Tests/mutations, each as text of the sources and what takes its place. They go into a copy of
-the sources below .build/mutations, all at once: the programs there have the one that their environment names.
-One in units or packages goes into a copy of its own.
-All simulators look for a fault, each for --seconds of CPU time at most. One that is out of their sight, in a shell
-or a parser, names a test that draws what it does: that runs with seed after seed for so long, by the clock.
-Beyond that no machine is told where to look, and without a fault it must find nothing. --check only sees whether every
-fault still fits the sources.
+Tests/mutations defines each fault as source replacements. All are built into one copy in .build/mutations, where an
+environment variable enables one. A fault in units or packages gets its own copy.
 
-Exit status: 0 when 95 % are found, 1 when fewer are or a machine finds something without a fault, 2 when a
-fault does not fit the sources.
+Every simulator searches for a fault for up to --seconds of CPU time. `kvsim cluster` runs the production daemons, so
+that includes faults in their shells. A fault that needs a real process, disk or tool names a randomized test instead,
+which tries seeds for that long. No search is aimed at its fault, and without a fault it must find nothing.
+
+Exit status: 0 if 95 % are found; 1 if fewer are, or a search fails without a fault; 2 if a fault does not match the
+sources.
 """
 
 import argparse
@@ -29,8 +28,9 @@ import sys
 import tempfile
 import time
 import zlib
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -38,11 +38,11 @@ COPY = ROOT / ".build" / "mutations"
 PROGRAMS = COPY / ".build" / "release"
 SWITCH = "RANGEKEEPER_FAULT"
 SHARE = 0.95
-#: Arguments of kvsim; more seeds than the time is for.
+#: Arguments of kvsim; there are more seeds than time. `cluster` forks for each seed, so it must limit its own total.
 SIMULATORS = {
     "kvsim": ["--seeds", "1000000"],
     "kvsim moves": ["moves", "--seeds", "1000000"],
-    "kvsim cluster": ["cluster", "--seeds", "1000000", "--whole"],
+    "kvsim cluster": ["cluster", "--budget", "{seconds}", "--whole"],
     "kvsim quorum": ["quorum", "--seeds", "1000000"],
 }
 #: Goes into the copy: which fault the program has, 0 for none.
@@ -202,17 +202,24 @@ def draw(fault: Fault, seconds: int) -> Finding | None:
     return None
 
 
-def simulate(fault: int, seconds: int) -> Finding | None:
+def kill_group(process: subprocess.Popen[bytes]) -> None:
+    if process.returncode is None:
+        os.killpg(process.pid, signal.SIGTERM)
+
+
+def simulate(fault: int, seconds: int, simulators: Sequence[str]) -> Finding | None:
     """What the first simulator finds. All look at once: most faults take one of them a second, and the others never."""
     with contextlib.ExitStack() as stack:
         looking = {}
-        for machine, arguments in SIMULATORS.items():
+        for machine in simulators:
+            arguments = [argument.format(seconds=seconds) for argument in SIMULATORS[machine]]
             output = stack.enter_context(tempfile.TemporaryFile("w+", errors="replace"))
             process = stack.enter_context(subprocess.Popen(
-                [PROGRAMS / "kvsim", *arguments], env=environment(fault),
+                [PROGRAMS / "kvsim", *arguments], env=environment(fault), process_group=0,
                 stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL))
-            stack.callback(process.kill)
-            resource.prlimit(process.pid, resource.RLIMIT_CPU, (seconds, seconds + 5))
+            stack.callback(kill_group, process)
+            if "--budget" not in arguments:
+                resource.prlimit(process.pid, resource.RLIMIT_CPU, (seconds, seconds + 5))
             looking[process.pid] = (machine, output, process)
         while looking:
             pid, status, usage = os.wait4(-1, 0)
@@ -228,11 +235,11 @@ def simulate(fault: int, seconds: int) -> Finding | None:
     return None
 
 
-def look(faults: list[Fault], seconds: int) -> list[Finding | None]:
+def look(faults: list[Fault], seconds: int, simulators: Sequence[str] = ()) -> list[Finding | None]:
     """One after the other, with a line for each."""
     findings = []
     for fault in faults:
-        findings.append(draw(fault, seconds) if fault.test else simulate(fault.number, seconds))
+        findings.append(draw(fault, seconds) if fault.test else simulate(fault.number, seconds, simulators))
         found = findings[-1] or Finding("nobody", seconds, fault.meaning)
         print(f"{found.machine:24} {found.seconds:5.1f} s  {fault.name:36} {found.text}\n", end="", flush=True)
     return findings
@@ -243,6 +250,7 @@ def main() -> int:
     parser.add_argument("--only", nargs="+", metavar="NAME", help="these faults")
     parser.add_argument("--seconds", type=int, default=300, help="time of one machine for one fault")
     parser.add_argument("--jobs", type=int, default=3, help="tests that run at once; they wait most of the time")
+    parser.add_argument("--cluster", action="store_true", help="search only with kvsim cluster, even if a fault names a test")
     parser.add_argument("--check", action="store_true", help="see whether the faults fit the sources, and end")
     parser.add_argument("--list", action="store_true", help="list the faults, and end")
     arguments = parser.parse_args()
@@ -259,16 +267,20 @@ def main() -> int:
         print(f"{len(faults)} faults fit the sources")
         return 0
     wanted = [fault for fault in faults if not arguments.only or fault.name in arguments.only]
+    simulators = list(SIMULATORS)
+    if arguments.cluster:
+        simulators = ["kvsim cluster"]
+        wanted = [replace(fault, test="") for fault in wanted]
     build(texts, wanted)
     by_test = {fault.test: [one for one in wanted if one.test == fault.test] for fault in wanted}
     simulated = by_test.pop("", [])
     # No test runs beside itself, as in `make test`; and none beside the simulators, which wait for any child.
     with ThreadPoolExecutor(arguments.jobs) as pool:
         findings = list(itertools.chain(*pool.map(look, by_test.values(), itertools.repeat(arguments.seconds))))
-    if simulated and (found := simulate(0, arguments.seconds)):
+    if simulated and (found := simulate(0, arguments.seconds, simulators)):
         print(f"{found.machine} finds something without a fault: {found.text}")
         return 1
-    findings += look(simulated, arguments.seconds)
+    findings += look(simulated, arguments.seconds, simulators)
     unrelated = [found.is_unrelated for found in findings if found]
     caught = unrelated.count(False)
     print(f"{caught} of {len(wanted)} faults were found")
