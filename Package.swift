@@ -297,6 +297,8 @@ package.targets += libraries(
             "ClientModel", "RESP",
             "KVBase", "SimulatedHosts", "Configuration", "EventLoop", "Metrics", "SystemdSupport",
             "Daemon", "Trust", "ShardCore", "RouterCore", "SessionCore", "RouterRuntime",
+            "Threads", "ReplicationCore", "NodeCore", "ReplicatedLog", "StorageAPI",
+            "StorageOverlay", "LSMEngine", "BTreeEngine", "NodeRuntime", "SimulationKit",
         ],
     ])
 
@@ -402,6 +404,10 @@ package.targets += tests([
     "CommandLineTests": [
         "KVBase", "RESP", "TestKit", "Configuration", "Daemon", "ControllerCore",
         "ControllerRuntime", "NodeRuntime", "RouterRuntime",
+    ],
+    "ClusterSimulatorTests": [
+        "KVBase", "ReplicationCore", "ReplicatedLog", "NodeRuntime", "SimulatedHosts",
+        "ClusterSimulator", "TestKit",
     ],
     "SimulationTests": ["KVBase", "SimulationKit"],
 ])

@@ -1,0 +1,207 @@
+// The production `NodeServer` in a simulated process, on simulated disks.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import ShardCore
+import SimulatedHosts
+import SystemdSupport
+import Trust
+
+@testable import NodeRuntime
+
+public final class SimulatedNode {
+    public let process: SimulatedProcess
+    public let disks: [SimulatedDisk]
+    public let zone: String
+
+    let host: DaemonHost<NodeServer>
+    private let smallLimits: Bool
+    private let invariants: ReplicaInvariants
+    private let recorder: Recorder
+    private let injected: ReplicaDamage
+    private var random: SeededRandom
+    /// Of the last incarnation that has ended.
+    private var lastView = ClusterView(nil, diskCount: 0)
+
+    /// `directory` holds the small files. With `realEngines` RocksDB and LMDB run there too: a crash
+    /// then loses everything since the last checkpoint, and a seed need not repeat exactly.
+    public init(
+        process: SimulatedProcess, controllers: [SocketAddress], directory: String, disks: Int = 1,
+        settings: [String: String] = [:], smallLimits: Bool = false, realEngines: Bool = false,
+        invariants: ReplicaInvariants, recorder: Recorder
+    ) {
+        self.process = process
+        self.smallLimits = smallLimits
+        self.invariants = invariants
+        self.recorder = recorder
+        self.disks = (0..<disks).map {
+            SimulatedDisk(
+                index: $0, path: "\(directory)/disk\($0)", process: process,
+                smallLimits: smallLimits, realEngines: realEngines)
+        }
+        zone = settings["zone"] ?? ""
+        random = process.world.random.fork()
+        injected = ReplicaDamage(disks: self.disks, keepsEngineCopies: !realEngines)
+        var defaults = [
+            "name": process.name, "listen.rpc": "\(process.address(port: 7400))",
+            "data": self.disks.map(\.path).joined(separator: ","),
+            "controllers": controllers.map(\.description).joined(separator: ","),
+        ]
+        // The scrub of a real engine blocks its thread until the loop grants it bytes.
+        if realEngines { defaults["scrub.period"] = "0s" }
+        if smallLimits { defaults["log.retain"] = "512" }
+        if smallLimits, random.chance(1, in: 2) { defaults["log.spill"] = "0" }
+        host = DaemonHost(
+            process: process, declarations: NodeMain.settings,
+            settings: defaults.merging(settings) { $1 }, recorder: recorder)
+        invariants.register(self)
+    }
+
+    // MARK: Lifecycle
+
+    public func start() {
+        guard !process.isRunning else { return }
+        host.start { (daemon) throws(DatabaseError) in
+            var settings = try NodeSettings(daemon.settings)
+            // Below the minimum of the setting.
+            if smallLimits { settings.checkpointBytes = 2_048 << random.below(5) }
+            let status = NodeStatus()
+            status.register(in: daemon.metrics)
+            let server = try NodeServer(
+                settings: settings, directories: try DataDirectories(settings.dataDirectories),
+                credentials: try Credentials(settings.keyring), loop: daemon.loop,
+                log: daemon.log.component("node"),
+                metrics: NodeMetrics(daemon.metrics), status: status, environment: makeEnvironment()
+            ) { _ in }
+            injected.didRecover(server)
+            try server.start()
+            return server
+        }
+        // After the host's own handler, which closes a node that has stopped.
+        guard let server else { return }
+        process.onExit { [self] exit in release(server, hasCrashed: exit == .crashed) }
+    }
+
+    /// A power loss.
+    public func crash() { host.crash() }
+
+    /// SIGTERM. Returns before the node has stopped.
+    public func stop() { host.stop() }
+
+    private func makeEnvironment() -> NodeEnvironment {
+        NodeEnvironment(
+            processors: 2, memoryBytes: 8 << 30, vitals: SimulatedVitals(process),
+            limits: smallLimits ? .small(&random) : NodeLimits(),
+            observer: NodeMonitor(self, invariants: invariants, recorder: recorder)
+        ) { [disks] (request, _) throws(DatabaseError) in try disks[request.index].open(request) }
+    }
+
+    private func release(_ server: NodeServer, hasCrashed: Bool) {
+        lastView = server.cluster
+        countCoverage(server.metrics)
+        if hasCrashed {
+            for disk in disks { disk.crash() }
+            // Closing frees memory and descriptors, and writes nothing to a failed disk.
+            for disk in server.disks {
+                disk.didFail = { _ in }
+                disk.fail(DatabaseError(.storageFailed, "simulated power loss"))
+            }
+            server.close()
+        }
+        server.releaseReplicas()
+        for disk in disks { disk.didClose() }
+    }
+
+    private func countCoverage(_ metrics: NodeMetrics) {
+        let counters: KeyValuePairs = [
+            "snapshots": metrics.snapshotsReceived, "laneReads": metrics.laneReads,
+            "readsAhead": metrics.readsAhead, "spilledBytesRead": metrics.spillBytesRead,
+            "expiredRecords": metrics.expiredRecords, "hintsDelivered": metrics.hintsDelivered,
+            "backupObjects": metrics.backupObjects, "appliedEntries": metrics.appliedEntries,
+        ]
+        for (name, counter) in counters { recorder.count("node.\(name)", Int(counter.value)) }
+    }
+
+    // MARK: State
+
+    var server: NodeServer? { host.service }
+
+    /// `.none` until it has joined. Known while the node is down, like `formatVersions`.
+    public var id: NodeID { (server?.cluster ?? lastView).node }
+    public var formatVersions: DiskFormatVersions { (server?.cluster ?? lastView).levels.onDisk }
+
+    /// Those of groups with a leader; none while the node is down.
+    public var replicas: [ReplicaSummary] {
+        server?.replicas.elements.filter(\.isLed).map(ReplicaSummary.init) ?? []
+    }
+
+    /// Requests that a connected router still waits for, and unconfirmed reads. Zero at rest.
+    public var pendingRequests: Int {
+        guard let server, let monitor = server.observer as? NodeMonitor else { return 0 }
+        return monitor.unansweredCount(in: server.sessions) + server.unconfirmed.count
+    }
+
+    func leaseHolder(of group: GroupID) -> GroupReplica? {
+        guard let replica = server?.replica(group), replica.isLeader, !replica.isFailed else {
+            return nil
+        }
+        return replica.core.canServeReads(at: process.inspect { replica.node.now }) ? replica : nil
+    }
+
+    // MARK: Faults
+
+    /// Less is free than `disks.reserved`, but writes succeed. The node must get no new replica.
+    public var isDiskTight = false {
+        didSet {
+            for disk in disks { disk.foreignBytes = isDiskTight ? disk.capacity - (4 << 30) : 0 }
+        }
+    }
+
+    public var isDiskFull: Bool {
+        get { disks[0].device.isFull }
+        set { for disk in disks { disk.device.isFull = newValue } }
+    }
+
+    public var diskLatencyMax: Nanoseconds {
+        get { disks[0].device.latencyMax }
+        set { for disk in disks { disk.device.latencyMax = newValue } }
+    }
+
+    public func slowDisk(for duration: Nanoseconds) {
+        for disk in disks { disk.device.slow(for: duration) }
+    }
+
+    public func stallDisk(for duration: Nanoseconds) {
+        for disk in disks { disk.device.stall(for: duration) }
+    }
+
+    /// Copies what is durable on all disks. The result restores it, while the node is down.
+    public func copyDisk() -> () -> Void {
+        let (copies, replicas) = (disks.map { $0.copy() }, replicas)
+        return { [invariants] in
+            for restore in copies { restore() }
+            for replica in replicas { invariants.forgetPromises(of: replica.id, in: replica.group) }
+        }
+    }
+
+    /// Crashes the node and restores an older copy of the engine that holds the group. False, without
+    /// any effect, if there is no such copy.
+    public func rollBackEngine(_ group: GroupID) -> Bool {
+        guard let replica = server?.replica(group),
+            let restore = injected.takeEngineCopy(of: replica)
+        else { return false }
+        crash()
+        restore()
+        return true
+    }
+
+    /// Stops one replica as a damaged record does, also after each restart.
+    public func damage(_ group: GroupID) {
+        guard let replica = server?.replica(group) else { return }
+        process.perform { injected.stop(replica) }
+    }
+
+    var hasUnrepairedDamage: Bool { injected.isUnrepaired(on: server, invariants) }
+}
