@@ -371,19 +371,14 @@ HASH_SCRIPT = [
 ]
 
 
-@pytest.mark.parametrize("is_told", [True, False], ids=["told", "untold"])
-@pytest.mark.parametrize("place", range(len(HASH_SCRIPT)))
-def test_commands_that_meet_a_new_table_are_executed_again_in_their_order(
-        fake, router, names, place, is_told):
+def test_commands_that_meet_a_new_table_are_executed_again_in_their_order(fake, router, names):
     """The table takes the place of the hash in front of one of the operations under way."""
     seen = []
 
     def behave(operation):
         if operation.key == b"user:1":
-            if len(seen) == place:
+            if len(seen) == 3:
                 fake.grow("user:1")
-                if is_told:
-                    fake._push()
             seen.append(operation)
     fake.nodes[0].behave = behave
     connection = router.raw()
@@ -533,28 +528,17 @@ def drop_unheard(fake, client):
     return number, records, records[b"other:small"]
 
 
-@pytest.mark.parametrize("successor", ["nothing", "its claim", "a small hash", "a table"])
-@pytest.mark.parametrize("command, of_nothing, of_successor", [
-    (("HMGET", "t", "a", "b"), [None, None], [b"new", None]), (("HVALS", "t"), [], [b"new"]), (("DEL", "t"), 0, 1)],
-    ids=["HMGET", "HVALS", "DEL"])
-def test_a_router_that_hears_late_of_a_drop_misses_nothing_that_has_the_name_now(
-        fake, router, names, successor, command, of_nothing, of_successor):
+def test_a_router_that_hears_late_of_a_drop_misses_nothing_that_has_the_name_now(fake, router, names):
     client = router.redis()
-    number, records, small_hash = drop_unheard(fake, client)
-    if successor == "its claim":
-        fake.claim("t", number)
-    elif successor != "nothing":
-        records[b"t"] = small_hash
-        if successor == "a table":
-            fake.grow("t")
-    if successor in ("nothing", "its claim"):
-        assert client.execute_command(*command) == of_nothing
-        return
+    _, records, small_hash = drop_unheard(fake, client)
+    records[b"t"] = small_hash
+    fake.grow("t")
+    command = ("HMGET", "t", "a", "b")
     try:
         answer = client.execute_command(*command)
     except redis.exceptions.TryAgainError:
         answer = client.execute_command(*command)
-    assert answer == of_successor
+    assert answer == [b"new", None]
 
 
 def test_a_read_of_a_dropped_table_does_not_see_a_later_deletion_of_its_connection(fake, router, names):
@@ -701,27 +685,23 @@ def amid_conversion(fake, router, is_told, script, name="user:1"):
         return [read_reply(stream) for _ in lines]
 
 
-@pytest.mark.parametrize("is_told", [True, False], ids=["told", "untold"])
-def test_a_deletion_that_meets_a_conversion_spares_the_write_behind_it(fake, router, names, is_told):
+def test_a_deletion_that_meets_a_conversion_spares_the_write_behind_it(fake, router, names):
     # Which of the two sees the table first is chance.
     for name in (f"user:{number}" for number in range(8)):
-        deleted, version = amid_conversion(fake, router, is_told, b"DEL @; KV.PUT @ b new", name)
+        deleted, version = amid_conversion(fake, router, False, b"DEL @; KV.PUT @ b new", name)
         assert deleted == b"1" and not is_error(version)
         assert router.redis().hgetall(name) == {b"b": b"new"}
 
 
-@pytest.mark.parametrize("is_told", [True, False], ids=["told", "untold"])
-def test_nothing_overtakes_a_deletion_that_meets_a_conversion(fake, router, names, is_told):
-    answers = amid_conversion(fake, router, is_told, b"DEL @; EXISTS @; TYPE @; SET @ s")
-    for answer, wanted in zip(answers, [b"1", b"0", b"none", b"OK"], strict=True):
-        assert answer == wanted or not is_told and "TRYAGAIN" in str(answer), answers
+def test_nothing_overtakes_a_deletion_that_meets_a_conversion(fake, router, names):
+    answers = amid_conversion(fake, router, True, b"DEL @; EXISTS @; TYPE @; SET @ s")
+    assert answers == [b"1", b"0", b"none", b"OK"]
 
 
-@pytest.mark.parametrize("is_told", [True, False], ids=["told", "untold"])
-def test_a_transaction_drops_no_table_that_its_hash_becomes(fake, router, names, is_told):
-    answers = amid_conversion(fake, router, is_told, b"MULTI; DEL @; SET @ s; EXEC")
+def test_a_transaction_drops_no_table_that_its_hash_becomes(fake, router, names):
+    answers = amid_conversion(fake, router, False, b"MULTI; DEL @; SET @ s; EXEC")
     # Refused as a whole where the router knows of the table by then.
-    assert is_error(answers[-1]) or not is_told and "TRYAGAIN" in str(answers[-1][0])
+    assert is_error(answers[-1]) or "TRYAGAIN" in str(answers[-1][0])
     assert router.redis().hgetall("user:1") == {b"a": b"old"}
 
 

@@ -24,12 +24,20 @@ final class TestHost: RouterHost {
     /// Nodes reject the next requests with these errors.
     var nodeErrors: [ErrorCode] = []
     var controllerError: DatabaseError?
+    /// Called before a node applies a request.
+    var willApply: (ClientOperation) -> Void = { _ in }
+    /// The table that the controller reports as still being created.
+    var creatingTable: String? { didSet { revision += 1 } }
+    /// How long the controller takes to drop a table.
+    var dropDelay: Nanoseconds?
     private(set) var sentFrames: [Bytes] = []
     private(set) var tableRequests: [TableRequest] = []
     private(set) var commandLatencies: [Nanoseconds] = []
     private var clients: [TestClient] = []
     private var timers: [(at: Instant, body: () -> Void)] = []
-    private var tables = ["t", Table.ofNames]
+    /// The controller's tables, in order of their IDs. Nil once dropped.
+    private var tables: [String?] = ["t", Table.ofNames] { didSet { revision += 1 } }
+    private var revision: UInt64 = 1
 
     init(seed: UInt64 = 1, _ configure: (inout RouterSettings) -> Void = { _ in }) {
         generator = SeededRandom(seed: seed)
@@ -46,7 +54,8 @@ final class TestHost: RouterHost {
         router.clients.removeAll()
     }
 
-    private func publishMap() {
+    func publishMap() {
+        guard router.core.map.revision != Revision(revision) else { return }
         var changes: [MapChange] = []
         for id in 1...UInt32(2) {
             let node = Node(
@@ -56,13 +65,13 @@ final class TestHost: RouterHost {
             let leader = GroupLeader(group: group.id, term: Term(1), node: node.id)
             changes += [.node(node), .group(group), .leader(leader)]
         }
-        for (id, name) in zip(UInt32(1)..., tables) {
+        for case (let id, let name?) in zip(UInt32(1)..., tables) {
             let table = Table(
                 id: TableID(id), name: name, partitioning: .range, engine: .lsm, replicas: 3,
-                state: .active)
+                state: name == creatingTable ? .creating : .active)
             changes.append(.table(table))
             let ranges =
-                name == "t"
+                id == 1
                 ? [KeyRange(start: [], end: [0x6D]), KeyRange(start: [0x6D], end: nil)]
                 : [KeyRange(start: [], end: nil)]
             for (group, range) in zip(UInt32(1)..., ranges) {
@@ -72,7 +81,7 @@ final class TestHost: RouterHost {
                 changes.append(.shard(shard))
             }
         }
-        let revision = Revision(UInt64(tables.count))
+        let revision = Revision(revision)
         #expect(router.take(MapUpdate(isFull: true, from: .none, to: revision, changes: changes)))
     }
 
@@ -82,9 +91,29 @@ final class TestHost: RouterHost {
     /// table, unless it has been dropped again.
     func claim(_ name: String, isDropped: Bool = false) {
         if !isDropped { tables.append(name) }
-        let namesShard = ShardID(5)
-        store.claim(name, in: namesShard, for: TableID(isDropped ? 1_000 : UInt32(tables.count)))
+        claim(name, for: TableID(isDropped ? 1_000 : UInt32(tables.count)))
     }
+
+    func claim(_ name: String, for table: TableID) { store.claim(name, for: table) }
+
+    /// Turns an inline hash into a table, without telling the router.
+    func convertHash(_ name: String) {
+        #expect(throws: Never.self) {
+            try store.copyFields(of: name, to: ShardID(2 * UInt32(tables.count + 1) + 1))
+        }
+        claim(name)
+    }
+
+    /// Drops a table, without telling the router. Its claim on the name stays.
+    @discardableResult func dropTable(_ name: String) -> TableID? {
+        guard let index = tables.firstIndex(of: name) else { return nil }
+        tables[index] = nil
+        let id = UInt32(index + 1)
+        store.droppedShards.formUnion([ShardID(2 * id + 1), ShardID(2 * id + 2)])
+        return TableID(id)
+    }
+
+    func copyKey(_ name: String, to target: String) { store.copyKey(name, to: target) }
 
     func connect(_ configure: (TestClient) -> Void = { _ in }) -> TestClient {
         let client = TestClient()
@@ -136,11 +165,11 @@ final class TestHost: RouterHost {
         }
     }
 
-    /// Advances the clock in steps of 10 ms.
-    func wait(_ time: Nanoseconds) {
+    /// Advances the clock in steps.
+    func wait(_ time: Nanoseconds, step: Nanoseconds = .milliseconds(10)) {
         let end = now + time
         while now < end {
-            now = now + .milliseconds(10)
+            now = now + step
             router.tick()
             let due = timers.filter { $0.at <= now }
             timers.removeAll { $0.at <= now }
@@ -174,6 +203,7 @@ final class TestHost: RouterHost {
             while !reader.isAtEnd {
                 let token = try reader.readUInt32()
                 let operation = try ClientOperation(from: &reader)
+                willApply(operation)
                 let result =
                     nodeErrors.isEmpty
                     ? store.apply(operation, at: clusterTime)
@@ -190,18 +220,28 @@ final class TestHost: RouterHost {
         _ completion: @escaping (DatabaseError?) -> Void
     ) {
         tableRequests.append(request)
-        completions.append { [unowned self] in
-            if controllerError == nil, case .create(let name, _, _, _, _, _, _, _) = request,
-                !tables.contains(name)
-            {
-                tables.append(name)
-            }
-            if controllerError == nil, router.core.map.revision != Revision(UInt64(tables.count)) {
-                publishMap()
-            }
-            completion(controllerError)
+        let respond = { [unowned self] in completion(controllerError ?? execute(request)) }
+        if case .drop = request, let dropDelay {
+            schedule(after: dropDelay, respond)
+        } else {
+            completions.append(respond)
         }
     }
+
+    private func execute(_ request: TableRequest) -> DatabaseError? {
+        defer { publishMap() }
+        switch request {
+        case .create(let name, _, _, _, _, _, _, _):
+            if !tables.contains(name) { tables.append(name) }
+        case .grow(let name): if !tables.contains(name) { convertHash(name) }
+        case .drop(let name):
+            if dropTable(name) == nil { return DatabaseError(.tableNotFound, "no such table") }
+        case .confirmMap, .number: break
+        }
+        return nil
+    }
+
+    func refreshMap() { completions.append { [unowned self] in publishMap() } }
 
     /// A verifier is the password itself.
     func checkPassword(
@@ -226,7 +266,6 @@ final class TestHost: RouterHost {
     }
 
     func mapDidChange() {}
-    func refreshMap() {}
     func reportUnreachable(_ node: NodeID) {}
     func checkReadiness() -> String? { nil }
     func log(_ event: RouterEvent) {}

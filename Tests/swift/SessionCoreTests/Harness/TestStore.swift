@@ -26,10 +26,14 @@ struct TestStore {
     private struct Key: Hashable {
         var shard: ShardID
         var bytes: Bytes
+
+        /// A Redis key, in the only shard of `_keys`.
+        static func name(_ name: String) -> Key { Key(shard: ShardID(5), bytes: Bytes(name.utf8)) }
     }
 
     private var records: [Key: (value: NewValue, sequencer: Sequencer)] = [:]
     private(set) var writeCount: UInt64 = 0
+    var droppedShards: Set<ShardID> = []
 
     mutating func apply(_ operation: ClientOperation, at time: Timestamp) -> Result {
         do throws(DatabaseError) {
@@ -42,12 +46,16 @@ struct TestStore {
     private mutating func execute(_ operation: ClientOperation, at time: Timestamp)
         throws(DatabaseError) -> Result
     {
+        if droppedShards.contains(operation.shard) { return Result(error: .staleEpoch) }
         let key = Key(shard: operation.shard, bytes: Bytes(operation.key))
         let record = records[key]
         var result = Result(found: record != nil, sequencer: record?.sequencer ?? .zero)
         var payload = ByteWriter()
         switch operation.code {
         case .get: record?.value.content.withUnsafeBytes { payload.writeRaw($0) }
+        case .put
+        where operation.flags.contains(.conditional) && operation.expected != result.sequencer:
+            result.error = .conditionFailed
         case .put: result.sequencer = write(NewValue(content: Bytes(operation.value)), to: key)
         case .delete: result.sequencer = write(nil, to: key)
         case .look:
@@ -55,10 +63,12 @@ struct TestStore {
                 payload.write($0.flags)
                 $0.write(into: &payload)
             }
-        case .updateName:
-            let update = try RecordUpdate(operation.value)
+        case .update, .updateName:
             func apply(to value: StoredValue?) throws(DatabaseError) -> ValueOutcome {
-                try update.apply(to: value, at: time)
+                var reader = ByteReader(operation.value)
+                return try operation.code == .update
+                    ? ValueUpdate(from: &reader).apply(to: value, at: time, isField: true)
+                    : RecordUpdate(operation.value).apply(to: value, at: time)
             }
             let outcome =
                 if let record { try record.value.withStored(apply) } else { try apply(to: nil) }
@@ -68,22 +78,29 @@ struct TestStore {
             case .put(let value): result.sequencer = write(value, to: key)
             }
             outcome.answer.encode(into: &payload)
-            payload.write(list: outcome.fields) { $1.encode(into: &$0) }
+            if operation.code == .updateName {
+                payload.write(list: outcome.fields) { $1.encode(into: &$0) }
+            }
         case .transact, .lookMany:
             var reader = ByteReader(operation.value)
             return execute(try Transaction(from: &reader), at: time)
         case .list:
             var reader = ByteReader(operation.value)
-            page(
-                try ListRequest(from: &reader), hasValues: !operation.flags.contains(.withoutValue)
-            ).encode(into: &payload)
-        case .update: throw DatabaseError(.malformed, "TestStore lacks \(operation.code)")
+            let request = try ListRequest(from: &reader)
+            if request.parts.contains(where: { droppedShards.contains($0.shard) }) {
+                return Result(error: .staleEpoch)
+            }
+            page(request, hasValues: !operation.flags.contains(.withoutValue)).encode(
+                into: &payload)
         }
         result.payload = payload.take()
         return result
     }
 
     private mutating func execute(_ transaction: Transaction, at time: Timestamp) -> Result {
+        if transaction.operations.contains(where: { droppedShards.contains($0.shard) }) {
+            return Result(error: .staleEpoch)
+        }
         for watch in transaction.watched {
             let record = records[Key(shard: watch.shard, bytes: Bytes(watch.key))]
             if record?.sequencer ?? .zero != watch.sequencer {
@@ -122,9 +139,24 @@ struct TestStore {
             lastKey: page.last?.key ?? [], records: request.isCountOnly ? [] : page)
     }
 
-    mutating func claim(_ name: String, in shard: ShardID, for table: TableID) {
+    mutating func claim(_ name: String, for table: TableID) {
         guard case .put(let claim) = ValueOutcome.claimed(by: table).effect else { return }
-        _ = write(claim, to: Key(shard: shard, bytes: Bytes(name.utf8)))
+        _ = write(claim, to: .name(name))
+    }
+
+    mutating func copyKey(_ name: String, to target: String) {
+        _ = write(records[.name(name)]?.value, to: .name(target))
+    }
+
+    /// Stores each field of an inline hash as a record of `shard`.
+    mutating func copyFields(of name: String, to shard: ShardID) throws(DatabaseError) {
+        guard let hash = records[.name(name)]?.value, hash.kind == .hash else { return }
+        try hash.withStored { (value) throws(DatabaseError) in
+            var fields = try InlineHash(value).fields(at: Timestamp(milliseconds: 0))
+            while let field = try fields.next() {
+                _ = write(NewValue(field.value), to: Key(shard: shard, bytes: Bytes(field.name)))
+            }
+        }
     }
 
     private mutating func write(_ value: NewValue?, to key: Key) -> Sequencer {
