@@ -20,13 +20,7 @@ final class ControllerLink {
     fileprivate unowned let host: RouterLoop
     private let router: Router
     private var ends: [ControllerEnd] = []
-    /// The one that table requests go to.
-    private var preferred = 0
-    /// The one that acts, by its own word or because it sent a map; nil when none said so.
-    private var acting: Int?
-    /// The highest in which a controller was heard to act. Where metadata was restored, one of before may act
-    /// too: no node obeys it, so it is not asked.
-    private var term = Term.none
+    private var choice: ControllerChoice
     private var requests: [UInt32: PendingTableRequest] = [:]
     private var lastRequestID: UInt32 = 0
     private var lastRefresh = Instant.origin
@@ -51,6 +45,7 @@ final class ControllerLink {
     init(host: RouterLoop, addresses: [SocketAddress]) {
         self.host = host
         router = host.router
+        choice = ControllerChoice(count: addresses.count)
         for address in addresses {
             ends.append(ControllerEnd(place: ends.count, address: address, link: self))
         }
@@ -60,10 +55,12 @@ final class ControllerLink {
     }
 
     /// Whether any controller can be asked.
-    var isConnected: Bool { ends.indices.contains { connection(to: $0) != nil } }
+    var isConnected: Bool { choice.hasCandidate }
 
     /// Whether one that acts would tell this router of new leaders.
     var hearsActing: Bool { acting != nil }
+
+    private var acting: Int? { choice.active }
 
     /// Why a controller does not speak with this router, as it said at the last attempt.
     var refusal: String? {
@@ -118,22 +115,13 @@ final class ControllerLink {
     }
 
     /// A controller acts: its clock is asked for at once when that is news.
-    private func acts(_ place: Int, in term: Term) {
-        ends[place].term = term
-        guard term >= self.term else {
-            if preferred == place { preferNext() }
-            return
-        }
-        self.term = term
-        preferred = place
-        guard acting != place else { return }
-        acting = place
-        ping()
+    private func acts(_ place: Int, in term: Term?) {
+        if choice.didClaimActive(place, term: term) { ping() }
     }
 
     fileprivate func endDidOpen(_ place: Int, cluster: UInt64) {
         host.learn(cluster: cluster)
-        if connection(to: preferred) == nil { preferred = place }
+        choice.didConnect(place)
         ends[place].watch(from: router.core.map.revision)
         // A controller that begins waits for every node, unless it is told that one is gone.
         for node in host.lostNodes {
@@ -161,13 +149,11 @@ final class ControllerLink {
             ends[place].takesClientHeat = standing.takesClientHeat
             guard standing.isActing else {
                 ends[place].isWatched = false
-                ends[place].term = .none
-                if acting == place { acting = nil }
-                if preferred == place { preferNext() }
+                choice.didStandBy(place)
                 return
             }
             // Those of the first release tell the term with the map only.
-            acts(place, in: standing.levels?.term ?? term)
+            acts(place, in: standing.levels?.term)
             if !ends[place].isWatched { ends[place].watch(from: router.core.map.revision) }
             sendWaiting()
         case .security: host.keyring.learn(try SecurityState(from: &reader))
@@ -189,7 +175,7 @@ final class ControllerLink {
     }
 
     fileprivate func endDidClose(_ place: Int) {
-        if acting == place { acting = nil }
+        choice.didDisconnect(place)
         for (id, request) in requests.sorted(by: { $0.key < $1.key }) where request.end == place {
             requests[id]!.end = nil
             if request.request.isRepeatable { continue }
@@ -199,7 +185,7 @@ final class ControllerLink {
                     .unknownOutcome,
                     "the connection to the controller broke; the request may have taken effect"))
         }
-        preferNext()
+        choice.preferNext()
         sendWaiting()
     }
 
@@ -256,7 +242,7 @@ final class ControllerLink {
         if let error, error.code == .notLeader || error.code == .unavailable {
             // Not the active one, or it has just begun: `advance` asks again.
             requests[id]!.end = nil
-            preferNext()
+            choice.preferNext()
             return
         }
         requests[id] = nil
@@ -269,33 +255,17 @@ final class ControllerLink {
     }
 
     private func send(_ id: UInt32) {
-        guard let connection = connection(to: preferred) else {
-            preferNext()
+        guard let target = choice.target, let connection = ends[target].connection else {
+            choice.preferNext()
             return
         }
-        requests[id]!.end = preferred
+        requests[id]!.end = target
         let takesOrigin =
             connection.peer.map { $0.levels.highest >= FormatVersion.sixth.rawValue } ?? false
         connection.send(.tableRequest) {
             $0.write(id)
             requests[id]!.request.encode(into: &$0)
             if takesOrigin { requests[id]!.origin?.encode(into: &$0) }
-        }
-    }
-
-    /// Nil also for one that acts in an earlier term than another did.
-    private func connection(to place: Int) -> RPCConnection? {
-        let end = ends[place]
-        return end.term == .none || end.term >= term ? end.connection : nil
-    }
-
-    private func preferNext() {
-        for step in 1...ends.count {
-            let place = (preferred + step) % ends.count
-            if connection(to: place) != nil {
-                preferred = place
-                return
-            }
         }
     }
 }
@@ -322,8 +292,6 @@ private final class ControllerEnd: RPCConnectionDelegate {
     /// It was asked for the map, and has not said since that it does not act.
     var isWatched = false
     var takesClientHeat = false
-    /// In which it acts, as it said; none when it did not.
-    var term = Term.none
     private(set) var lastError: DatabaseError?
     private var isClosed = false
     private var telemetryCursor = TelemetryOutbox.Cursor()
@@ -373,7 +341,6 @@ private final class ControllerEnd: RPCConnectionDelegate {
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         (isWatched, takesClientHeat) = (false, false)
-        term = .none
         // What repeats with every attempt is said once.
         if let reason, reason != lastError, !isClosed {
             link.host.log.warning(

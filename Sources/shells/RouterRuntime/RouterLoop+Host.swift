@@ -60,7 +60,7 @@ extension RouterLoop: RouterHost {
 
     func checkReadiness() -> String? {
         checkedAt = router.now
-        return uselessness
+        return isStopping ? "the router stops" : readiness.reasonToAvoid
     }
 
     // MARK: Observability

@@ -28,9 +28,8 @@ final class RouterLoop: LoopService {
     /// Descriptors that clients leave alone, besides two for each node: for controllers, the admin server
     /// and files.
     private static let descriptorsKept = 48
-    /// Nodes are pinged so often, and count as unreachable when they are silent for so long.
+    /// Several times within `RouterReadiness.silenceMax`.
     private static let pingInterval = Nanoseconds.milliseconds(250)
-    static let silenceMax = Nanoseconds.seconds(1)
     /// How often to look for clients that requiring authentication would lock out.
     private static let surveyInterval = Nanoseconds.seconds(10)
     private static let quotaInterval = Nanoseconds.milliseconds(500)

@@ -103,7 +103,7 @@ import Testing
                 [1], .none, from: .init(user: user, host: host), .init(isWaiting: { true }) { _ in }
             )
         }
-        for number in 0..<PasswordChecks.waitingPerAddressMax {
+        for number in 0..<LoginGate.waitingPerAddressMax {
             #expect(check("user\(number)", "10.0.0.66") == .pending)
         }
         #expect(check("anna", "10.0.0.66") == .overloaded)
@@ -125,7 +125,7 @@ import Testing
             "10.0.0.7", PasswordChecks.Verdict.accepted(match: Bytes("right".utf8))
         )
         #expect(verdict("right", from: host) == accepted)
-        for number in 0..<PasswordChecks.waitingPerAddressMax {
+        for number in 0..<LoginGate.waitingPerAddressMax {
             _ = verdict("\(number)", from: host, user: "bert")
         }
         for number in 0..<KnownPasswords.guessesMax {
@@ -148,7 +148,7 @@ import Testing
     }
 
     @Test func aFewAddressesCannotBlockAllLogins() {
-        for number in 0..<PasswordChecks.waitingMax {
+        for number in 0..<LoginGate.waitingMax {
             _ = verdict("\(number)", from: "10.0.1.\(number % 16)", user: "bert")
         }
         #expect(verdict("more", from: "10.0.1.1") == .overloaded)

@@ -7,38 +7,19 @@ import SecurityCore
 import SessionCore
 import Threads
 
-/// Belongs to the loop's thread. What was found out once needs no second look; new guesses of the same user and address
-/// wait ever longer, but never so long that somebody who knows the password is locked out.
+/// Does the hashing and waiting that `LoginGate` decides on. Used on the loop's thread.
 final class PasswordChecks {
     typealias Secret = PasswordCheck.Secret
     typealias Asker = PasswordCheck.Asker
     typealias Verdict = PasswordCheck.Verdict
-
-    /// Who says a password.
-    struct Source: Hashable, Sendable {
-        var user: String
-        /// The network as `LoginThrottle` groups addresses, without a port.
-        var address: SocketAddress
-
-        init(user: String, host: String) {
-            self.user = user
-            address = SocketAddress(host: LoginThrottle.network(of: host), port: 0)
-        }
-    }
-
-    /// One password from one source.
-    private struct Attempt: Hashable {
-        var code: Bytes
-        var source: Source
-    }
+    typealias Source = LoginGate.Source
 
     private struct Question {
-        var code: Bytes
-        var source: Source
+        var attempt: LoginGate.Attempt
         var password: Bytes
         var secret: Secret
 
-        var attempt: Attempt { Attempt(code: code, source: source) }
+        var source: Source { attempt.source }
     }
 
     private struct Result: Sendable {
@@ -49,29 +30,11 @@ final class PasswordChecks {
     }
 
     private static let threadsMax = 4
-    private static let delayMax = Nanoseconds.seconds(10)
-    /// Before a password is called wrong that was wrong before. It is no guess, and holds up nobody else.
-    private static let repeatedDelay = Nanoseconds.seconds(1)
-    private static let memoryMax = 10_000
-    /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.
-    static let waitingMax = 4_096
-    static let waitingPerAddressMax = 512
-    /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
-    private static let waitingReserve = 4_096
 
     private let loop: EventLoop
     /// Of this process: what it remembers says nothing to anybody else.
     private let key = SecureRandom.bytes(32)
-    /// Codes of passwords with what they were held to, so that nothing has to be forgotten when a user changes.
-    private var right: [Bytes: Bytes] = [:]
-    private var wrong: Set<Bytes> = []
-    /// Attempts that succeeded before. Only these skip the delay.
-    private var trusted: [Source: KnownPasswords] = [:]
-    private var trustedCount = 0
-    private var brake = LoginThrottle()
-    /// Whoever says the same meanwhile waits for the same answer.
-    private var askers: [Attempt: [Asker]] = [:]
-    private var waitingByAddress: [SocketAddress: Int] = [:]
+    private var gate = LoginGate()
     /// Waiting for a thread, in the order of their coming.
     private var questions: [Question] = []
     /// Under way: one of each source, so that guesses of one leave threads to others.
@@ -100,50 +63,24 @@ final class PasswordChecks {
     /// Never answers `asker` before it returns.
     func check(_ password: Bytes, _ secret: Secret, from source: Source, _ asker: Asker) -> Verdict
     {
-        let code = code(of: password, secret, source.user)
-        let question = Question(code: code, source: source, password: password, secret: secret)
-        if let match = right[code], trusted[source]?.skipsDelay(code, now: loop.now) == true {
-            return .accepted(match: match)
-        }
-        if wrong.contains(code) {
-            refuse(asker, after: Self.repeatedDelay)
-            return .pending
-        }
-        let waiting = waitingByAddress[source.address] ?? 0
-        let totalMax = Self.waitingMax + (waiting == 0 ? Self.waitingReserve : 0)
-        let isFull = waiting >= Self.waitingPerAddressMax || askers.count >= totalMax
-        guard askers[question.attempt] == nil else {
-            // Otherwise the one guess that is not refused would be the application's password.
-            if isFull, trusted[source]?.isSuspended(now: loop.now) == true { return .overloaded }
-            askers[question.attempt]!.append(asker)
-            return .pending
-        }
-        trusted[source]?.countAttempt(code, now: loop.now)
-        guard !isFull else { return .overloaded }
-        let delay = min(
-            brake.wait(for: source.user, from: source.address, now: loop.now), Self.delayMax)
-        if delay == .zero, case .texts(let texts) = secret {
-            let match = Self.match(password, in: texts)
-            note(question, match: match)
+        let attempt = LoginGate.Attempt(
+            code: code(of: password, secret, source.user), source: source)
+        let texts: [Bytes]? = if case .texts(let texts) = secret { texts } else { nil }
+        switch gate.admit(attempt, isPlainText: texts != nil, asker: asker, now: loop.now) {
+        case .accept(let match): return .accepted(match: match)
+        case .overloaded: return .overloaded
+        case .joined: break
+        case .refuse(let delay): refuse(asker, after: delay)
+        case .compareNow:
+            let match = Self.match(password, in: texts ?? [])
+            gate.record(attempt, match: match, now: loop.now)
             if let match { return .accepted(match: match) }
             refuse(asker, after: lookDuration)
-            return .pending
+        case .verify(let delay):
+            let question = Question(attempt: attempt, password: password, secret: secret)
+            loop.schedule(after: delay) { [weak self] in self?.look(question) }
         }
-        // The cache must not overtake earlier attempts: among parallel guesses, the fast one would be the right one.
-        if delay == .zero, waiting == 0, let match = right[code] {
-            note(question, match: match)
-            return .accepted(match: match)
-        }
-        askers[question.attempt] = [asker]
-        waitingByAddress[source.address] = waiting + 1
-        loop.schedule(after: delay) { [weak self] in self?.look(question) }
         return .pending
-    }
-
-    private func removeAskers(of question: Question) -> [Asker] {
-        let address = question.source.address
-        waitingByAddress[address] = waitingByAddress[address].flatMap { $0 > 1 ? $0 - 1 : nil }
-        return askers.removeValue(forKey: question.attempt) ?? []
     }
 
     private func refuse(_ asker: Asker, after delay: Nanoseconds) {
@@ -183,15 +120,16 @@ final class PasswordChecks {
         while let place = questions.firstIndex(where: { !busy.contains($0.source) }) {
             let question = questions[place]
             guard case .verifiers(let verifiers) = question.secret,
-                askers[question.attempt]!.contains(where: { $0.isWaiting() })
+                gate.isAwaited(question.attempt)
             else {
-                _ = removeAskers(of: question)
+                _ = gate.removeAskers(of: question.attempt)
                 questions.remove(at: place)
                 continue
             }
-            if right[question.code] != nil || wrong.contains(question.code) {
+            let known = gate.knownMatch(of: question.attempt)
+            if known != nil || gate.isKnownWrong(question.attempt) {
                 questions.remove(at: place)
-                finish(question, match: right[question.code])
+                finish(question, match: known)
                 continue
             }
             guard let thread = takeThread() else { return }
@@ -231,25 +169,9 @@ final class PasswordChecks {
     }
 
     private func finish(_ question: Question, match: Bytes?) {
-        note(question, match: match)
-        for asker in removeAskers(of: question) where asker.isWaiting() {
+        gate.record(question.attempt, match: match, now: loop.now)
+        for asker in gate.removeAskers(of: question.attempt) where asker.isWaiting() {
             asker.answer(match)
-        }
-    }
-
-    private func note(_ question: Question, match: Bytes?) {
-        let source = question.source
-        if let match {
-            if trustedCount >= Self.memoryMax { (right, trusted, trustedCount) = ([:], [:], 0) }
-            right[question.code] = match
-            if trusted[source, default: KnownPasswords()].insert(question.code) {
-                trustedCount += 1
-            }
-            brake.passed(source.user, from: source.address)
-        } else {
-            if wrong.count >= Self.memoryMax { wrong = [] }
-            wrong.insert(question.code)
-            brake.failed(source.user, from: source.address, now: loop.now)
         }
     }
 }

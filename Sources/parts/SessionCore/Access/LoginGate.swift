@@ -1,0 +1,129 @@
+// When a password is verified: caching, throttling and limits on waiting attempts.
+
+import KVBase
+import SecurityCore
+
+/// A known result needs no second verification. New guesses by the same user and address wait ever
+/// longer, but never so long that a client with the right password is locked out.
+public struct LoginGate {
+    public struct Source: Hashable, Sendable {
+        public let user: String
+        /// The network as `LoginThrottle` groups addresses, without a port.
+        let address: SocketAddress
+
+        public init(user: String, host: String) {
+            self.user = user
+            address = SocketAddress(host: LoginThrottle.network(of: host), port: 0)
+        }
+    }
+
+    /// One password from one source.
+    public struct Attempt: Hashable, Sendable {
+        let code: Bytes
+        public let source: Source
+
+        /// `code`: a keyed hash of user, password and secret, so that no cached result outlives a change of the user.
+        public init(code: Bytes, source: Source) {
+            self.code = code
+            self.source = source
+        }
+    }
+
+    public enum Decision: Equatable {
+        case accept(match: Bytes)
+        case refuse(after: Nanoseconds)
+        case overloaded
+        /// The asker shares the result of an equal attempt that is waiting.
+        case joined
+        /// Compare at once, and `record` the result. The asker was not kept.
+        case compareNow
+        /// Then `record` the result, and `removeAskers`.
+        case verify(after: Nanoseconds)
+    }
+
+    private static let delayMax = Nanoseconds.seconds(10)
+    /// For a password that was wrong before. It is not a new guess, and delays nobody else.
+    private static let repeatedDelay = Nanoseconds.seconds(1)
+    private static let cachedMax = 10_000
+    /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.
+    static let waitingMax = 4_096
+    static let waitingPerAddressMax = 512
+    /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
+    private static let waitingReserve = 4_096
+
+    /// By code, the entry of the secret that matched.
+    private var right: [Bytes: Bytes] = [:]
+    private var wrong: Set<Bytes> = []
+    /// Attempts that succeeded before. Only these skip the delay.
+    private var trusted: [Source: KnownPasswords] = [:]
+    private var trustedCount = 0
+    private var throttle = LoginThrottle()
+    private var askers: [Attempt: [PasswordCheck.Asker]] = [:]
+    private var waitingByAddress: [SocketAddress: Int] = [:]
+
+    public init() {}
+
+    /// `isPlainText`: the secret can be compared without hashing.
+    public mutating func admit(
+        _ attempt: Attempt, isPlainText: Bool, asker: PasswordCheck.Asker, now: Instant
+    ) -> Decision {
+        let (code, source) = (attempt.code, attempt.source)
+        if let match = right[code], trusted[source]?.skipsDelay(code, now: now) == true {
+            return .accept(match: match)
+        }
+        if wrong.contains(code) { return .refuse(after: Self.repeatedDelay) }
+        let waiting = waitingByAddress[source.address] ?? 0
+        let totalMax = Self.waitingMax + (waiting == 0 ? Self.waitingReserve : 0)
+        let isFull = waiting >= Self.waitingPerAddressMax || askers.count >= totalMax
+        guard askers[attempt] == nil else {
+            // Otherwise the one guess that is not refused would be the application's password.
+            if isFull, trusted[source]?.isSuspended(now: now) == true { return .overloaded }
+            askers[attempt]?.append(asker)
+            return .joined
+        }
+        trusted[source]?.countAttempt(code, now: now)
+        guard !isFull else { return .overloaded }
+        let delay = min(
+            throttle.wait(for: source.user, from: source.address, now: now), Self.delayMax)
+        if delay == .zero, isPlainText { return .compareNow }
+        // The cache must not overtake earlier attempts: among parallel guesses, the fast one would be the right one.
+        if delay == .zero, waiting == 0, let match = right[code] {
+            record(attempt, match: match, now: now)
+            return .accept(match: match)
+        }
+        askers[attempt] = [asker]
+        waitingByAddress[source.address] = waiting + 1
+        return .verify(after: delay)
+    }
+
+    /// Whether a client still waits for the result.
+    public func isAwaited(_ attempt: Attempt) -> Bool {
+        askers[attempt]?.contains { $0.isWaiting() } ?? false
+    }
+
+    public func knownMatch(of attempt: Attempt) -> Bytes? { right[attempt.code] }
+
+    public func isKnownWrong(_ attempt: Attempt) -> Bool { wrong.contains(attempt.code) }
+
+    /// `match`: nil for a wrong password.
+    public mutating func record(_ attempt: Attempt, match: Bytes?, now: Instant) {
+        let source = attempt.source
+        if let match {
+            if trustedCount >= Self.cachedMax { (right, trusted, trustedCount) = ([:], [:], 0) }
+            right[attempt.code] = match
+            if trusted[source, default: KnownPasswords()].insert(attempt.code) { trustedCount += 1 }
+            throttle.passed(source.user, from: source.address)
+        } else {
+            if wrong.count >= Self.cachedMax { wrong = [] }
+            wrong.insert(attempt.code)
+            throttle.failed(source.user, from: source.address, now: now)
+        }
+    }
+
+    /// Ends an attempt that was to be verified.
+    public mutating func removeAskers(of attempt: Attempt) -> [PasswordCheck.Asker] {
+        let address = attempt.source.address
+        waitingByAddress[address] = waitingByAddress[address].flatMap { $0 > 1 ? $0 - 1 : nil }
+        return askers.removeValue(forKey: attempt) ?? []
+    }
+}

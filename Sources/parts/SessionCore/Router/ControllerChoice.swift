@@ -1,0 +1,61 @@
+// Which controller a router sends its requests to.
+
+import KVBase
+
+/// Prefers the controller that is active in the highest term. Controllers are identified by their
+/// position in the `controllers` setting.
+public struct ControllerChoice {
+    /// The controller that last announced that it is active, or sent a map.
+    public private(set) var active: Int?
+    /// For each connected controller, the term in which it claims to be active; `Term.none` for a standby.
+    private var claims: [Term?]
+    /// After a metadata restore, a controller of an earlier term may still be active. No node obeys it.
+    private var highestTerm = Term.none
+    private var preferred = 0
+
+    public init(count: Int) { claims = Array(repeating: nil, count: count) }
+
+    public var hasCandidate: Bool { claims.indices.contains(where: isCandidate) }
+
+    /// Where requests go; nil if the preferred controller cannot be asked.
+    public var target: Int? { isCandidate(preferred) ? preferred : nil }
+
+    public mutating func didConnect(_ index: Int) {
+        claims[index] = Term.none
+        if target == nil { preferred = index }
+    }
+
+    public mutating func didDisconnect(_ index: Int) {
+        claims[index] = nil
+        if active == index { active = nil }
+    }
+
+    /// Returns whether `active` changed. `term` is nil if the controller is too old to send it.
+    public mutating func didClaimActive(_ index: Int, term: Term?) -> Bool {
+        let term = term ?? highestTerm
+        claims[index] = term
+        guard term >= highestTerm else {
+            if preferred == index { preferNext() }
+            return false
+        }
+        highestTerm = term
+        preferred = index
+        return exchange(&active, with: index) != index
+    }
+
+    public mutating func didStandBy(_ index: Int) {
+        claims[index] = Term.none
+        if active == index { active = nil }
+        if preferred == index { preferNext() }
+    }
+
+    /// Moves on to the next candidate, round-robin.
+    public mutating func preferNext() {
+        let order = claims.indices.map { (preferred + 1 + $0) % claims.count }
+        preferred = order.first(where: isCandidate) ?? preferred
+    }
+
+    private func isCandidate(_ index: Int) -> Bool {
+        claims[index].map { $0 == Term.none || $0 >= highestTerm } ?? false
+    }
+}
