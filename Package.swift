@@ -310,6 +310,7 @@ package.targets += tests([
     "KVBaseTests": ["KVBase", "TestKit"],
     "ClientModelTests": ["KVBase", "ClientModel"],
     "ThreadsTests": ["KVBase", "Threads"],
+    "SimulatedHostsTests": ["KVBase", "Threads", "EventLoop", "SimulatedHosts"],
     "QuorumCoreTests": ["KVBase", "QuorumCore"],
     "ShardCoreTests": ["KVBase", "QuorumCore", "ShardCore"],
     "ValueCoreTests": ["KVBase", "ValueCore"],
