@@ -272,7 +272,7 @@ package.targets += programs([
     "kvsim": [
         "KVBase", "ReplicationCore", "ShardCore", "ControllerCore", "FleetCore", "MetadataCore",
         "MetadataStore", "ReplicatedLog", "ObjectStore", "MetadataBackup", "WireProtocol",
-        "SimulationKit", "Scoreboard",
+        "SimulationKit", "Scoreboard", "ClusterSimulator",
     ],
 ])
 
@@ -299,6 +299,8 @@ package.targets += libraries(
             "Daemon", "Trust", "ShardCore", "RouterCore", "SessionCore", "RouterRuntime",
             "Threads", "ReplicationCore", "NodeCore", "ReplicatedLog", "StorageAPI",
             "StorageOverlay", "LSMEngine", "BTreeEngine", "NodeRuntime", "SimulationKit",
+            "AdminAPI", "ControllerCore", "ControllerRuntime", "MetadataCore", "MetadataStore",
+            "RPC", "WireProtocol", "OperatorClient", "ValueCore",
         ],
     ])
 

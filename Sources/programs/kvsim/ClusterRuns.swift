@@ -1,7 +1,7 @@
 // kvsim cluster: whole clusters under disturbances, one run for each seed.
 
+import ClusterSimulator
 import Glibc
-import SimulationKit
 
 struct ClusterRuns {
     private var seeds: UInt64?
@@ -13,6 +13,9 @@ struct ClusterRuns {
     private var revives = false
     private var isVerbose = false
     private var shrinks = true
+    private var keepsGoing = false
+    /// CPU seconds after which no further seed starts.
+    private var budget: UInt64?
 
     init(_ words: ArraySlice<String>) {
         var rest = words
@@ -42,6 +45,8 @@ struct ClusterRuns {
             case "--revive": revives = true
             case "--verbose": isVerbose = true
             case "--whole": shrinks = false
+            case "--keep-going": keepsGoing = true
+            case "--budget": budget = max(1, number(100_000_000))
             case "--help":
                 print(usage)
                 exit(0)
@@ -63,66 +68,66 @@ struct ClusterRuns {
 
     func run() -> Int32 {
         let first = seed ?? 1
-        let count = seeds ?? (seed == nil ? 20 : 1)
-        let start = cpuSeconds()
-        var simulated = 0.0
-        var operations = 0
-        var met: [String: Int] = [:]
+        let count = seeds ?? (budget != nil ? 1_000_000_000 : seed == nil ? 20 : 1)
+        var summary = ClusterSummary()
         for seed in first..<first + count {
-            if isVerbose {
-                // Before the run, so that even a trap leaves the seed on the screen.
-                print("seed \(seed)", terminator: ": ")
-                fflush(nil)
-            }
-            let report = WholeCluster.run(
-                ClusterOptions(
-                    seed: seed, seconds: seconds, kinds: kinds, disturbancesMax: disturbancesMax,
-                    canary: canary, revives: revives))
-            simulated += Double(report.simulatedNanoseconds) / 1e9
-            operations += report.reads + report.writes
-            for (kind, count) in zip(Disturbance.allCases, report.disturbances) {
-                met[kind.rawValue, default: 0] += count
-            }
-            if let trial = report.trial { met[trial.rawValue, default: 0] += 1 }
-            if isVerbose { print(describe(report)) }
-            if report.failure != nil {
-                fail(report)
+            if let budget, cpuSecondsOfRuns >= Double(budget) { break }
+            let options = ClusterOptions(
+                seed: seed, seconds: seconds, kinds: kinds, disturbancesMax: disturbancesMax,
+                canary: canary, revives: revives)
+            let report =
+                isVerbose && count == 1
+                ? ForkedRun.run(options, trace: trace) : ForkedRun.run(options)
+            summary.add(report)
+            if isVerbose { print("seed \(seed): \(describe(report))") }
+            printFailure(report)
+            if report.failure != nil, !keepsGoing {
+                explain(report)
                 return 1
             }
         }
-        let elapsed = max(cpuSeconds() - start, 0.001)
-        let names = Disturbance.allCases.map(\.rawValue) + Trial.allCases.map(\.rawValue)
-        print("met: " + names.map { "\($0) \(met[$0] ?? 0)" }.joined(separator: ", "))
+        for line in summary.coverage.lines + summary.failureLines { print(line) }
+        let speed = Double(summary.simulatedMilliseconds) / 1e3 / max(cpuSecondsOfRuns, 0.001)
         print(
-            "\(count) clusters passed: \(tenths(simulated / elapsed)) simulated seconds per CPU"
-                + " second, \(operations) reads and writes")
-        return 0
+            "\(summary.passed) clusters passed\(summary.failed > 0 ? ", \(summary.failed) failed" : ""):"
+                + " \(tenths(speed)) simulated seconds per CPU second,"
+                + " \(summary.coverage["client.reads"] + summary.coverage["client.writes"])"
+                + " reads and writes")
+        return summary.failed > 0 ? 1 : 0
     }
+
+    private var cpuSecondsOfRuns: Double {
+        var usage = rusage()
+        getrusage(RUSAGE_CHILDREN.rawValue, &usage)
+        return [usage.ru_utime, usage.ru_stime].reduce(0) {
+            $0 + Double($1.tv_sec) + Double($1.tv_usec) / 1e6
+        }
+    }
+
+    /// Unbuffered, so that a trap loses no line.
+    private func trace(_ line: String) { write(2, line + "\n", line.utf8.count + 1) }
 
     private func describe(_ report: ClusterReport) -> String {
-        let done = zip(Disturbance.allCases, report.disturbances).filter { $0.1 > 0 }
-            .map { "\($0.0.rawValue) \($0.1)" }.joined(separator: ", ")
+        let coverage = report.coverage
         return "\(report.failure == nil ? "ok" : "failed"), digest "
-            + "\(String(report.digest, radix: 16)), \(report.events) events, \(report.writes) writes, "
-            + "\(report.reads) reads, \(report.errors) errors, \(report.fetches) fetches, "
-            + "\(report.snapshots) snapshots, \(report.operationsDone) operations done, controllers "
-            + "acted \(report.controllersActed) times; \(done)"
+            + "\(String(report.digest, radix: 16)), \(report.events) events, "
+            + "\(report.simulatedMilliseconds / 1_000) s, \(coverage["client.writes"]) writes, "
+            + "\(coverage["client.reads"]) reads, \(coverage["client.errors"]) errors, "
+            + "\(coverage.total(of: "fault")) faults, "
+            + "\(coverage.total(of: "operation")) operations done"
     }
 
-    private func fail(_ report: ClusterReport) {
-        func say(_ report: ClusterReport) {
-            guard let failure = report.failure else { return }
-            print(
-                "seed \(report.options.seed) broke \(failure.rule) at \(failure.time) ms: \(failure.text)"
-            )
-            print("repeat with: \(report.options.command) --whole")
-            fflush(nil)
-        }
-        say(report)
-        guard shrinks else { return print(report.story.joined(separator: "\n")) }
+    private func printFailure(_ report: ClusterReport) {
+        guard let failure = report.failure else { return }
+        print("seed \(report.options.seed) broke \(failure)")
+        print("repeat with: \(report.options.command) --whole")
+    }
+
+    private func explain(_ report: ClusterReport) {
+        guard shrinks else { return print(report.recentNotes.joined(separator: "\n")) }
         print("minimizing the failing run")
-        let smallest = report.shrunk(say)
-        print(smallest.story.joined(separator: "\n"))
-        say(smallest)
+        let smallest = report.shrunk(run: { ForkedRun.run($0) }, progress: printFailure)
+        print(smallest.recentNotes.joined(separator: "\n"))
+        printFailure(smallest)
     }
 }

@@ -8,7 +8,7 @@ let usage = """
     usage: kvsim [--seeds N] [--seed S] [--replicas 3|5] [--seconds T] [--canary NAME] [--verbose]
            kvsim moves [--seeds N] [--seed S]
            kvsim cluster [--seeds N] [--seed S] [--seconds T] [--only KINDS] [--disturbances N]
-                         [--canary NAME] [--revive] [--verbose] [--whole]
+                         [--canary NAME] [--revive] [--verbose] [--whole] [--budget T] [--keep-going]
            kvsim quorum [--seeds N] [--seed S] [--seconds T] [--canary NAME]
            kvsim scoreboard [--only NAMES] [--nodes SIZES] [--seeds N] [--seed S] [--trace]
            kvsim compare [--records N] [--differing N]
@@ -30,18 +30,20 @@ let usage = """
 
     kvsim moves simulates splits, merges and moves of shards between a few groups (default: 1000 seeds).
 
-    kvsim cluster simulates whole clusters: nodes, routers, controllers and clients, with faults and the
-    work of operators. A run that fails is made smaller as long as it breaks the same rule.
+    kvsim cluster runs the production nodes, routers and controllers in virtual time, with Redis clients,
+    operators and faults. A failing run is shrunk as long as it violates the same rule.
 
       --seeds N         how many seeds to run, from --seed on (default 20)
       --seed S          the first seed (default 1); alone, runs only this one
       --seconds T       simulated seconds with disturbances per seed (default 20)
       --only KINDS      these disturbances, with commas between them, or none (default: random)
       --disturbances N  only the first N of them
-      --canary NAME     break the driver on purpose: hastyAnswers
+      --canary NAME     break the driver on purpose: hastyAnswers or lyingDisk
       --revive          every run ends with quorum loss and an unsafe quorum recovery (default: random)
-      --verbose         one line per seed
-      --whole           a run that fails is not made smaller
+      --verbose         one line per seed; for a single seed, also its trace and logs on standard error
+      --whole           do not shrink a failing run
+      --budget T        start no further seed after T seconds of CPU time; without --seeds, run until then
+      --keep-going      continue after failures, without shrinking, and group them at the end
 
     kvsim quorum does the same with the replicas, routers and controller of a quorum table (default: 100
     seeds from 1 on, 6 simulated seconds with faults). Its canaries: \(quorumCanaries).

@@ -1,7 +1,7 @@
 // How a simulated cluster fails.
 
 /// A class of invariants. Shrinking accepts a smaller run only if it violates the same rule.
-public enum ClusterRule: String, Sendable {
+public enum ClusterRule: String, Codable, Sendable {
     /// Votes, logs, leases and replica state within one group.
     case replication
     /// What the groups hold together, and which group may write a key.
@@ -15,13 +15,17 @@ public enum ClusterRule: String, Sendable {
     case repair
     /// Something did not finish in time.
     case progress
+    /// The process trapped or hung. Only `ForkedRun` reports this.
+    case crash
 }
 
-public struct ClusterFailure: Error, Sendable, Equatable, CustomStringConvertible {
+public struct ClusterFailure: Error, Codable, Sendable, Equatable, CustomStringConvertible {
     public let rule: ClusterRule
     public let text: String
-    /// Simulated milliseconds.
+    /// Simulated milliseconds. Unknown after a crash.
     public let time: UInt64
 
-    public var description: String { "\(rule) at \(time) ms: \(text)" }
+    public var description: String {
+        rule == .crash ? "\(rule): \(text)" : "\(rule) at \(time) ms: \(text)"
+    }
 }

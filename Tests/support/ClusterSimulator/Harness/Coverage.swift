@@ -1,7 +1,7 @@
 // Counts of what a run exercised, which show whether passing means anything.
 
 /// Counters named `category.name`, such as `fault.killNode` or `operation.split`.
-public struct Coverage: Sendable, Equatable {
+public struct Coverage: Codable, Sendable, Equatable {
     private var counts: [String: Int] = [:]
 
     public init() {}

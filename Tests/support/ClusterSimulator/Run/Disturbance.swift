@@ -1,7 +1,7 @@
 // What a seeded run does to a cluster. The raw values are arguments of `kvsim cluster`.
 
 /// A fault or an operator's request. Reordering the cases changes what each seed does.
-public enum Disturbance: String, Sendable, CaseIterable {
+public enum Disturbance: String, Codable, Sendable, CaseIterable {
     case killNode
     case killLeader
     case killAllNodes
@@ -21,6 +21,11 @@ public enum Disturbance: String, Sendable, CaseIterable {
     case pauseController
     case killRouter
     case pauseRouter
+    /// A daemon's connections are reset, which loses the messages in flight.
+    case resetConnections
+    /// A daemon gets SIGTERM, and is started again later.
+    case stopDaemon
+    case slowControllerDisk
     case split
     case move
     case merge
@@ -30,6 +35,8 @@ public enum Disturbance: String, Sendable, CaseIterable {
     case drain
     /// An operation is paused until the faults end.
     case pause
+
+    static let work = allCases.filter(\.isWork)
 
     /// Whether this is an operator's request.
     var isWork: Bool {

@@ -1,0 +1,200 @@
+// The production `ControllerServer` in a simulated process, with its metadata log on a simulated device.
+
+import ControllerCore
+import EventLoop
+import KVBase
+import MetadataCore
+import MetadataStore
+import ReplicatedLog
+import ReplicationCore
+import SimulatedHosts
+import SystemdSupport
+import Trust
+
+@testable import ControllerRuntime
+
+public final class SimulatedController {
+    /// What no setting of the daemon can change. The same for all controllers of a cluster.
+    public struct Options: Sendable {
+        /// Metadata snapshots are written, and sent to lagging controllers, after a few kilobytes.
+        public var smallLimits = false
+        /// Moved shards are released, upgrades finalized and recovered nodes trusted within a second.
+        public var shortDelays = false
+        /// A new cluster stays at this format version until `upgrade.hold` is turned off.
+        public var initialFormat = FormatVersion.highest
+
+        public init() {}
+    }
+
+    public static let port: UInt16 = 7300
+
+    public let process: SimulatedProcess
+    public let address: SocketAddress
+    /// Holds the log. Snapshots and the identity are files, which are replaced atomically.
+    public let device: SimulatedDevice
+    let daemon: DaemonHost<ControllerServer>
+
+    private let logFile: SimulatedLogFile
+    private let options: Options
+    private let invariants: MetadataInvariants
+    private let recorder: Recorder
+    private var isWatching = false
+    private var isKillPoint: ((OperationRecord) -> Bool)?
+
+    /// `peers`: all initial controllers, including this one. The parent of `directory` must exist.
+    public init(
+        process: SimulatedProcess, peers: [SimulatedProcess], directory: String,
+        settings: [String: String] = [:], options: Options = Options(),
+        invariants: MetadataInvariants, recorder: Recorder
+    ) {
+        self.process = process
+        self.options = options
+        self.invariants = invariants
+        self.recorder = recorder
+        address = process.address(port: Self.port)
+        device = SimulatedDevice(process: process)
+        logFile = SimulatedLogFile(device, segmentBytes: 2 << 10)
+        let defaults = [
+            "name": process.name, "data": directory, "listen.rpc": address.description,
+            "peers": peers.map { "\($0.name)=\($0.address(port: Self.port))" }.joined(
+                separator: ","),
+        ]
+        daemon = DaemonHost(
+            process: process, declarations: ControllerMain.settings,
+            settings: defaults.merging(settings) { $1 }, recorder: recorder)
+    }
+
+    // MARK: State
+
+    var server: ControllerServer? { daemon.service }
+
+    /// It is not paused, and holds the metadata group's lease.
+    public var isActive: Bool {
+        guard let server, server.quorum?.replica?.isServing == true, !process.isPaused else {
+            return false
+        }
+        return process.inspect { server.isActing }
+    }
+
+    /// Nil on a standby.
+    public var core: Controller? { server?.controller }
+
+    public var logRecords: [LogRecord] { daemon.logRecords }
+
+    public func metric(_ name: String, _ labels: [String: String] = [:]) -> Double? {
+        daemon.metric(name, labels)
+    }
+
+    // MARK: Lifecycle and faults
+
+    public func start() {
+        daemon.start { environment in
+            let settings = try makeSettings(environment)
+            try DurableFile.createDirectory(settings.dataDirectory)
+            let registry = environment.metrics
+            let fail = { [recorder, name = process.name] (reason: String) in
+                recorder.fail(.metadata, "\(name) failed: \(reason)")
+            }
+            let server = try ControllerServer(
+                settings: settings, credentials: Credentials(settings.keyring),
+                loop: environment.loop,
+                log: environment.log.component("controller"), metrics: ControllerMetrics(registry),
+                quorumMetrics: MetadataRaftMetrics(registry),
+                backupMetrics: BackupMetrics(registry),
+                pages: ControllerPages(), registry: registry, reexecute: fail
+            ) { fail($0.message) }
+            observe(server)
+            process.onExit { [self] exit in
+                guard exit == .crashed else { return }
+                (server.quorum?.replicated as? SimulatedLog)?.abandon()
+                logFile.crash()
+                // Only frees memory: the log is abandoned, and the workers are gone.
+                server.home.close()
+            }
+            try server.start()
+            return server
+        }
+    }
+
+    /// A power loss.
+    public func crash() { daemon.crash() }
+
+    /// SIGTERM. Returns before the controller has stopped.
+    public func stop() { daemon.stop() }
+
+    public func slowDisk(for duration: Nanoseconds) { device.slow(for: duration) }
+
+    /// Crashes once, when this controller has committed a matching step of an operation, and before
+    /// any command, map update or response that follows from it has left.
+    public func crashBeforeActing(on isKillPoint: @escaping (OperationRecord) -> Bool) {
+        self.isKillPoint = isKillPoint
+    }
+
+    private func makeSettings(_ environment: DaemonEnvironment) throws -> ControllerServerSettings {
+        var settings = try ControllerServerSettings(environment.settings)
+        settings.quorum.logStorage = SimulatedMetadataLog(file: logFile)
+        if options.smallLimits {
+            settings.quorum.snapshotAfterBytes = 4 << 10
+            settings.quorum.tuning.retainedBytesMax = 512
+            settings.quorum.tuning.appendEntriesMax = 8
+        }
+        if options.shortDelays {
+            settings.core.releaseAfter = .milliseconds(500)
+            settings.core.upgradeAfter = .seconds(1)
+            settings.core.wellAfter = .seconds(1)
+        }
+        return settings
+    }
+
+    // MARK: Observation
+
+    private func observe(_ server: ControllerServer) {
+        isWatching = false
+        server.loop.onTurnEnd { [unowned self, unowned server] in
+            if !isWatching, let store = server.quorum?.store { watch(store) }
+        }
+        let onChange = server.home.onChange
+        server.home.onChange = { [unowned self, unowned server] in
+            if let replica = server.quorum?.replica { invariants.check(replica, of: process.name) }
+            onChange()
+        }
+        server.stepObserver = { [unowned self, unowned server] event, effects in
+            invariants.didStep(server, event, effects)
+            for case .decided(let text) in effects { recorder.note("\(process.name): \(text)") }
+            if case .stored = event { holdInitialFormat(server) }
+        }
+    }
+
+    private func watch(_ store: RaftMetadataStore) {
+        let watch = try? store.watch(prefix: [], from: store.state.historyStart) { [unowned self] in
+            switch $0 {
+            case .success(let event): didApply(event)
+            case .failure(.compacted):
+                recorder.count("controller.snapshotInstalled")
+                isWatching = false
+            case .failure: break
+            }
+        }
+        isWatching = watch != nil
+    }
+
+    private func didApply(_ event: MetadataEvent) {
+        invariants.didApply(event)
+        guard let isKillPoint, core?.isActing == true,
+            MetadataInvariants.operations(in: event.changes).contains(where: isKillPoint)
+        else { return }
+        self.isKillPoint = nil
+        crash()
+    }
+
+    /// A new cluster passes each version within milliseconds, too fast for a call over the network.
+    private func holdInitialFormat(_ server: ControllerServer) {
+        guard let core = server.controller, core.isActing, core.rise.isFounding, !core.isRiseHeld,
+            core.level == options.initialFormat
+        else { return }
+        server.loop.schedule(after: .zero) { [unowned server] in
+            let request = server.requesters.add(.callback { _ in })
+            server.step(.operationRequest(request, .configure(name: "upgrade.hold", value: "on")))
+        }
+    }
+}

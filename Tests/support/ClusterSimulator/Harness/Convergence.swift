@@ -1,0 +1,128 @@
+// The states that a cluster must reach once faults have ended.
+
+import ControllerCore
+import KVBase
+import RPC
+import ShardCore
+import SimulatedHosts
+
+@testable import NodeRuntime
+
+/// Each property describes the first unmet condition, or is nil.
+struct Convergence {
+    private static let noController = "no controller is active"
+
+    private let cluster: SimulatedCluster
+
+    init(_ cluster: SimulatedCluster) { self.cluster = cluster }
+
+    var startupProblem: String? {
+        guard let core = cluster.core else { return Self.noController }
+        if let node = cluster.nodes.first(where: { $0.id == .none }) {
+            return "\(node.name) has not joined"
+        }
+        if core.level < cluster.configuration.controllerOptions.initialFormat {
+            return "the format version is still \(core.level.rawValue)"
+        }
+        return core.groups.elements.isEmpty ? "there are no groups" : unfinishedWork
+    }
+
+    /// Operations finish, and every group has a leader and all its replicas.
+    var unfinishedWork: String? {
+        guard let core = cluster.core else { return Self.noController }
+        if core.proceduresInFlight > 0 { return "a table is still being created or dropped" }
+        for status in core.storedOperations
+        where !status.record.isFinished && status.record.step != .proposed {
+            let record = status.record
+            return "operation \(record.id) (\(record.kind)) is \(record.step)"
+                + "\(record.isPaused ? ", paused" : ""): \(status.note) \(record.outcome)"
+        }
+        return core.groups.elements.lazy.compactMap(replicationProblem).first
+    }
+
+    /// Drained nodes return to service, and obsolete copies are deleted.
+    var pendingCleanup: String? {
+        guard let core = cluster.core else { return Self.noController }
+        if let held = core.nodes.elements.first(where: \.isHeld) {
+            return "\(held.record.name) is still drained"
+        }
+        if let former = core.leftovers.former.elements.first?.record {
+            return "group \(former.group) still holds shard \(former.shard)"
+        }
+        return core.leftovers.retired.elements.first.map { "replica \($0.replica) is not deleted" }
+    }
+
+    /// Where possible, leaders have correct clocks and groups span zones.
+    var misplacement: String? {
+        guard let core = cluster.core else { return Self.noController }
+        return core.groups.elements.lazy.compactMap {
+            clockProblem(of: $0) ?? zoneProblem(of: $0, core)
+        }.first
+    }
+
+    /// No replica stays on a dead node while another node could take it.
+    var pendingRepair: String? {
+        guard let core = cluster.core else { return Self.noController }
+        let targets = cluster.nodes.filter {
+            $0.process.isRunning && core.nodes[$0.id]?.isHeld == false && !$0.isDiskTight
+        }
+        for group in core.groups.elements {
+            let hosts = hosts(of: group)
+            guard let dead = hosts.first(where: { !$0.process.isRunning }),
+                let free = targets.first(where: { target in !hosts.contains { $0 === target } })
+            else { continue }
+            return "group \(group.record.id) is still on \(dead.name) instead of \(free.name): "
+                + (core.repairWait?.reason ?? "repair gives no reason")
+        }
+        return nil
+    }
+
+    private func hosts(of group: GroupStatus) -> [SimulatedNode] {
+        group.record.placements.compactMap { cluster.node($0.node) }
+    }
+
+    private func replicationProblem(of group: GroupStatus) -> String? {
+        let id = group.record.id
+        guard group.hasLeader || !group.record.isLed, group.isServing, group.lacking == 0 else {
+            let replicas = cluster.nodes.flatMap(\.replicas).filter { $0.group == id }
+            return "group \(id) is unavailable or under-replicated: \(replicas)"
+        }
+        for placement in group.record.placements {
+            let replica = cluster.node(placement.node)?.server?.replica(id)
+            guard let replica, replica.id == placement.replica, !replica.isFailed else {
+                return "replica \(placement.replica) of group \(id) is missing or has failed"
+            }
+        }
+        return nil
+    }
+
+    private func clockProblem(of group: GroupStatus) -> String? {
+        guard group.record.isLed, let reference = cluster.activeController?.process.clock,
+            let leader = cluster.node(group.leader.node)
+        else { return nil }
+        func offset(_ node: SimulatedNode) -> Int64 {
+            node.process.clock.wallOffset - reference.wallOffset
+        }
+        // The controller's estimate has an error, and its verdict a hysteresis of half the bound.
+        let bound = Int64(ClockOffset.warningBound.count)
+        guard offset(leader) > bound * 11 / 10,
+            hosts(of: group).contains(where: { offset($0) < bound * 4 / 10 })
+        else { return nil }
+        return "\(leader.name) leads group \(group.record.id) with a clock that is ahead"
+    }
+
+    private func zoneProblem(of group: GroupStatus, _ core: Controller) -> String? {
+        let zones = Set(hosts(of: group).map(\.zone))
+        guard cluster.configuration.zones > 0, zones.count < group.record.placements.count else {
+            return nil
+        }
+        let regular = core.nodes.elements.filter { !$0.record.isSpare }
+        let replicas = regular.reduce(0) { $0 + $1.replicas }
+        let better = regular.first {
+            !zones.contains($0.record.zone) && $0.replicas * regular.count <= replicas
+        }
+        return better.map {
+            "group \(group.record.id) has two replicas in one zone, and none on \($0.record.name)"
+        }
+    }
+}

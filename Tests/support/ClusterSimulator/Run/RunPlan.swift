@@ -1,0 +1,102 @@
+// Swarm testing: each seed enables a different subset of faults, features and limits, so that what
+// is rare in a uniform mix dominates some runs.
+
+import KVBase
+import SimulatedHosts
+
+/// Everything about a run that its seed determines in advance.
+struct RunPlan {
+    enum Ending: Equatable {
+        case finalReads
+        /// A node dies for good, and a controller and a router freeze.
+        case minorityLoss(hasTightDisks: Bool, leavesWorkPaused: Bool, idles: Bool)
+        case majorityLoss
+    }
+
+    /// Operators work without a break and nothing fails, so clients must see no error and lose no write.
+    let isFaultFree: Bool
+    let kinds: [Disturbance]
+    /// Between two disturbances, including the disabled ones.
+    let intervalMillisMax: UInt64
+    let pauseMillisMax: UInt64
+    let clients: Int
+    let cluster: ClusterConfiguration
+    let environment: Environment
+    /// The format version rises to the highest during the disturbances.
+    let upgrades: Bool
+    let trial: Trial?
+    let ending: Ending
+
+    init(seed: UInt64, revives: Bool) {
+        var random = SeededRandom(seed: SeededRandom.mix(seed &+ 0xC1))
+        // The kind of run and the trial rotate, so that a few consecutive seeds have them all.
+        isFaultFree = seed % 3 == 0 && !revives
+        let turn = Int(seed % UInt64(Trial.allCases.count + 1))
+        trial = isFaultFree || revives ? nil : Trial.allCases.dropFirst(turn).first
+        if isFaultFree {
+            let emphasis: [Disturbance] = random.pick([
+                [.transfer], [.split, .merge], [.split, .move],
+            ])
+            kinds = Disturbance.work.filter { emphasis.contains($0) || random.chance(1, in: 3) }
+            intervalMillisMax = random.pick([10, 30])
+        } else {
+            kinds = Disturbance.allCases.filter { _ in random.coin() }
+            intervalMillisMax = random.pick([200, 600, 600])
+        }
+        pauseMillisMax = random.pick([600, 2_000, 6_000])
+        clients = random.pick([3, 6, 12])
+        cluster = Self.drawCluster(seed: seed, &random)
+        environment = Environment(isFaultFree: isFaultFree, allowsClockJumps: !revives, &random)
+        let isCurrent = cluster.controllerOptions.initialFormat == .highest
+        upgrades = !isCurrent && (random.chance(2, in: 3) || revives)
+        if isFaultFree {
+            ending = .finalReads
+        } else if revives || (random.chance(1, in: 4) && (isCurrent || upgrades)) {
+            ending = .majorityLoss
+        } else {
+            let hasTightDisks = random.chance(1, in: 4)
+            ending = .minorityLoss(
+                hasTightDisks: hasTightDisks, leavesWorkPaused: random.coin(),
+                idles: hasTightDisks && random.chance(1, in: 4))
+        }
+    }
+
+    private static func drawCluster(seed: UInt64, _ random: inout SeededRandom)
+        -> ClusterConfiguration
+    {
+        var cluster = ClusterConfiguration(
+            seed: seed, nodes: random.pick([4, 5, 6]), spares: random.pick([0, 1]), controllers: 3,
+            routers: 2, disksPerNode: random.pick([1, 1, 2]), zones: random.pick([0, 0, 3]),
+            smallLimits: random.coin())
+        cluster.nodeSettings["read.threads"] = random.pick(["1", "4"])
+        cluster.nodeSettings["copy.rate"] = random.pick([nil, nil, "4KiB", "64KiB"])
+        cluster.controllerSettings = [
+            "groups.initial": random.pick(["2", "2", "3"]), "ill.after": "10s",
+        ]
+        // Rules soon retry what failed or was cancelled.
+        cluster.runtimeSettings = [
+            "hold.cancel": "1s", "hold.transfer": "1s", "rebalance.quiet": "1s",
+        ]
+        cluster.controllerOptions.shortDelays = true
+        cluster.controllerOptions.smallLimits = random.coin()
+        if random.chance(1, in: 3) {
+            cluster.controllerOptions.initialFormat = random.pick([
+                .first, .second, .third, .fourth, .fifth,
+            ])
+        }
+        return cluster
+    }
+}
+
+extension RunPlan: CustomStringConvertible {
+    var description: String {
+        let settings = cluster.nodeSettings.merging(cluster.controllerSettings) { $1 }.map {
+            "\($0)=\($1)"
+        }
+        return
+            "\(cluster.nodes) nodes, \(cluster.spares) spares, \(cluster.disksPerNode) disks each,"
+            + " \(cluster.zones) zones, \(clients) clients, small limits: \(cluster.smallLimits),"
+            + " fault-free: \(isFaultFree), upgrades: \(upgrades), \(settings.sorted()),"
+            + " \(cluster.controllerOptions), \(environment)"
+    }
+}

@@ -1,0 +1,191 @@
+// The phases of one run of `kvsim cluster`, as docs/internals/simulation.md lists them.
+
+import AdminAPI
+import ClientModel
+import ControllerCore
+import KVBase
+import NodeCore
+import SimulatedHosts
+
+public final class SeededRun {
+    private let options: ClusterOptions
+    private let plan: RunPlan
+    private let cluster: SimulatedCluster
+    private let clients: SimulatedClients
+    private let operators: Operators
+    private var random: SeededRandom
+    private var disturbances = 0
+
+    private var workload: Workload { clients.workload }
+    private var recorder: Recorder { cluster.recorder }
+
+    public static func run(
+        _ options: ClusterOptions, in directory: ScratchDirectory? = nil,
+        trace: ((String) -> Void)? = nil
+    ) -> ClusterReport {
+        let plan = RunPlan(seed: options.seed, revives: options.revives)
+        let run = SeededRun(
+            options, plan, SimulatedCluster(plan.cluster, in: directory, trace: trace))
+        do {
+            try run.runPhases()
+        } catch {
+            // Ignored if the error is the recorded failure.
+            run.recorder.fail(.service, "\(error)")
+        }
+        return run.finish()
+    }
+
+    private init(_ options: ClusterOptions, _ plan: RunPlan, _ cluster: SimulatedCluster) {
+        self.options = options
+        self.plan = plan
+        self.cluster = cluster
+        random = cluster.world.random.fork()
+        let format = Int(plan.cluster.controllerOptions.initialFormat.rawValue)
+        clients = SimulatedClients(
+            world: cluster.world, routers: cluster.routers.map(\.address), seed: random.next(),
+            options: WorkloadOptions(clients: plan.clients, formatVersion: format),
+            recorder: cluster.recorder)
+        operators = Operators(cluster, splitPoint: clients.workload.splitPoint)
+    }
+
+    private func runPhases() throws {
+        try start()
+        try disturb()
+        try settle()
+        if let trial = plan.trial {
+            recorder.note("phase: trial \(trial)")
+            if try Trials(cluster, workload, operators, random: random.fork()).run(trial) {
+                recorder.count("trial.\(trial)")
+            }
+            try settle()
+        }
+        switch plan.ending {
+        case .finalReads: try verifyData()
+        case .minorityLoss(let hasTightDisks, let leavesWorkPaused, let idles):
+            recorder.note("phase: minority loss")
+            workload.condition = .faulty
+            var loss = MinorityLoss(cluster, random: random.fork())
+            if hasTightDisks { try loss.tightenDisks() }
+            if leavesWorkPaused { try loss.leaveWorkPaused(operators) }
+            loss.loseDaemons()
+            try waitForService { Convergence(cluster).pendingRepair }
+            try verifyData()
+            if idles { try loss.expectQuietDecisionLog() }
+        case .majorityLoss:
+            try verifyData()
+            recorder.note("phase: majority loss")
+            try UnsafeRecovery(cluster, operators).run(&random)
+        }
+    }
+
+    private func finish() -> ClusterReport {
+        let statistics = workload.statistics
+        cluster.world.record(statistics.digest)
+        var report = ClusterReport(options: options, failure: recorder.failure)
+        report.digest = cluster.world.digest
+        report.simulatedMilliseconds = cluster.world.milliseconds
+        report.events = UInt64(cluster.world.eventCount)
+        report.disturbances = disturbances
+        report.recentNotes = recorder.recentNotes
+        // Daemons add their counters when they exit.
+        cluster.shutDown()
+        report.coverage = recorder.coverage
+        report.coverage.add("client.reads", statistics.reads)
+        report.coverage.add("client.writes", statistics.writes)
+        report.coverage.add("client.errors", statistics.errors)
+        report.coverage.add("client.undecidedHistories", statistics.undecided)
+        return report
+    }
+
+    // MARK: Phases
+
+    private func start() throws {
+        recorder.trace("phase: start, \(plan)")
+        plan.environment.prepare(cluster, &random)
+        workload.clockError = plan.environment.hasClockJumps ? nil : plan.environment.wallSkewMax
+        workload.acknowledgesEarly = options.canary == .hastyAnswers
+        try cluster.start()
+        workload.start()
+        try cluster.wait("the clients' tables") { workload.isReady }
+        try cluster.waitUntilSettled()
+        for disk in cluster.nodes.flatMap(\.disks) {
+            disk.device.ignoresSyncs = options.canary == .lyingDisk
+        }
+    }
+
+    private func disturb() throws {
+        recorder.note("phase: disturbances")
+        if plan.isFaultFree, options.kinds.allSatisfy(\.isWork) { workload.condition = .healthy }
+        let restoreEnvironment = plan.environment.degrade(cluster, &random)
+        let faults = FaultInjector(cluster, pauseMillisMax: plan.pauseMillisMax)
+        if plan.environment.hasClockJumps { faults.startClockJumps(random.fork()) }
+        if plan.upgrades { try cluster.admin(API.SetSetting(name: "upgrade.hold", value: "off")) }
+        var schedule = random.fork()
+        let end = cluster.world.now + .seconds(options.seconds)
+        while cluster.world.now < end {
+            let interval = 1 + schedule.below(plan.intervalMillisMax)
+            try cluster.run(for: .milliseconds(interval))
+            // About every 5 s. Paused operations and drained nodes would block most further requests.
+            if schedule.chance(interval, in: 5_000), plan.isFaultFree { operators.resumeAll() }
+            // Drawn even if disabled, so that shrinking leaves the other disturbances unchanged.
+            let kind = schedule.pick(Disturbance.allCases)
+            var details = schedule.fork()
+            guard options.kinds.contains(kind), disturbances < options.disturbancesMax else {
+                continue
+            }
+            disturbances += 1
+            if kind.isWork {
+                if operators.request(kind, &details) { recorder.count("work.\(kind)") }
+            } else if let target = faults.inject(kind, &details) {
+                recorder.count("fault.\(kind)")
+                recorder.note("\(kind): \(target)")
+            }
+        }
+        restoreEnvironment()
+        try faults.heal()
+    }
+
+    private func settle() throws {
+        recorder.note("phase: settling")
+        let convergence = Convergence(cluster)
+        try waitForService {
+            operators.resumeAll()
+            guard operators.isIdle else {
+                return convergence.unfinishedWork ?? "an admin call is pending"
+            }
+            if plan.upgrades,
+                cluster.nodes.contains(where: { $0.formatVersions.inForce < .highest })
+            {
+                return "the format upgrade has not finished"
+            }
+            return convergence.unfinishedWork ?? convergence.pendingCleanup
+                ?? convergence.misplacement
+        }
+        if plan.upgrades { workload.formatVersion = Int(FormatVersion.highest.rawValue) }
+    }
+
+    /// Under light load, until every client has been served and `problem` is nil.
+    private func waitForService(and problem: () -> String?) throws {
+        workload.pace = .slow
+        workload.resetProgress()
+        try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
+            problem() ?? workload.unservedClient.map { "client \($0) is not served" }
+        }
+    }
+
+    private func verifyData() throws {
+        recorder.note("phase: final reads")
+        workload.readEverything()
+        try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
+            workload.isIdle ? nil : "some keys cannot be read"
+        }
+        workload.checkHistory()
+        let isDrained = try cluster.run(timeout: .seconds(10)) {
+            cluster.nodes.allSatisfy { $0.pendingRequests == 0 }
+        }
+        if !isDrained {
+            let names = cluster.nodes.filter { $0.pendingRequests > 0 }.map(\.name)
+            try cluster.fail(.service, "requests are never answered by \(names)")
+        }
+    }
+}
