@@ -282,7 +282,7 @@ package.targets += libraries(
     [
         "SimulationKit": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
-            "NodeCore", "RouterCore", "ControllerCore", "MetadataCore",
+            "NodeCore",
         ],
         "ControllerKit": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",

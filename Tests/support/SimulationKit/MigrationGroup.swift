@@ -101,8 +101,6 @@ struct MigrationOutcome {
     var error: DatabaseError?
     var sequencer: Sequencer = .zero
     var previous: Sequencer = .zero
-    /// Of a client's write that has one.
-    var number: RequestNumber?
 }
 
 /// A client's write as it took effect.

@@ -46,11 +46,6 @@ struct MigrationOracle {
 
     static func position(_ key: Bytes) -> Int { Int(key[0]) - Int(UInt8(ascii: "a")) }
 
-    /// How many versions the key had with the one of that sequencer; nil: it never took effect.
-    func moment(of sequencer: Sequencer, _ key: Bytes) -> Int? {
-        history[Self.position(key)].lastIndex { $0.sequencer == sequencer }.map { $0 + 1 }
-    }
-
     /// How many versions the key had.
     func count(_ key: Bytes) -> Int { history[Self.position(key)].count }
 

@@ -108,18 +108,6 @@ struct MigrationReplica {
         return digest
     }
 
-    /// What replicas must hold alike behind the same entry. New ones learn the members late.
-    var fingerprint: UInt64 {
-        var held = state
-        held.membership = .empty
-        var writer = ByteWriter()
-        held.encode(into: &writer)
-        let start = writer.bytes.withUnsafeBytes { stableHash($0) }
-        return state.shards.elements.reduce(start) {
-            SeededRandom.mix($0 ^ digest(of: $1).value)
-        }
-    }
-
     mutating func loseRecord() {
         let keys = sortedKeys(in: .all)
         if let key = keys.first { records[key] = nil }
@@ -187,10 +175,8 @@ struct MigrationReplica {
                         case .importRecord(let record): try apply(record, sequencer)
                         case .range: break
                         case .write(let operation) where operation.code == .transact:
-                            outcome.number = operation.number
                             result.writes += try transact(operation, sequencer, &outcome)
                         case .write(let operation):
-                            outcome.number = operation.number
                             if let write = try write(operation, sequencer, &outcome) {
                                 result.writes.append(write)
                             }
