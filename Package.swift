@@ -410,7 +410,7 @@ package.targets += tests([
     ],
     "ClusterSimulatorTests": [
         "KVBase", "ReplicationCore", "ReplicatedLog", "NodeRuntime", "SimulatedHosts",
-        "ClusterSimulator", "TestKit",
+        "ClusterSimulator", "TestKit", "NodeCore", "RESP", "StorageAPI", "ShardCore",
     ],
     "SimulationTests": ["KVBase", "SimulationKit"],
 ])
