@@ -1,4 +1,4 @@
-"""The metadata of a running cluster moves into etcd and out of it: controllers are killed at every step of a
+"""The metadata of a running cluster moves into etcd and out of it: controllers are killed during a
 move, others are away, and nothing is lost, decided twice, or noticed by clients."""
 
 import json
@@ -125,9 +125,9 @@ class Proxy:
         self.listener.close()
 
 
-# `rangekeeper/head` and the first byte of what is put there: 254, 255, 2 (1 below level 2).
+# `rangekeeper/head` and the first byte of what is put there: 254, 255.
 HEAD = b'"cmFuZ2VrZWVwZXIvaGVhZA==","value":"'
-INCOMING, MOVED, VALID = (HEAD + first for first in (b"/[g-v]", b"/[w-z0-9+/]", b"A[Q-Za-v]"))
+INCOMING, MOVED = (HEAD + first for first in (b"/[g-v]", b"/[w-z0-9+/]"))
 
 
 class Migrating(Controllers):
@@ -295,15 +295,12 @@ def test_settings_follow_when_the_operator_comes_to_it(tmp_path, etcd):
 
 
 @pytest.mark.parametrize("to, pattern, when, ends", [
-    ("etcd", INCOMING, "before", "embedded"),
     ("etcd", INCOMING, "after", "embedded"),
-    ("etcd", VALID, "before", "etcd"),
-    ("etcd", VALID, "after", "etcd"),
-    ("embedded", MOVED, "before", "etcd"),
     ("embedded", MOVED, "after", "embedded"),
-], ids=["nothing-there", "not-marked", "marked", "valid", "not-closed", "closed"])
-@pytest.mark.extended_cases("closed", "marked", "not-closed", "not-marked", "nothing-there", "valid")
+], ids=["not-marked", "closed"])
+@pytest.mark.extended_cases("closed", "not-marked")
 def test_the_acting_controller_is_killed(tmp_path, etcd, to, pattern, when, ends):
+    """One case per direction: the first aborts, the second completes. MigrationCrashTests.swift has all kill points."""
     proxy = Proxy(etcd.clients[0])
     where = ["--etcd-endpoints", proxy.endpoint]
     backup = tmp_path / "backup"

@@ -23,6 +23,7 @@ final class MigratingCluster {
     private var migration: MetadataMigration?
     private var attempts: UInt64 = 0
     private var group: MetadataImage?
+    private var etcd: WaitingEtcdStore?
     private let source: MetadataBackendKind
     private let directories = names.map { _ in TemporaryDirectory() }
     private let settings = EtcdSettings(
@@ -44,7 +45,15 @@ final class MigratingCluster {
         }
     }
 
+    deinit { etcd?.close() }
+
     // MARK: The backends
+
+    private func openEtcd() throws -> WaitingEtcdStore {
+        let store = try etcd ?? WaitingEtcdStore(settings)
+        etcd = store
+        return store
+    }
 
     /// Those that accept writes.
     func openBackends() throws -> [MetadataBackendKind] {
@@ -56,15 +65,13 @@ final class MigratingCluster {
 
     func state(in backend: MetadataBackendKind) throws -> RevisionedState {
         guard backend == .etcd else { return try #require(group).state }
-        let store = try WaitingEtcdStore(settings)
-        defer { store.close() }
+        let store = try openEtcd()
         return store.inner.state
     }
 
     func commit(_ transaction: MetadataTransaction, to backend: MetadataBackendKind) throws {
         guard backend == .etcd else { return try apply(.transaction(transaction)) }
-        let store = try WaitingEtcdStore(settings)
-        defer { store.close() }
+        let store = try openEtcd()
         var result: Result<Revision, MetadataError>?
         store.commit(transaction) { result = $0 }
         store.flush()
