@@ -389,7 +389,7 @@ package.targets += tests([
     ],
     "ClusterReportsTests": [
         "KVBase", "ShardCore", "BalanceCore", "ControllerCore", "TelemetryCore", "HealthCore",
-        "AdminAPI", "ClusterReports", "ControllerKit", "TestKit",
+        "BackupCore", "AdminAPI", "ClusterReports", "ControllerKit", "TestKit",
     ],
     "ShellTests": [
         "KVBase", "Threads", "SecurityCore", "Cryptography", "EventLoop", "Metrics", "AdminHTTP",

@@ -1,0 +1,137 @@
+// The findings of `kvctl doctor`.
+
+import AdminAPI
+import BackupCore
+import ClusterReports
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+import Testing
+
+@testable import ControllerKit
+
+@Suite struct HealthMonitorTests {
+    private let cluster = ClusterSimulation.withTables()
+
+    @Test func lostNodesDegradeGroupsAndThenStopThem() throws {
+        func counts() throws -> [Int] {
+            try [.nodeDown, .underReplicated, .groupUnavailable].map {
+                try cluster.findings($0).count
+            }
+        }
+        let groups = try cluster.views().controller.groups.count
+        #expect(try counts() == [0, 0, 0])
+        cluster.crash(node: 0)
+        cluster.run(for: .seconds(10))
+        #expect(try counts() == [1, groups, 0])
+        cluster.crash(node: 1)
+        // Makes the simulated leaders check their quorum.
+        cluster.part { _ in 0 }
+        cluster.run(for: .seconds(10))
+        #expect(try counts() == [2, 0, groups])
+        let outages = try cluster.findings(.groupUnavailable)
+        #expect(outages.allSatisfy { $0.severity == .critical && $0.isRootCause })
+        #expect(outages.flatMap(\.subjects).contains(.table("orders")))
+        for node in 0...1 { cluster.start(node: node) }
+        cluster.run(for: .seconds(10))
+        #expect(try counts() == [0, 0, 0])
+    }
+
+    @Test func onlyTablesWithoutRedundancyAreNamed() throws {
+        cluster.create("cache", replicas: 1)
+        let subjects = try cluster.findings(.tooFewReplicas).flatMap(\.subjects)
+        #expect(subjects.filter { $0.kind == .table } == [.table("cache")])
+    }
+
+    @Test(arguments: [
+        ("member", true, "10.0.0.2:1", 0), ("member", true, "0.0.0.0:1", 1),
+        ("member", false, "10.0.0.2:1", 1), ("empty", true, "10.0.0.2:1", 1),
+        ("joining", false, "10.0.0.2:1", 1), ("leaving", true, "10.0.0.2:1", 1),
+    ])
+    func controllersMustBeReachableMembers(
+        state: String, isReachable: Bool, rpc: String, count: Int
+    ) throws {
+        let own = ControllerView(
+            name: "c1", rpc: "10.0.0.1:1", admin: "", acting: true, term: 1, role: "leader",
+            reachable: true, lag: 0, state: "member")
+        var other = own
+        (other.name, other.state, other.reachable, other.rpc) = ("c2", state, isReachable, rpc)
+        let found = try cluster.findings(.controllerMissing) {
+            ($0.controllers, $0.hasExternalHost) = ([own, other], true)
+        }
+        #expect(
+            found.flatMap(\.identity.subjects) == Array(repeating: .controller("c2"), count: count))
+    }
+
+    @Test func clocksBeyondTheBoundAreSkewed() throws {
+        let found = try cluster.findings(.clockSkew) {
+            $0.clocks = ClockSkewCheck(
+                offsets: [.node("a"): 1_000_000, .node("b"): -1_000_001, .router("c"): 1_000_001],
+                bound: .milliseconds(1))
+        }
+        #expect(found.flatMap(\.identity.subjects) == [.node("b"), .router("c")])
+    }
+
+    @Test func eachInputRaisesItsFinding() throws {
+        let cases: [(FindingCode, (inout HealthInputs) -> Void)] = [
+            (.staleBackendSettings, { $0.staleSettings = "set metadata = etcd" }),
+            (.foreignCertificates, { $0.acceptsOtherClusters = true }),
+            (.daemonRefused, { $0.refusedHosts = [("10.0.0.9", "expired")] }),
+            (
+                .strayController,
+                { $0.strayControllers = [.init(name: "c9", address: "h:1", isNewer: true)] }
+            ),
+            (
+                .metadataBackupLagging,
+                {
+                    $0.metadataBackup = .init(
+                        destination: "b", lagMillis: 10_000, isEstablished: true, problem: nil)
+                }
+            ),
+        ]
+        for (code, change) in cases {
+            #expect(
+                try [cluster.findings(code).count, cluster.findings(code, change).count] == [0, 1],
+                "\(code)")
+        }
+    }
+}
+
+@Suite struct DataBackupFindingTests {
+    private let cluster = ClusterSimulation.withTables(backsUpData: true)
+
+    private func severities(_ code: FindingCode, _ change: (inout DataBackupState) -> Void) throws
+        -> [FindingSeverity]
+    {
+        var state = DataBackupState(destination: "b", isEncrypted: false)
+        state.summary = DataBackupSummary(at: 1)
+        change(&state)
+        return try cluster.findings(code) { $0.dataBackup = state }.map(\.severity)
+    }
+
+    @Test func onlyARetentionProblemIsANotice() throws {
+        let code = FindingCode.dataBackupMaintenance
+        #expect(try severities(code) { _ in } == [])
+        #expect(try severities(code) { $0.summary?.retentionProblem = "locked" } == [.notice])
+        #expect(try severities(code) { $0.summary?.sharingProblem = "not shared" } == [.warning])
+        #expect(try severities(code) { $0.problem = "denied" } == [.warning])
+        #expect(try severities(code) { $0.emptiedAfter = 5 } == [.warning])
+        #expect(
+            try cluster.findings(code).map(\.severity) == [.warning], "only nodes have a backup")
+    }
+
+    @Test func aGapIsAWarningOnceTheTableHadARecoveryPoint() throws {
+        let table = try #require(cluster.controller?.tables.elements.first).id
+        func gap(in table: TableID, after known: Sequencer) throws -> [FindingSeverity] {
+            try severities(.dataBackupGap) {
+                $0.summary?.holes = [
+                    BackupHole(table: table, range: .all, known: known, isCut: true)
+                ]
+            }
+        }
+        #expect(try gap(in: table, after: .zero) == [.notice])
+        #expect(try gap(in: table, after: Sequencer(endOf: 5_000_000)) == [.warning])
+        #expect(try gap(in: TableID(99), after: .zero) == [], "a dropped table")
+    }
+}
