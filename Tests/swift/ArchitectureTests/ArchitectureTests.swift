@@ -99,7 +99,11 @@ enum Repository {
             return FileManager.default.fileExists(atPath: map)
         }
         let owners = libraries.compactMap { Rules.ownerOfCModule[$0] }
-        #expect(owners.count > 5 && Set(owners).count == owners.count)
+        #expect(owners.count > 5)
+        // These pairs have no names in common, and a target for each would hold one or two files.
+        let shared = Dictionary(grouping: libraries.sorted()) { Rules.ownerOfCModule[$0] }.values
+        #expect(
+            Set(shared.filter { $0.count > 1 }) == [["CExpat", "CJansson"], ["CZlib", "CZstd"]])
     }
 }
 
