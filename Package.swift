@@ -410,7 +410,8 @@ package.targets += tests([
     ],
     "ClusterSimulatorTests": [
         "KVBase", "ReplicationCore", "ReplicatedLog", "NodeRuntime", "SimulatedHosts",
-        "ClusterSimulator", "TestKit", "NodeCore", "RESP", "StorageAPI", "ShardCore",
+        "ClusterSimulator", "TestKit", "NodeCore", "RESP", "StorageAPI", "ShardCore", "AdminAPI",
+        "ControllerCore", "ControllerRuntime", "MetadataCore",
     ],
     "SimulationTests": ["KVBase", "SimulationKit"],
 ])
