@@ -49,7 +49,7 @@ public final class Workload {
     private let history = History()
     private let generator: Generator
     private let clients: [Client]
-    private let thinkTimeMax: Nanoseconds
+    private var pacer: Pacer
     /// Per client, since `resetProgress`.
     private var successes: [Int]
     /// Per client. Only its latest timer starts a pipeline.
@@ -63,7 +63,7 @@ public final class Workload {
         (self.host, self.mix) = (host, mix)
         generator = Generator(formatVersion: options.formatVersion, mix, history)
         clients = (0..<options.clients).map { Client($0, host, mix) }
-        thinkTimeMax = .milliseconds(mix.any([20, 100, 300]))
+        pacer = Pacer(clients: options.clients, mix)
         successes = clients.map { _ in 0 }
         timers = successes
         missingTables = generator.tables.count
@@ -102,6 +102,11 @@ public final class Workload {
         }
         wakeClients()
         enforceTimeouts()
+    }
+
+    /// Raises the load briefly, unless it was just raised. Call it when something is about to happen.
+    public func burst() {
+        if pace == .busy, pacer.beginBurst(at: host.now) { wakeClients() }
     }
 
     /// A key in use, at which an operator might split its table.
@@ -174,7 +179,7 @@ public final class Workload {
     }
 
     private func wakeClients() {
-        for client in clients { wake(client, after: mix.duration(upTo: thinkTimeMax)) }
+        for client in clients { wake(client, after: pacer.thinkTime()) }
     }
 
     private func wake(_ client: Client, after delay: Nanoseconds) {
@@ -238,8 +243,8 @@ public final class Workload {
         statistics.errors += pipeline.count - served.count
         // A cursor may be local to the router, so follow-ups end with the connection.
         if ending == .answered, !followUps.isEmpty { return client.send(followUps, .atOnce) }
-        var delay = mix.duration(upTo: thinkTimeMax)
-        if pace == .slow { delay = delay + .milliseconds(400) }
+        if pacer.isBurstDue(at: host.now) { burst() }
+        var delay = queue.isEmpty ? pacer.delay(afterCommands: pipeline.count, at: pace) : .zero
         if served.isEmpty { delay = delay + .milliseconds(50) }
         wake(client, after: delay)
     }
