@@ -1,29 +1,36 @@
 // The future of a simulation: what happens next, in an order that only the seed decides.
 
 /// A binary heap of events by time; events of one time leave in the order they were pushed.
+/// Inlinable, so that other modules get it specialized.
 public struct EventHeap<Payload> {
-    private struct Item {
-        var time: UInt64
-        var sequence: UInt64
-        var slot: Int
+    @usableFromInline struct Item {
+        @usableFromInline let time: UInt64
+        @usableFromInline let sequence: UInt64
+        @usableFromInline let slot: Int
 
-        func isBefore(_ other: Item) -> Bool {
+        @inlinable init(time: UInt64, sequence: UInt64, slot: Int) {
+            self.time = time
+            self.sequence = sequence
+            self.slot = slot
+        }
+
+        @inlinable func isBefore(_ other: Item) -> Bool {
             time != other.time ? time < other.time : sequence < other.sequence
         }
     }
 
-    private var items: [Item] = []
-    private var payloads: [Payload?] = []
-    private var freeSlots: [Int] = []
-    private var sequence: UInt64 = 0
+    @usableFromInline var items: [Item] = []
+    @usableFromInline var payloads: [Payload?] = []
+    @usableFromInline var freeSlots: [Int] = []
+    @usableFromInline var sequence: UInt64 = 0
 
     public init() {}
 
     public var count: Int { items.count }
     /// When the next event is due.
-    public var nextTime: UInt64? { items.first?.time }
+    @inlinable public var nextTime: UInt64? { items.first?.time }
 
-    public mutating func push(_ payload: Payload, at time: UInt64) {
+    @inlinable public mutating func push(_ payload: Payload, at time: UInt64) {
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = free
@@ -43,7 +50,7 @@ public struct EventHeap<Payload> {
         }
     }
 
-    public mutating func pop() -> (time: UInt64, payload: Payload)? {
+    @inlinable public mutating func pop() -> (time: UInt64, payload: Payload)? {
         guard let first = items.first, let last = items.popLast() else { return nil }
         if !items.isEmpty {
             items[0] = last

@@ -24,7 +24,7 @@ final class Link {
         let process: SimulatedProcess
         let port: UInt16
         var socket: SimulatedSocket?
-        var inFlight: ArraySlice<(arrival: Instant, packet: Packet)> = []
+        var inFlight: [(arrival: Instant, packet: Packet)] = []
         /// Sent, and not yet read by the peer's process.
         var unreadBytes = 0
         /// Since when the first packet in flight has been blocked.
@@ -120,6 +120,8 @@ final class Link {
 
     private func deliver(from side: Side) {
         let sender = self[side]
+        var hasDelivered = false
+        defer { if hasDelivered { self[side.peer].socket?.didReceivePackets() } }
         while let (arrival, packet) = sender.inFlight.first, arrival <= world.now {
             guard !network.isBlocked(from: sender.process, to: self[side.peer].process) else {
                 return hold(sender)
@@ -127,6 +129,7 @@ final class Link {
             sender.heldSince = nil
             sender.inFlight.removeFirst()
             receive(packet, at: side.peer)
+            hasDelivered = true
         }
     }
 

@@ -3,7 +3,7 @@
 import EventLoop
 import KVBase
 
-/// Packets change its state at once, as in a kernel. The connection is told in a later turn of its loop.
+/// Packets change its state at once, as in a kernel. The connection is told by its loop.
 final class SimulatedSocket: TCPSocket {
     private enum Phase {
         case connecting
@@ -118,7 +118,11 @@ final class SimulatedSocket: TCPSocket {
         case .end: hasReceivedEnd = true
         case .reset: fail(phase == .connecting ? "connection refused" : "connection reset by peer")
         }
-        pollLater()
+    }
+
+    /// Follows each series of `receive`. An event of its own would double the events of a simulation.
+    func didReceivePackets() {
+        loop.scheduler.interrupt { [self] in if let events { poll(events) } }
     }
 
     func fail(_ reason: String) {

@@ -76,6 +76,13 @@ final class Scheduler {
         return work
     }
 
+    /// Runs `body` on the loop within the current event of the world, unless the process is paused or busy.
+    func interrupt(_ body: @escaping () -> Void) {
+        precondition(depth == 0)
+        ready.append(hold(on: .loop, body))
+        run()
+    }
+
     func requestTurn() {
         needsTurn = true
         if !isOnLoop { runLater() }
