@@ -5,7 +5,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from conftest import BIN, run, wait_for
+from conftest import BINARIES, run, wait_for
 
 SHORT = ["cluster", "--seed", "3", "--seconds", "2"]
 
@@ -23,10 +23,10 @@ def test_a_budget_ends_the_search():
 
 
 def test_a_crash_is_reported_with_its_seed():
-    command = [BIN / "kvsim", "cluster", "--seed", "3", "--seconds", "100", "--whole"]
+    command = [BINARIES / "kvsim", "cluster", "--seed", "3", "--seconds", "100", "--whole"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as parent:
         children = Path(f"/proc/{parent.pid}/task/{parent.pid}/children")
-        wait_for(children.read_text, "the run's process")
+        wait_for(children.read_text, what="the run's process")
         os.kill(int(children.read_text()), signal.SIGKILL)
         output, _ = parent.communicate()
     assert parent.returncode == 1
