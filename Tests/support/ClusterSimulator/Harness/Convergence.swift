@@ -83,7 +83,7 @@ struct Convergence {
 
     private func replicationProblem(of group: GroupStatus) -> String? {
         let id = group.record.id
-        guard group.hasLeader || !group.record.isLed, group.isServing, group.lacking == 0 else {
+        guard !group.record.isLed || (group.hasLeader && group.isServing), group.lacking == 0 else {
             let replicas = cluster.nodes.flatMap(\.replicas).filter { $0.group == id }
             return "group \(id) is unavailable or under-replicated: \(replicas)"
         }

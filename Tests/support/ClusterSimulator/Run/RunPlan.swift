@@ -71,8 +71,12 @@ struct RunPlan {
         cluster.nodeSettings["read.threads"] = random.pick(["1", "4"])
         cluster.nodeSettings["copy.rate"] = random.pick([nil, nil, "4KiB", "64KiB"])
         cluster.controllerSettings = [
-            "groups.initial": random.pick(["2", "2", "3"]), "ill.after": "10s",
+            "groups.initial": random.pick(["2", "2", "2", "3"]), "ill.after": "10s",
         ]
+        if random.chance(3, in: 4) {
+            // Repairs then overlap with the faults, and later phases wait less.
+            cluster.controllerSettings.merge(["node.down.after": "3s", "repair.after": "2s"]) { $1 }
+        }
         // Rules soon retry what failed or was cancelled.
         cluster.runtimeSettings = [
             "hold.cancel": "1s", "hold.transfer": "1s", "rebalance.quiet": "1s",

@@ -105,6 +105,7 @@ public final class SeededRun {
         workload.clockError = plan.environment.hasClockJumps ? nil : plan.environment.wallSkewMax
         workload.acknowledgesEarly = options.canary == .hastyAnswers
         try cluster.start()
+        recorder.trace("node ids: \(cluster.nodes.map { "\($0.name) is \($0.id)" })")
         workload.start()
         try cluster.wait("the clients' tables") { workload.isReady }
         try cluster.waitUntilSettled()
@@ -134,6 +135,7 @@ public final class SeededRun {
                 continue
             }
             disturbances += 1
+            workload.burst()
             if kind.isWork {
                 if operators.request(kind, &details) { recorder.count("work.\(kind)") }
             } else if let target = faults.inject(kind, &details) {

@@ -24,8 +24,6 @@ public enum Trial: String, Sendable, CaseIterable {
 }
 
 final class Trials {
-    /// Twice as long as repair waits for a silent node.
-    private static let outage = Nanoseconds.seconds(20)
     /// The documented default of `repair.lost.max`.
     private static let lostPercentMax = 35
 
@@ -47,6 +45,8 @@ final class Trials {
     /// False if the cluster's layout does not allow the trial.
     func run(_ trial: Trial) throws -> Bool {
         guard let core = cluster.core else { return false }
+        // Twice as long as repair waits for a silent node.
+        let outage = (core.settings.nodeDownAfter + core.settings.repairAfter) * 2
         let hosts = cluster.nodes.filter { !$0.replicas.isEmpty }
         let many = Array(hosts.prefix(cluster.nodes.count * Self.lostPercentMax / 100 + 1))
         workload.condition = trial == .plannedWork || trial == .frozenLeader ? .healthy : .faulty
@@ -57,13 +57,13 @@ final class Trials {
         case .frozenLeader:
             guard core.level >= .second else { return false }
             return try freezeLeader()
-        case .hiddenNode: return try hideFollower(among: hosts)
-        case .manyLost: try expectNoRepair(of: many) { try freeze(many, for: Self.outage) }
+        case .hiddenNode: return try hideFollower(among: hosts, for: outage)
+        case .manyLost: try expectNoRepair(of: many) { try freeze(many, for: outage) }
         case .manySlow:
             let duration = core.settings.illAfter + .seconds(10)
             for node in many { node.slowDisk(for: duration) }
             try expectNoRepair(of: many) { try cluster.run(for: duration) }
-        case .lossBesideCopy: return try loseNodeDuringCopy()
+        case .lossBesideCopy: return try loseNodeDuringCopy(for: outage)
         case .olderDisk: return try rollBackDisk()
         }
         return true
@@ -73,6 +73,8 @@ final class Trials {
         workload.pace = .busy
         // A new replica can report the outcome of a router's writes only after it has applied one.
         try cluster.run(for: .seconds(4))
+        workload.burst()
+        try cluster.run(for: .milliseconds(random.below(50)))
         guard let node = random.any(of: cluster.nodes.filter(\.hasLeader)) else { return false }
         workload.condition = .failover
         // Longer than `request.deadline`, so that a stuck request fails.
@@ -80,14 +82,15 @@ final class Trials {
         return true
     }
 
-    private func hideFollower(among hosts: [SimulatedNode]) throws -> Bool {
+    private func hideFollower(among hosts: [SimulatedNode], for outage: Nanoseconds) throws -> Bool
+    {
         guard let node = hosts.first(where: { !$0.hasLeader }) ?? hosts.first else { return false }
         for controller in cluster.controllers {
             cluster.block(from: node, to: controller)
             cluster.block(from: controller, to: node)
         }
         try expectNoRepair(of: [node]) {
-            try operators.keepWorking([.transfer], for: Self.outage, &random)
+            try operators.keepWorking([.transfer], for: outage, &random)
         }
         cluster.healNetwork()
         return true
@@ -108,6 +111,7 @@ final class Trials {
         let restore = victim.copyDisk()
         try cluster.run(for: .milliseconds(1 + random.below(1_000)))
         cluster.block(from: leader, to: laggard)
+        workload.burst()
         try cluster.run(for: .milliseconds(500))
         // The controller protects only commits that it has heard of, so writes stop first.
         for router in cluster.routers { router.process.pause() }
@@ -129,7 +133,7 @@ final class Trials {
         return true
     }
 
-    private func loseNodeDuringCopy() throws -> Bool {
+    private func loseNodeDuringCopy(for outage: Nanoseconds) throws -> Bool {
         let known = cluster.metadataInvariants.operationSteps.count
         var copy: OperationRecord?
         operators.request(.drain, &random)
@@ -149,7 +153,7 @@ final class Trials {
         try cluster.run(for: .seconds(1))
         cluster.recorder.note("\(victim.name) dies while operation \(copy.id) is stuck")
         victim.crash()
-        let started = try repairs { try cluster.run(for: Self.outage) }
+        let started = try repairs { try cluster.run(for: outage) }
         if !started.contains(where: { $0.group == copy.group }) {
             try cluster.fail(
                 .repair, "the repair of group \(copy.group) waits for operation \(copy.id)")
