@@ -21,6 +21,20 @@ enum Reply: Equatable {
     var errorCode: String? { if case .error(let error) = self { error.code } else { nil } }
 
     subscript(index: Int) -> Reply? { elements.flatMap { index < $0.count ? $0[index] : nil } }
+
+    /// Leaves out error messages: they may name the scratch directory, which differs between runs.
+    func add(to digest: inout UInt64) {
+        func add(_ word: some BinaryInteger) {
+            digest = digest &* 1_000_003 &+ UInt64(truncatingIfNeeded: word)
+        }
+        switch self {
+        case .null: add(-1)
+        case .status(let text), .bulk(let text): for byte in text.utf8 { add(byte) }
+        case .integer(let number): add(number)
+        case .array(let elements): for element in elements { element.add(to: &digest) }
+        case .error(let error): for byte in error.code.utf8 { add(byte) }
+        }
+    }
 }
 
 /// Errors are equal if their codes are. The rest of the line is only for reports.

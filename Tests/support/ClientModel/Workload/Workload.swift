@@ -17,7 +17,7 @@ public struct WorkloadStatistics: Equatable, Sendable {
     public var errors = 0
     /// Key families whose history was too ambiguous to check within the search limit.
     public var undecided = 0
-    /// Of all bytes received.
+    /// Of all replies.
     public var digest: UInt64 = 0
 }
 
@@ -145,7 +145,6 @@ public final class Workload {
     // MARK: Events
 
     public func receive(_ bytes: [UInt8], for client: Int) {
-        for byte in bytes { statistics.digest = statistics.digest &* 1_000_003 &+ UInt64(byte) }
         do {
             if let pipeline = try clients[client].receive(bytes) {
                 finish(pipeline, of: clients[client], .answered)
@@ -227,6 +226,7 @@ public final class Workload {
         var followUps: [Command] = []
         do {
             for var exchange in pipeline {
+                exchange.reply?.add(to: &statistics.digest)
                 host.didComplete(exchange.command.label, error: exchange.reply?.errorCode) {
                     exchange.text
                 }
