@@ -272,7 +272,8 @@ package.targets += programs([
     "kvsim": [
         "KVBase", "ReplicationCore", "ShardCore", "ControllerCore", "FleetCore", "MetadataCore",
         "MetadataStore", "ReplicatedLog", "ObjectStore", "MetadataBackup", "WireProtocol",
-        "SimulationKit", "Scoreboard", "ClusterSimulator",
+        "SimulationKit", "Scoreboard", "ClusterSimulator", "BuildInfo", "EventLoop", "RPC",
+        "TelemetryCore",
     ],
 ])
 
@@ -286,7 +287,7 @@ package.targets += libraries(
         ],
         "ControllerKit": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
-            "NodeCore", "ControllerCore",
+            "NodeCore", "ControllerCore", "FleetCore",
         ],
         "Scoreboard": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore", "FleetCore"],
         "ClientModel": ["KVBase"],
@@ -329,6 +330,7 @@ package.targets += tests([
     "ControllerCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
         "NodeCore", "ControllerCore", "Cryptography", "ControllerKit", "TestKit", "BalanceCore",
+        "FleetCore",
     ],
     "TelemetryCoreTests": ["KVBase", "TelemetryCore"],
     "HealthCoreTests": ["KVBase", "TelemetryCore", "HealthCore"],

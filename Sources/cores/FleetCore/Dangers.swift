@@ -10,9 +10,9 @@ extension SimulatedFleet {
 
     /// Single nodes, or else pairs; then zones.
     var dangers: [Forecast.Danger] {
-        let live = groups.elements.compactMap {
+        let live = model.groups.elements.compactMap {
             group -> (id: GroupID, nodes: [NodeID], spare: Int)? in
-            let nodes = group.voters.map(\.node).filter(isLive)
+            let nodes = group.voters.map(\.node).filter(model.isLive)
             let spare = nodes.count - (group.voters.count / 2 + 1)
             return controller.groups[group.id] != nil && spare >= 0 ? (group.id, nodes, spare) : nil
         }
@@ -27,7 +27,7 @@ extension SimulatedFleet {
         }
         if dangers.isEmpty { dangers = pairs(live.filter { $0.spare == 1 }) }
         dangers = Self.worst(dangers)
-        let zones = Set(nodes.filter { !$0.isDead }.map(\.zone)).filter { !$0.isEmpty }.sorted()
+        let zones = Set(nodes.filter { $0.isRunning }.map(\.zone)).filter { !$0.isEmpty }.sorted()
         guard zones.count > 1 else { return dangers }
         let inZones = zones.compactMap { zone -> Forecast.Danger? in
             let stopped = live.filter { group in

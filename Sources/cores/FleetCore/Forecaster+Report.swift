@@ -10,7 +10,7 @@ extension Forecaster {
     /// By place; nil of those that do not run.
     mutating func figures() -> [Forecast.Figures?] {
         var figures: [Forecast.Figures?] = []
-        for place in fleet.nodes.indices { figures.append(fleet.figures(of: place)) }
+        for place in fleet.nodes.indices { figures.append(fleet.model.figures(of: place)) }
         return figures
     }
 
@@ -80,7 +80,7 @@ extension Forecaster {
     // MARK: Outages
 
     func outages() -> [Forecast.Outage] {
-        let all = fleet.outages.filter { $0.to != $0.from }.sorted { one, other in
+        let all = fleet.model.outages.filter { $0.to != $0.from }.sorted { one, other in
             let (to, otherTo) = (one.to ?? .distantFuture, other.to ?? .distantFuture)
             return (one.from, to, one.group) < (other.from, otherTo, other.group)
         }
@@ -150,11 +150,11 @@ extension Forecaster {
     }
 }
 
-extension SimulatedFleet {
+extension Fleet {
     mutating func figures(of place: Int) -> Forecast.Figures? {
-        guard !nodes[place].isDead else { return nil }
-        let held = nodes[place].replicas.elements
-        let led = held.filter { groups[$0.group]?.leader == $0.replica }.map(\.group)
+        guard nodes[place].isRunning else { return nil }
+        let held = nodes[place].replicas
+        let led = nodes[place].leads
         var bytes: UInt64 = 0
         for one in held { bytes += self.bytes(of: one) }
         var systems: [UInt64] = []

@@ -98,7 +98,7 @@ public struct Forecaster {
             decision: fleet.controller.storedDecisions.last?.number ?? 0,
             operations: Set(real.map(\.id)), shards: fleet.controller.shards,
             groups: fleet.controller.groups)
-        let copied = fleet.copiedBytes
+        let copied = fleet.model.copiedBytes
         fleet.beginOutages()
         begunAt = fleet.now
         happenedAt = fleet.now
@@ -117,8 +117,8 @@ public struct Forecaster {
             nodes: nodes(before: before, after: after), dangers: fleet.dangers,
             lack: fleet.isControlled
                 ? fleet.controller.firstUnplaceableReplica(now: fleet.now)?.reason : nil,
-            copiedBytes: fleet.copiedBytes - copied,
-            notes: notes(hasCopied: fleet.copiedBytes > copied),
+            copiedBytes: fleet.model.copiedBytes - copied,
+            notes: notes(hasCopied: fleet.model.copiedBytes > copied),
             advice: advice(since: start))
         forecast.add(
             controllers.leaderless,
@@ -144,7 +144,7 @@ public struct Forecaster {
         for setting in question.settings {
             try fleet.ask(.configure(name: setting.name, value: setting.value))
         }
-        for name in question.full { fleet.nodes[try place(of: name)].isFull = true }
+        for name in question.full { fleet.model.nodes[try place(of: name)].isFull = true }
         for number in 0..<question.added { addNode(number + 1) }
         growing = (try resolve(question.load), try resolve(question.data))
         grow()
@@ -193,7 +193,7 @@ public struct Forecaster {
             }
             noteHappenings()
             let rest = fleet.now - happenedAt
-            if question.seconds == nil, rest >= quiet, fleet.copiesEnd.isEmpty,
+            if question.seconds == nil, rest >= quiet, fleet.model.copiesEnd.isEmpty,
                 returnsAt == .distantFuture
             {
                 return nil
@@ -201,7 +201,9 @@ public struct Forecaster {
             var pause = max(
                 SimulatedFleet.tickInterval, Nanoseconds(rest.count / Self.precision))
             pause = min(pause, Self.pauseMax, end - fleet.now)
-            for due in fleet.copiesEnd + fleet.elections.map(\.at) + [nextGrowth, returnsAt]
+            for due in fleet.model.copiesEnd + fleet.model.elections.map(\.endsAt) + [
+                nextGrowth, returnsAt,
+            ]
             where due > fleet.now { pause = min(pause, due - fleet.now) }
             fleet.pass(pause)
             comeBack()
@@ -216,7 +218,7 @@ public struct Forecaster {
     private mutating func noteHappenings() {
         let marks = [
             fleet.controller.storedDecisions.last?.number ?? 0, fleet.controller.leaderChangeCount,
-            UInt64(fleet.copiesEnd.count), UInt64(fleet.elections.count),
+            UInt64(fleet.model.copiesEnd.count), UInt64(fleet.model.elections.count),
         ]
         guard marks != happenings else { return }
         happenings = marks
@@ -241,9 +243,9 @@ public struct Forecaster {
             question.seconds == nil
             ? Self.growthSteps : min(Self.growthSteps, passed / max(1, growthInterval.count))
         let (requests, data) = (growth(growing.load), growth(growing.data))
-        guard var traffic = fleet.traffic as? Traffic else { return }
+        guard var traffic = fleet.model.traffic as? Traffic else { return }
         traffic.grow(requests: requests, data: data)
-        fleet.traffic = traffic
+        fleet.model.traffic = traffic
     }
 
     private func growth(_ changes: [Growing]) -> Growth {
@@ -296,7 +298,7 @@ public struct Forecaster {
 
     /// One more node, as the others are, in the zone that has fewest.
     private mutating func addNode(_ number: Int) {
-        let live = fleet.nodes.filter { !$0.isDead }
+        let live = fleet.nodes.filter { $0.isRunning }
         guard let model = live.first(where: { !$0.isSpare }) ?? live.first else { return }
         let zones = Set(live.map(\.zone)).sorted()
         let zone = zones.min { one, other in

@@ -22,25 +22,21 @@ extension SimulatedFleet {
             let place = add(
                 name: record.name, zone: record.zone, isSpare: record.isSpare,
                 rpcAddress: record.rpcAddress, adminAddress: record.adminAddress, disks: disks)
-            nodes[place].id = record.id
-            nodes[place].cluster = controller.cluster
-            nodes[place].isDead = words[record.id] == nil
-            placeOfNode[record.id] = place
+            model.admit(place, as: record.id, cluster: controller.cluster)
+            if words[record.id] == nil { model.stop(place) }
         }
-        traffic = Traffic(controller.shards.elements, copy.members.map(\.heartbeat))
+        model.traffic = Traffic(controller.shards.elements, copy.members.map(\.heartbeat))
         for status in controller.groups.elements { take(status.record, words) }
         for coming in copy.members.flatMap(\.heartbeat.copies) {
             guard let shard = controller.shards[coming.shard], shard.epoch == coming.epoch,
                 controller.tables[shard.table]?.state != .restoring
             else { continue }
-            let bytes = traffic?.bytes(of: shard.id) ?? 0
+            let bytes = model.traffic?.bytes(of: shard.id) ?? 0
             let left = coming.isWhole ? 0 : bytes - min(coming.bytes, bytes)
-            shardCopies.set(
-                ShardCopy(
-                    shard: shard.id, epoch: shard.epoch, group: shard.group,
-                    copy: self.copy(left, at: paces.shard)), for: shard.id)
+            let rest = model.startCopy(left, at: model.timings?.shard)
+            model.groups.update(shard.group) { $0.startImport(of: shard, rest) }
         }
-        for place in nodes.indices { measure(place) }
+        model.calibrateDisks()
     }
 
     private mutating func take(_ record: Group, _ words: [NodeID: NodeHeartbeat]) {
@@ -51,41 +47,49 @@ extension SimulatedFleet {
                 && [.adding, .catchingUp, .swapping, .retracting].contains($0.step)
         }
         let coming = bringing?.new
+        var leader: (node: Int, replica: ReplicaID)?
         for place in record.placements + (coming.map { [$0] } ?? []) {
-            guard let node = placeOfNode[place.node] else { continue }
+            guard let node = model.indexOfNode[place.node] else { continue }
             let report = words[place.node]?.replicas.first { $0.replica == place.replica }
             // One that is lost there is none. Who is away comes back with what it had, and a new one is told of with
             // the next heartbeat.
-            guard report.map({ $0.state != .failed }) ?? (nodes[node].isDead || place == coming)
+            guard
+                report.map({ $0.state != .failed })
+                    ?? (!model.nodes[node].isRunning || place == coming)
             else { continue }
-            nodes[node].replicas.set(
-                SimulatedNode.Held(group: record.id, replica: place.replica, disk: place.disk),
-                for: record.id)
+            // A replica that is rebuilt on the same node takes the place of the lost one.
+            if let lost = model.nodes[node].replica(of: record.id), lost.id != place.replica {
+                model.nodes[node].remove(lost.id)
+            }
+            try? model.nodes[node].create(
+                SimulatedReplica(place.replica, of: record, disk: place.disk))
             guard let report else { continue }
             group.term = max(group.term, report.term)
             group.index = max(group.index, report.lastIndex)
-            if report.role == .leader, report.isServing { group.leader = place.replica }
+            if report.role == .leader, report.isServing { leader = (node, place.replica) }
             for member in report.members where member.replica == coming?.replica {
                 guard let coming, member.role == .learner else { continue }
-                let bytes = traffic?.bytes(of: record.id) ?? 0
+                let bytes = model.traffic?.bytes(of: record.id) ?? 0
                 let left = member.match == .none ? bytes - min(member.snapshotBytes ?? 0, bytes) : 0
-                group.learners = [.init(place: coming, copy: copy(left, at: paces.replica))]
+                group.learners = [
+                    .init(place: coming, copy: model.startCopy(left, at: model.timings?.replica))
+                ]
             }
         }
         // Only a leader tells of learners, and there may be none at the moment.
         if let coming, bringing?.step == .catchingUp, group.learners.isEmpty {
-            let copy = copy(traffic?.bytes(of: record.id) ?? 0, at: paces.replica)
+            let copy = model.startCopy(
+                model.traffic?.bytes(of: record.id) ?? 0, at: model.timings?.replica)
             group.learners = [.init(place: coming, copy: copy)]
         }
-        groups.set(group, for: record.id)
-    }
-
-    /// What a node has now is what its disks report.
-    mutating func measure(_ place: Int) {
-        for held in nodes[place].replicas.elements
-        where Int(held.disk) < nodes[place].bytesBefore.count {
-            nodes[place].bytesBefore[Int(held.disk)] += bytes(of: held)
+        // It has caught up, and may be a voter already. The controller repeats the change.
+        if let coming, bringing?.step == .swapping, group.learners.isEmpty {
+            let bytes = model.traffic?.bytes(of: record.id) ?? 0
+            group.learners = [.init(place: coming, copy: .complete(bytes))]
         }
+        model.groups.set(group, for: record.id)
+        if let leader { model.setLeader(leader.replica, of: record.id, on: leader.node) }
+        model.checkQuorum(record.id)
     }
 
     /// After this a controller that has taken over knows who does not come back.
@@ -107,8 +111,8 @@ extension SimulatedFleet {
     mutating func rejoin() {
         register()
         beat("heartbeat")
-        let live = nodes.filter { !$0.isDead }.prefix(2).map(\.connection)
-        for dead in nodes where dead.isDead && dead.id != .none {
+        let live = model.nodes.filter { $0.isRunning }.prefix(2).map(\.link)
+        for dead in nodes where !dead.isRunning && dead.id != .none {
             for connection in live { step("unreachable", .unreachable(connection, node: dead.id)) }
         }
     }

@@ -1,5 +1,5 @@
-// Simulated nodes and a metadata store around a real controller, for scale measurements and
-// forecasts. The only simulated fault is node failure; tests cover the others.
+// Connects a `Fleet` to a real controller and a metadata store, without delay or loss, for scale
+// measurements and forecasts.
 //
 // Time advances only in `pass`. Runs are deterministic.
 
@@ -7,35 +7,9 @@ import ControllerCore
 import KVBase
 import ShardCore
 
-/// Durations of simulated actions.
-public struct FleetTimings: Hashable, Sendable {
-    /// From the death of a leader until the next one serves.
-    var election: Nanoseconds
-    /// Bytes per second of a copy, of a group to a new replica and of a shard to another group; 0: at once.
-    var replica: UInt64
-    var shard: UInt64
-
-    public static let atOnce = FleetTimings(election: .zero, replica: 0, shard: 0)
-
-    public init(election: Nanoseconds, replica: UInt64, shard: UInt64) {
-        self.election = election
-        self.replica = replica
-        self.shard = shard
-    }
-}
-
 public struct SimulatedFleet {
-    struct Election: Sendable {
-        var at: Instant
-        var group: GroupID
-        var replica: ReplicaID
-        var term: Term
-        var place: Int
-    }
-
-    public internal(set) var now = Instant(nanoseconds: 1_000_000_000)
+    public internal(set) var model: Fleet
     public private(set) var controller: Controller
-    public internal(set) var nodes: [SimulatedNode] = []
     /// What the controller's steps cost, by what caused them; nothing without a `meter`.
     public var costs: [String: [UInt64]] = [:]
     /// Steps of the controller.
@@ -44,15 +18,11 @@ public struct SimulatedFleet {
     public private(set) var failure: String?
     /// Whether any controller is left.
     public internal(set) var isControlled = true
-    /// In the order in which they began.
-    public internal(set) var outages: [SimulatedOutage] = []
 
-    let paces: FleetTimings
     /// A clock that the caller reads, in any unit.
     private let meter: (@Sendable () -> UInt64)?
     private let settings: ControllerSettings
-    private var records: [Bytes: MetadataRecord] = [:]
-    private var revision: Revision = .none
+    private var store = SimulatedMetadata()
     private var waiting: [ControllerEvent] = []
     private var answered = 0
     private var refusal: DatabaseError?
@@ -63,24 +33,11 @@ public struct SimulatedFleet {
     private var clockOrigin: UInt64?
     private var clockToldAt = Instant.origin
 
-    // For look-up only.
-    var placeOfNode: [NodeID: Int] = [:]
+    /// For look-up only.
     private var placeOfConnection: [ConnectionID: Int] = [:]
 
-    public internal(set) var groups = SortedRecords<GroupID, SimulatedGroup>()
-    /// In the order in which they end.
-    var elections: [Election] = []
-    /// When copies end.
-    var copiesEnd: [Instant] = []
-    /// Bytes that were copied, or are on their way.
-    public internal(set) var copiedBytes: UInt64 = 0
-    /// The same bytes, counted once for each replica that receives them.
-    public internal(set) var receivedBytes: UInt64 = 0
-    /// Leader transfers that nodes have carried out.
-    public internal(set) var transferCount = 0
-    var shardCopies = SortedRecords<ShardID, ShardCopy>()
-    /// Simulated requests and records. If nil, nodes report none.
-    public var traffic: (any FleetTraffic)?
+    public var now: Instant { model.now }
+    public var nodes: [SimulatedNode] { model.nodes }
 
     // MARK: Beginning
 
@@ -92,8 +49,8 @@ public struct SimulatedFleet {
     ) {
         self.settings = settings
         self.meter = meter
-        paces = .atOnce
-        controller = Self.founded(settings, now)
+        model = Fleet(timings: .atOnce)
+        controller = Self.founded(settings, model.now)
         for number in 0..<count + spares {
             addNumberedNode(isSpare: number >= count, rpcAddress: address(number))
         }
@@ -106,29 +63,30 @@ public struct SimulatedFleet {
         wallClock: UInt64
     ) {
         self.settings = settings
-        self.paces = paces
-        self.traffic = traffic
+        model = Fleet(timings: paces)
+        model.traffic = traffic
         meter = nil
         clockOrigin = wallClock
-        controller = Self.founded(settings, now)
+        controller = Self.founded(settings, model.now)
         step("start", .start)
         // Simulated nodes do not take part in upgrades, so a second controller finds the level in the store.
-        records[FormatVersionMarker.key] = MetadataRecord(
+        store.records[FormatVersionMarker.key] = MetadataRecord(
             key: FormatVersionMarker.key,
             value: FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "").encode(),
-            createRevision: revision, modRevision: revision, lease: .none)
+            createRevision: store.revision, modRevision: store.revision, lease: .none)
         takeOver()
     }
 
     /// Starts an empty node, which registers with the controller.
     public mutating func startNode(isSpare: Bool = false) {
-        addNumberedNode(isSpare: isSpare, rpcAddress: "node-\(nodes.count):7400")
-        register(nodes.count - 1)
+        addNumberedNode(isSpare: isSpare, rpcAddress: "node-\(model.nodes.count):7400")
+        register(model.nodes.count - 1)
     }
 
     private mutating func addNumberedNode(isSpare: Bool, rpcAddress: String) {
         add(
-            name: "node-\(nodes.count)", zone: "zone-\(nodes.count % 20)", isSpare: isSpare,
+            name: "node-\(model.nodes.count)", zone: "zone-\(model.nodes.count % 20)",
+            isSpare: isSpare,
             rpcAddress: rpcAddress,
             disks: [
                 DiskReport(
@@ -141,14 +99,13 @@ public struct SimulatedFleet {
     /// version wrote its metadata.
     init(_ copy: ClusterCopy, paces: FleetTimings) throws(DatabaseError) {
         settings = copy.settings
-        self.paces = paces
+        model = Fleet(timings: paces)
         meter = nil
-        for record in copy.records { records[record.key] = record }
-        revision = copy.revision
+        store = SimulatedMetadata(revision: copy.revision, records: copy.records)
         controller = try Controller(
             settings: settings,
             snapshot: MetadataSnapshot(revision: copy.revision, records: copy.records),
-            lease: LeaseID(1), clusterCandidate: 1, now: now)
+            lease: LeaseID(1), clusterCandidate: 1, now: model.now)
         let begun = now + Self.settling(settings)
         clockOrigin = copy.at - min(copy.at, begun.nanoseconds / 1_000_000)
         take(copy)
@@ -170,35 +127,30 @@ public struct SimulatedFleet {
         name: String, zone: String, isSpare: Bool, rpcAddress: String, adminAddress: String? = nil,
         disks: [DiskReport]
     ) -> Int {
-        nodes.append(
+        model.nodes.append(
             SimulatedNode(
-                name: name, zone: zone, isSpare: isSpare, connection: ConnectionID(0),
+                name: name, zone: zone, isSpare: isSpare,
                 rpcAddress: rpcAddress, adminAddress: adminAddress ?? "\(name):7401", disks: disks))
-        connect(nodes.count - 1)
-        return nodes.count - 1
+        connect(model.nodes.count - 1)
+        return model.nodes.count - 1
     }
 
     /// A new connection, and process.
     mutating func connect(_ place: Int) {
         connectionsIssued += 1
-        let connection = ConnectionID(connectionsIssued)
-        nodes[place].connection = connection
-        placeOfConnection[connection] = place
+        model.start(place, incarnation: connectionsIssued)
+        placeOfConnection[model.nodes[place].link] = place
     }
 
     /// As the store has it.
-    public var snapshot: MetadataSnapshot {
-        MetadataSnapshot(
-            revision: revision,
-            records: records.values.sorted { compareBytes($0.key, $1.key) < 0 })
-    }
+    public var snapshot: MetadataSnapshot { store.snapshot }
 
     /// A controller that starts from what is stored; the one before is gone. Nodes are to register with it.
     public mutating func takeOver() {
         var ending = snapshot
         // The lease of the former process has ended.
         ending.records.removeAll { $0.lease != .none }
-        records = records.filter { $0.value.lease == .none }
+        store.records = store.records.filter { $0.value.lease == .none }
         waiting = []
         let begun = meter?()
         do throws(DatabaseError) {
@@ -211,7 +163,7 @@ public struct SimulatedFleet {
         }
         note("reading the store", since: begun)
         tellClock()
-        traffic?.resendSizes()
+        model.traffic?.resendSizes()
         step("first step", .start)
     }
 
@@ -226,7 +178,7 @@ public struct SimulatedFleet {
             let next = waiting.removeFirst()
             var effects = ControllerEffects()
             let begun = meter?()
-            controller.step(next, now: now, into: &effects)
+            controller.step(next, now: model.now, into: &effects)
             note(label, since: begun)
             stepCount += 1
             for effect in effects.list { carryOut(effect) }
@@ -244,30 +196,33 @@ public struct SimulatedFleet {
     }
 
     public mutating func register() {
-        for place in nodes.indices where !nodes[place].isDead { register(place) }
+        for place in model.nodes.indices where model.nodes[place].isRunning { register(place) }
     }
 
     mutating func register(_ place: Int) {
         step(
             "registration",
-            .register(nodes[place].connection, nodes[place].registration(level: controller.level)))
+            .register(
+                model.nodes[place].link, model.nodes[place].registration(level: controller.level)))
     }
 
     /// A heartbeat of every live node; `shards` tells what a node reports of them beside what its records are.
     public mutating func beat(_ name: String, shards: (NodeID) -> [ShardReport] = { _ in [] }) {
-        for place in nodes.indices where !nodes[place].isDead && nodes[place].id != .none {
-            beat(place, name, shards: shards(nodes[place].id))
+        for place in model.nodes.indices
+        where model.nodes[place].isRunning && model.nodes[place].id != .none {
+            beat(place, name, shards: shards(model.nodes[place].id))
         }
     }
 
     mutating func beat(_ place: Int, _ name: String, shards: [ShardReport] = []) {
         guard isControlled else { return }
-        let heartbeat = heartbeat(of: place, shards: shards)
-        step(name, .heartbeat(nodes[place].connection, heartbeat))
+        var heartbeat = model.heartbeat(of: place)
+        heartbeat.shards += shards
+        step(name, .heartbeat(model.nodes[place].link, heartbeat))
     }
 
     /// Between two heartbeats of a node.
-    private static let beatInterval = Nanoseconds.milliseconds(150)
+    public static let beatInterval = Nanoseconds.milliseconds(150)
     /// Between two ticks of a controller.
     static let tickInterval = Nanoseconds.milliseconds(25)
 
@@ -278,10 +233,9 @@ public struct SimulatedFleet {
 
     /// Time passes with one tick at its end, and heartbeats if they are due by then.
     public mutating func pass(_ time: Nanoseconds, during: String = "") {
-        now = now + time
+        model.advance(by: time)
         if now - clockToldAt >= .seconds(1) { tellClock() }
-        copiesEnd.removeAll { $0 <= now }
-        endElections()
+        while let winner = model.nextWinner() { beat(winner, "heartbeat of a new leader") }
         if now - beatenAt >= Self.beatInterval {
             beatenAt = now
             beat("heartbeat" + during)
@@ -358,32 +312,21 @@ public struct SimulatedFleet {
     private mutating func carryOut(_ effect: ControllerEffect) {
         switch effect {
         case .store(let transaction, let ticket):
-            revision = revision.next()
-            for change in transaction.changes {
-                switch change {
-                case .put(let key, let value, let lease):
-                    records[key] = MetadataRecord(
-                        key: key, value: value,
-                        createRevision: records[key]?.createRevision ?? revision,
-                        modRevision: revision, lease: lease)
-                case .delete(let key): records[key] = nil
-                }
-            }
-            waiting.append(.stored(ticket, revision))
+            store.apply(transaction)
+            waiting.append(.stored(ticket, store.revision))
         case .admit(let connection, let admission):
             guard let place = placeOfConnection[connection] else { return }
-            nodes[place].id = admission.node
-            nodes[place].cluster = admission.cluster
-            placeOfNode[admission.node] = place
+            model.admit(place, as: admission.node, cluster: admission.cluster)
         case .send(let connection, let commands):
-            guard let place = placeOfConnection[connection], !nodes[place].isDead,
-                !commands.commands.isEmpty
+            guard let place = placeOfConnection[connection], model.nodes[place].isRunning,
+                !commands.commands.isEmpty, model.accept(commands, on: place)
             else { return }
             let outcomes = commands.commands.map { command in
-                let (error, floor) = carryOut(command.action, on: place)
-                return CommandOutcome(
-                    id: command.id, controllerTerm: commands.controllerTerm, error: error,
-                    floor: floor, shards: shards(askedBy: command.action))
+                var outcome = model.execute(command, on: place)
+                if case .tellShards(let group) = command.action {
+                    outcome.shards = shards(of: group)
+                }
+                return outcome
             }
             waiting.append(.outcomes(connection, outcomes))
         case .answer(_, let error):
@@ -392,12 +335,19 @@ public struct SimulatedFleet {
         case .operationAnswer(_, .failure(let error)): refusal = error
         case .resign(let error): failure = "the controller resigned: \(error)"
         case .reject(_, let error): failure = "a node was rejected: \(error)"
-        case .publish(let update): traffic?.follow(update.changes)
+        case .publish(let update): model.traffic?.follow(update.changes)
         case .backUp(let id), .verifyBackup(let id), .storeCatalogue(let id), .verifyData(let id):
             waiting.append(.backupEnded(id, .success("simulated")))
         case .acting, .standBy, .operationAnswer, .verifyNoMore, .levels, .security,
             .securityAnswer, .heat, .decided, .number:
             break
+        }
+    }
+
+    /// These groups lose nothing in a quorum recovery, so they hold what the map says.
+    private func shards(of group: GroupID) -> [ShardHolding] {
+        controller.shards.elements.filter { $0.group == group }.map {
+            ShardHolding(shard: $0, partitioning: .range, standing: .owned)
         }
     }
 }

@@ -16,12 +16,7 @@ import WireProtocol
 /// Lets the real controller make a cluster of simulated nodes, then writes what it stored: as the data
 /// directory of a first controller, as a backup, and what each node would answer who asks for its holdings.
 struct MetadataMaker {
-    private let groups: Int
-    private let nodes: Int
-    private let spares: Int
-    private let shards: Int
-    /// The port of the first node on 127.0.0.1; the others follow.
-    private let nodePort: Int
+    private let shape: FleetShape
     private var into: String?
     private var peers: [(name: String, address: String)] = []
     private var backup: String?
@@ -50,17 +45,7 @@ struct MetadataMaker {
             default: left.append(word)
             }
         }
-        let values = numbers(
-            left[...],
-            defaults: [
-                ("groups", 1_000), ("nodes", 600), ("spares", 150), ("shards", 1_000_000),
-                ("node-port", 20_000),
-            ])
-        groups = values["groups"]!
-        nodes = values["nodes"]!
-        spares = values["spares"]!
-        shards = values["shards"]!
-        nodePort = values["node-port"]!
+        shape = FleetShape(left[...])
         if into == nil, backup == nil, holdings == nil {
             refuse("metadata needs --into, --backup or --holdings")
         }
@@ -68,14 +53,7 @@ struct MetadataMaker {
     }
 
     func run() {
-        var settings = ControllerSettings(name: "controller-1")
-        settings.groupsInitial = groups
-        let firstPort = nodePort
-        var fleet = SimulatedFleet(
-            settings: settings, nodes: nodes, spares: spares,
-            address: { "127.0.0.1:\(firstPort + $0)" })
-        _ = fleet.fill(shards: shards)
-        if let failure = fleet.failure { fail(failure) }
+        let fleet = shape.build()
         // Without the lease of the controller that made them: it has ended.
         let records = fleet.snapshot.records.filter { $0.lease == .none }
         row("records", "\(records.count), \(fleet.controller.shards.count) shards")
@@ -133,6 +111,7 @@ struct MetadataMaker {
                 ShardHolding(shard: shard, partitioning: table.partitioning, standing: .owned))
         }
         let records = controller.nodes.elements.map(\.record)
+        var model = fleet.model
         var bytes = 0
         for (place, node) in fleet.nodes.enumerated() {
             guard let record = controller.nodes[node.id]?.record else { continue }
@@ -145,7 +124,7 @@ struct MetadataMaker {
                 tables: controller.tables.elements.map { $0 },
                 groups: controller.groups.elements.map(\.record))
             Frame.append(.holdings, to: &writer) { head.encodeHead(into: &$0) }
-            for report in fleet.reports(of: place) {
+            for report in model.heartbeat(of: place).replicas {
                 guard let group = controller.groups[report.group]?.record,
                     let own = group.placements.first(where: { $0.replica == report.replica })
                 else { continue }

@@ -5,16 +5,17 @@ import NodeCore
 import ShardCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
 extension ClusterSimulation {
     /// A program that knows no more than level 1 opens only disks without a mark.
     func canOpenDisks(_ index: Int) -> Bool {
-        (nodes[index].levels.onDisk.mark ?? .highest) <= nodes[index].highest
+        (shells[index].levels.onDisk.mark ?? .highest) <= shells[index].highest
     }
 
     /// Whether the hellos of the node and of a controller go together.
     func isAdmitted(_ index: Int) -> Bool {
-        !options.raisesLevels || store.durable.rise.admitted <= nodes[index].highest
+        !options.raisesLevels || store.durable.rise.admitted <= shells[index].highest
     }
 
     func checkFormatVersions() {
@@ -31,11 +32,11 @@ extension ClusterSimulation {
     /// `isGreeting`: on a new connection, in front of everything else.
     func tellLevels(_ index: Int, isGreeting: Bool = false) {
         guard options.raisesLevels, let controller, controller.isActing,
-            nodes[index].connection != nil, nodes[index].highest > .first
+            shells[index].connection != nil, shells[index].highest > .first
         else { return }
         let delay = isGreeting ? 100 : 100 + random.below(200_000)
-        let at = max(now + .microseconds(delay), nodes[index].hearsAfter)
-        nodes[index].hearsAfter = at
+        let at = max(now + .microseconds(delay), shells[index].hearsAfter)
+        shells[index].hearsAfter = at
         schedule(
             at - now,
             .heard(
@@ -44,7 +45,7 @@ extension ClusterSimulation {
     }
 
     func markDisks(_ index: Int) {
-        guard nodes[index].id != .none, let wanted = nodes[index].levels.write() else { return }
+        guard nodes[index].id != .none, let wanted = shells[index].levels.write() else { return }
         schedule(
             .milliseconds(1 + random.below(300)),
             .marked(index, incarnation: nodes[index].incarnation, wanted))
@@ -52,12 +53,12 @@ extension ClusterSimulation {
 
     /// Whoever writes forms of a level may send them to every node.
     func checkLevels() {
-        let written = nodes.map(\.levels.onDisk.inForce).max() ?? .first
-        for node in nodes where node.id != .none && written > .first {
-            if (node.levels.onDisk.mark ?? .first) < written {
+        let written = shells.map(\.levels.onDisk.inForce).max() ?? .first
+        for (node, shell) in zip(nodes, shells) where node.id != .none && written > .first {
+            if (shell.levels.onDisk.mark ?? .first) < written {
                 violations.append("\(node.name) may get forms of \(written) without a mark")
             }
-            if node.isRunning, node.highest < written {
+            if node.isRunning, shell.highest < written {
                 violations.append(
                     "\(node.name) may get forms of \(written), which it does not know")
             }

@@ -5,31 +5,32 @@ import NodeCore
 import ShardCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
 extension ClusterSimulation {
     /// Cuts nodes off from the controller, or lets them come back.
-    func cutOff(_ isCutOff: Bool, where matches: (SimNode) -> Bool) {
+    func cutOff(_ isCutOff: Bool, where matches: (SimulatedNode) -> Bool) {
         for index in nodes.indices where matches(nodes[index]) {
-            nodes[index].isCutOff = isCutOff
+            faults[index].isCutOff = isCutOff
             if isCutOff { disconnect(index) }
         }
     }
 
     /// Nodes reach those on their side only. Leaders without a majority there step down.
-    func part(_ side: (SimNode) -> Int) {
+    func part(_ side: (SimulatedNode) -> Int) {
         for index in nodes.indices { nodes[index].side = side(nodes[index]) }
-        for index in nodes.indices {
-            for group in nodes[index].leads.keys.sorted() {
-                let voters = memberships[group]?.voters ?? []
-                let reached = voters.count { voter in
-                    nodes.contains {
-                        $0.isRunning && $0.side == nodes[index].side
-                            && $0.replicas.contains { $0.replica.id == voter }
-                    }
-                }
-                if reached <= voters.count / 2 { nodes[index].leads[group] = nil }
-            }
-        }
+        for group in fleet.groups.elements { fleet.checkQuorum(group.id) }
+    }
+
+    func failDisk(node index: Int) {
+        faults[index].diskFailed = true
+        fleet.stepDown(node: index)
+    }
+
+    /// The node keeps running, and keeps its identity.
+    func loseReplicas(node index: Int) {
+        fleet.stepDown(node: index)
+        nodes[index].replicas = []
     }
 
     /// Records of the group's shards.
@@ -41,30 +42,23 @@ extension ClusterSimulation {
 
     /// The replicas of a node take from its capacity what they hold, new ones as far as they have come.
     func fill(_ index: Int) {
-        guard let capacity = nodes[index].capacity else { return }
+        guard let capacity = faults[index].capacity else { return }
         var used: UInt64 = 0
-        for (group, replica) in nodes[index].replicas {
-            let members = memberships[group.id]
-            let isWhole = members?.voters.contains(replica.id) ?? true
-            let parts = isWhole ? 3 : min(3, members?.beats[replica.id] ?? 0)
-            used += bytes(of: group.id) / 3 * UInt64(parts)
+        for replica in nodes[index].replicas {
+            let isWhole = fleet.groups[replica.group]?.isVoter(replica.id) ?? true
+            let parts = isWhole ? Self.catchUpBeats : learnerBeats[replica.id] ?? 0
+            used += bytes(of: replica.group) / UInt64(Self.catchUpBeats) * UInt64(parts)
         }
-        nodes[index].freeBytes = capacity - min(used, capacity)
-        guard used >= capacity else { return }
-        nodes[index].diskFailed = true
-        nodes[index].leads = [:]
+        faults[index].freeBytes = capacity - min(used, capacity)
+        if used >= capacity { failDisk(node: index) }
     }
 
     /// Voters of each group that run on a disk that works.
     var goodCopies: [GroupID: Int] {
         var counts: [GroupID: Int] = [:]
-        for (group, members) in memberships {
-            counts[group] = members.voters.count { voter in
-                nodes.contains {
-                    $0.isRunning && !$0.diskFailed
-                        && $0.replicas.contains { $0.replica.id == voter }
-                }
-            }
+        for group in fleet.groups.elements {
+            counts[group.id] = group.voters.compactMap { fleet.locate($0, of: group.id) }
+                .count { !faults[$0.node].diskFailed }
         }
         return counts
     }

@@ -5,6 +5,7 @@ import SecurityCore
 import ShardCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
 struct SimulatedSecurity {
     /// What daemons were told last.

@@ -1,8 +1,8 @@
-// A controller with simulated nodes, network and store, driven by one seed.
+// Connects a `Fleet` to a real controller through a faulty network and store, driven by one seed
+// (docs/internals/fleet.md).
 //
-// Nodes keep identity, replicas and terms over a crash; a nominee wins when a majority of its
-// group's nodes runs. Frames may be lost; a store transaction takes time, and a crash of the
-// controller keeps a random prefix of those on their way.
+// Frames may be lost. A store transaction takes time, and a crash of the controller keeps a random
+// prefix of those that are pending.
 
 import KVBase
 import NodeCore
@@ -10,6 +10,7 @@ import ShardCore
 import ValueCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
 final class ClusterSimulation {
     struct Options {
@@ -40,74 +41,11 @@ final class ClusterSimulation {
         var backsUpData = false
     }
 
-    struct Replica {
-        var id: ReplicaID
-        var term: Term = .none
-        var lastTerm: Term = .none
-        var lastIndex: LogIndex = .none
-    }
-
-    struct SimNode {
-        var name: String
-        var zone: String
-        var isSpare: Bool
-        var id: NodeID = .none
-        var cluster: UInt64 = 0
-        var replicas: [(group: Group, replica: Replica)] = []
-        var leads: [GroupID: Term] = [:]
-        var isRunning = true
-        /// It runs and reaches its peers, but no controller.
-        var isCutOff = false
-        /// It reaches the nodes on its side.
-        var side = 0
-        var incarnation: UInt64 = 0
-        var connection: ConnectionID?
-        var isAdmitted = false
-        var sequence: UInt64 = 0
-        var seenControllerTerm: Term = .none
-        /// Of its two disks; nil when it reports none.
-        var freeBytes: UInt64?
-        /// In each of them, as reported.
-        var dataBytes: UInt64 = 0
-        /// What both together, of 20 GiB, have for its replicas; they fail once it is used up.
-        var capacity: UInt64?
-        /// Its disks take no more records.
-        var isFull = false
-        /// Its first disk failed.
-        var diskFailed = false
-        /// Heard, but of no use: refuses new replicas, does not answer who asks for one, or takes nothing in.
-        var refusesReplicas = false
-        var isStuck = false
-        var isDeaf = false
-        /// Reported with every heartbeat.
-        var loopDelay = Nanoseconds.zero
-        /// Replicas removed from it.
-        var buried: Set<ReplicaID> = []
-        /// What its replicas have on disk of shards without a leader. For look-up only.
+    /// What a node has stored, apart from its identity.
+    struct DiskImage {
+        var replicas: [SimulatedReplica] = []
+        var removed: Set<ReplicaID> = []
         var ranges: [ReplicaID: SortedRecords<ShardID, SimulatedRange>] = [:]
-        /// What it was told to send to the backup of the data, where it has one to send to.
-        var duties: [BackupDuty]?
-        /// Nothing is stored there since.
-        var backupFailsSince: Instant?
-        /// It has lost changes, and the copies that repair that are still to be taken.
-        var hasBackupGap = false
-        /// Of its replicas; lost when it stops.
-        var digests: [ReplicaID: ShardDigest] = [:]
-        /// The newest of each shard that was asked for: it ends those under way.
-        var digestsAsked: [ShardID: LogIndex] = [:]
-        /// The highest level that its program knows.
-        var highest = FormatVersion.highest
-        var levels = NodeFormatUpgrade(DiskFormatVersions())
-        /// News of levels come in the order in which they were sent.
-        var hearsAfter = Instant.origin
-    }
-
-    /// Who belongs to a group: in the simulation a change is committed at once or not at all.
-    struct Members {
-        var voters: [ReplicaID]
-        var learners: [ReplicaID] = []
-        /// Heartbeats of the leader since a learner came: it has everything after a few.
-        var beats: [ReplicaID: Int] = [:]
     }
 
     /// Boxed, because the agenda shifts its items.
@@ -134,17 +72,24 @@ final class ClusterSimulation {
 
     let options: Options
     var random: SeededRandom
-    var now = Instant(nanoseconds: 1_000_000_000)
+    var fleet = Fleet(timings: nil)
+    var now: Instant { fleet.now }
     /// Of the controllers' wall clock: milliseconds since 1970 at the origin.
     var clockOrigin: UInt64 = 1_800_000_000_000
     var store = SimulatedStore()
     var controller: Controller?
     /// Counts controller processes; what was sent to an earlier one is lost.
     var life = 0
-    var nodes: [SimNode] = []
+    var nodes: [SimulatedNode] {
+        get { fleet.nodes }
+        set { fleet.nodes = newValue }
+    }
+    /// Indexed like `nodes`.
+    var shells: [NodeShell] = []
+    var faults: [NodeFaults] = []
     var lostPerMille: UInt64
     /// What each group's log holds.
-    var states: [GroupID: SimulatedGroup] = [:]
+    var states: [GroupID: GroupShards] = [:]
     /// A replica whose records differ from those of the others.
     var corruptReplica: ReplicaID?
     /// What replicas digest of a shard whose records came from a backup.
@@ -171,7 +116,8 @@ final class ClusterSimulation {
     var traffic: SimulatedTraffic?
     var latePerMille: UInt64
     var repeatedPerMille: UInt64
-    var memberships: [GroupID: Members] = [:]
+    /// Heartbeats of its leader that each learner has received.
+    var learnerBeats: [ReplicaID: Int] = [:]
     /// Records of the table of names, whichever group has them.
     var names: [String: NewValue] = [:]
     var operationAnswers: [RequestID: Result<OperationID, DatabaseError>] = [:]
@@ -190,7 +136,7 @@ final class ClusterSimulation {
     private var storeQueue: [(MetadataTransaction, StoreTicket)] = []
     private var agenda = Agenda<Happening>()
     var connectionsIssued: UInt64 = 0
-    var leaderOfTerm: [String: NodeID] = [:]
+    var termsWon: [GroupID: Set<Term>] = [:]
 
     init(seed: UInt64, _ options: Options) {
         self.options = options
@@ -199,12 +145,22 @@ final class ClusterSimulation {
         repeatedPerMille = options.repeatedPerMille
         random = SeededRandom(seed: seed)
         for index in 0..<(options.nodes + options.spares) {
-            nodes.append(
-                SimNode(
-                    name: "node-\(index + 1)",
+            let name = "node-\(index + 1)"
+            fleet.nodes.append(
+                SimulatedNode(
+                    name: name,
                     zone: options.zones.isEmpty ? "" : options.zones[index % options.zones.count],
-                    isSpare: index >= options.nodes))
-            nodes[index].incarnation = random.next() | 1
+                    isSpare: index >= options.nodes,
+                    rpcAddress: "\(options.hosts.dropFirst(index).first ?? name):7000",
+                    adminAddress: "\(name):7001",
+                    disks: ["/a", "/b"].map {
+                        DiskReport(
+                            path: $0, state: .healthy, totalBytes: 1 << 40, freeBytes: 1 << 40,
+                            dataBytes: 0)
+                    }))
+            shells.append(NodeShell())
+            faults.append(NodeFaults())
+            fleet.start(index, incarnation: random.next() | 1)
             schedule(.milliseconds(10 + random.below(200)), connect(index))
         }
         schedule(.milliseconds(1), .startController)
@@ -220,10 +176,10 @@ final class ClusterSimulation {
     func run(for duration: Nanoseconds, until done: () -> Bool = { false }) {
         let end = now + duration
         while !done(), let next = agenda.takeFirst(until: end) {
-            now = max(now, next.at)
+            fleet.now = max(now, next.at)
             perform(next.what)
         }
-        if !done() { now = max(now, end) }
+        if !done() { fleet.now = max(now, end) }
     }
 
     func schedule(_ delay: Nanoseconds, _ what: Happening) { agenda.add(what, at: now + delay) }
@@ -249,19 +205,15 @@ final class ClusterSimulation {
 
     func crash(node index: Int) {
         guard nodes[index].isRunning else { return }
-        nodes[index].isRunning = false
-        nodes[index].leads = [:]
-        nodes[index].digests = [:]
-        nodes[index].duties = nil
-        nodes[index].levels = NodeFormatUpgrade(nodes[index].levels.onDisk)
+        fleet.stop(index)
+        shells[index].duties = nil
+        shells[index].levels = NodeFormatUpgrade(shells[index].levels.onDisk)
         disconnect(index)
     }
 
     func start(node index: Int) {
         guard !nodes[index].isRunning, canOpenDisks(index) else { return }
-        nodes[index].isRunning = true
-        nodes[index].incarnation = random.next() | 1
-        nodes[index].sequence = 0
+        fleet.start(index, incarnation: random.next() | 1)
         schedule(.milliseconds(1 + random.below(50)), connect(index))
     }
 
@@ -269,20 +221,29 @@ final class ClusterSimulation {
         crash(node: index)
         nodes[index].id = .none
         nodes[index].cluster = 0
-        nodes[index].replicas = []
-        nodes[index].buried = []
-        nodes[index].ranges = [:]
+        install(DiskImage(), at: index)
         nodes[index].seenControllerTerm = .none
-        nodes[index].levels = NodeFormatUpgrade(DiskFormatVersions())
+        shells[index].levels = NodeFormatUpgrade(DiskFormatVersions())
     }
 
-    /// The node starts again with the disks that it had in `copy`.
-    func putBack(node index: Int, from copy: SimNode) {
+    func diskImage(node index: Int) -> DiskImage {
+        var replicas = nodes[index].replicas
+        for slot in replicas.indices { replicas[slot].digests = [] }
+        return DiskImage(
+            replicas: replicas, removed: nodes[index].removed, ranges: shells[index].ranges)
+    }
+
+    /// The node restarts with older disks.
+    func putBack(node index: Int, from image: DiskImage) {
         crash(node: index)
-        nodes[index].replicas = copy.replicas
-        nodes[index].buried = copy.buried
-        nodes[index].ranges = copy.ranges
+        install(image, at: index)
         start(node: index)
+    }
+
+    private func install(_ image: DiskImage, at index: Int) {
+        nodes[index].replicas = image.replicas
+        nodes[index].removed = image.removed
+        shells[index].ranges = image.ranges
     }
 
     func crashController() {
@@ -295,9 +256,9 @@ final class ClusterSimulation {
 
     /// A node is cut off from the controller, but runs on.
     func disconnect(_ index: Int) {
-        guard let connection = nodes[index].connection else { return }
-        nodes[index].connection = nil
-        nodes[index].isAdmitted = false
+        guard let connection = shells[index].connection else { return }
+        shells[index].connection = nil
+        shells[index].isAdmitted = false
         schedule(
             .microseconds(200), .toController(.connectionClosed(connection), life: life))
         if nodes[index].isRunning {
@@ -306,8 +267,7 @@ final class ClusterSimulation {
     }
 
     func leader(of group: GroupID) -> NodeID? {
-        for node in nodes where node.isRunning && node.leads[group] != nil { return node.id }
-        return nil
+        fleet.groups[group]?.leaderNode.map { nodes[$0].id }
     }
 
     // MARK: Happenings
@@ -331,12 +291,12 @@ final class ClusterSimulation {
             send(.backupEnded(id, backupOutcome))
         case .connect(let index, let incarnation):
             guard nodes[index].isRunning, nodes[index].incarnation == incarnation,
-                nodes[index].connection == nil
+                shells[index].connection == nil
             else { return }
             register(index)
         case .beat(let index, let incarnation):
             guard nodes[index].isRunning, nodes[index].incarnation == incarnation,
-                nodes[index].connection != nil
+                shells[index].connection != nil
             else { return }
             beat(index)
             schedule(options.beatInterval, .beat(index, incarnation: incarnation))
@@ -355,18 +315,21 @@ final class ClusterSimulation {
         case .copyChunk(let group): copyChunk(group)
         case .digested(let index, let incarnation, let digest):
             guard nodes[index].isRunning, nodes[index].incarnation == incarnation,
-                nodes[index].digestsAsked[digest.shard] == digest.index
+                shells[index].digestsAsked[digest.shard] == digest.index
             else { return }
-            nodes[index].digests[digest.replica] = digest
+            // Only the latest is kept, so the controller must cope with digests that it missed.
+            fleet.nodes[index].updateReplica(of: digest.group) {
+                if $0.id == digest.replica { $0.digests = [digest] }
+            }
             beat(index)
         case .checkFormatVersions(let life): if life == self.life { checkFormatVersions() }
         case .heard(let index, let incarnation, let level, let closing, let term):
             guard nodes[index].isRunning, nodes[index].incarnation == incarnation else { return }
-            nodes[index].levels.hear(level, closing: closing, term: term)
+            shells[index].levels.hear(level, closing: closing, term: term)
             markDisks(index)
         case .marked(let index, let incarnation, let levels):
             guard nodes[index].incarnation == incarnation, nodes[index].isRunning else { return }
-            nodes[index].levels.written(levels)
+            shells[index].levels.written(levels)
             checkLevels()
             beat(index)
             markDisks(index)
@@ -400,9 +363,9 @@ final class ClusterSimulation {
         controller = nil
         life += 1
         storeQueue = []
-        for index in nodes.indices where nodes[index].connection != nil {
-            nodes[index].connection = nil
-            nodes[index].isAdmitted = false
+        for index in nodes.indices where shells[index].connection != nil {
+            shells[index].connection = nil
+            shells[index].isAdmitted = false
             schedule(.milliseconds(20 + random.below(100)), connect(index))
         }
     }
@@ -459,7 +422,7 @@ final class ClusterSimulation {
         case .heat: break
         case .decided(let text): trace(text)
         case .admit(let connection, _), .reject(let connection, _), .send(let connection, _):
-            guard let index = nodes.firstIndex(where: { $0.connection == connection }) else {
+            guard let index = shells.firstIndex(where: { $0.connection == connection }) else {
                 return
             }
             if case .send = effect, random.chance(lostPerMille, in: 1_000) { return }

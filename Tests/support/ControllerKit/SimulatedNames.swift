@@ -4,6 +4,7 @@ import ShardCore
 import ValueCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
 extension ClusterSimulation {
     /// What the log of a group does with the controller's operation on a name.
@@ -12,7 +13,8 @@ extension ClusterSimulation {
             try operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
                 let operation = try ClientOperation(from: &reader)
-                guard nodes[index].leads[operation.group] != nil, hasMajority(operation.group),
+                guard nodes[index].leads.contains(operation.group),
+                    fleet.hasMajority(operation.group),
                     let state = states[operation.group]?.state
                 else { throw DatabaseError(.notLeader, "not leader") }
                 _ = try state.owned(operation.shard, operation.epoch)

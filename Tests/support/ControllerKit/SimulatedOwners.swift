@@ -5,6 +5,7 @@ import QuorumCore
 import ShardCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
 /// One shard on one replica.
 struct SimulatedRange {
@@ -27,11 +28,11 @@ extension ClusterSimulation {
         _ shard: Shard, _ replica: ReplicaID, _ placement: QuorumPlacement, _ terms: QuorumPolicy,
         isFirst: Bool, at index: Int
     ) -> DatabaseError? {
-        guard nodes[index].replicas.contains(where: { $0.replica.id == replica }) else {
+        guard nodes[index].holds(replica) else {
             return DatabaseError(.fenced, "unknown replica")
         }
         var range =
-            nodes[index].ranges[replica]?[shard.id]
+            shells[index].ranges[replica]?[shard.id]
             ?? SimulatedRange(
                 shard: shard, placement: placement,
                 state: QuorumReplica(id: replica, epoch: placement.epoch, isFirst: isFirst),
@@ -40,28 +41,21 @@ extension ClusterSimulation {
         if placement.epoch > range.state.epoch { range.beats = 0 }
         range.state.adopt(placement.epoch)
         range.placement = placement
-        nodes[index].ranges[replica, default: SortedRecords()].set(range, for: shard.id)
-        return nil
-    }
-
-    func drop(_ shard: Shard, at index: Int) -> DatabaseError? {
-        let replica = nodes[index].replicas.first { $0.group.id == shard.group }?.replica.id
-        guard let replica else { return DatabaseError(.fenced, "no replica of its group") }
-        nodes[index].ranges[replica]?.remove(shard.id)
+        shells[index].ranges[replica, default: SortedRecords()].set(range, for: shard.id)
         return nil
     }
 
     func refill(_ shard: ShardID, _ replica: ReplicaID, at index: Int) -> DatabaseError? {
-        guard var range = nodes[index].ranges[replica]?[shard] else {
+        guard var range = shells[index].ranges[replica]?[shard] else {
             return DatabaseError(.unavailable, "it does not hold the shard")
         }
         if !holdsCopies { range.refilledUntil = now + NodeCommand.holdTime }
-        nodes[index].ranges[replica]?.set(range, for: shard)
+        shells[index].ranges[replica]?.set(range, for: shard)
         return nil
     }
 
-    func refills(of node: SimNode) -> [CopyReport] {
-        node.ranges.keys.sorted().flatMap { Array(node.ranges[$0]!.elements) }
+    func refills(of shell: NodeShell) -> [CopyReport] {
+        shell.ranges.keys.sorted().flatMap { Array(shell.ranges[$0]!.elements) }
             .filter { now < $0.refilledUntil }.map { range in
                 CopyReport(
                     shard: range.shard.id, epoch: range.shard.epoch, isWhole: true, bytes: 1_000,
@@ -71,18 +65,18 @@ extension ClusterSimulation {
 
     /// What the replica has on disk of the shard, wherever it is.
     func range(_ shard: ShardID, of replica: ReplicaID) -> SimulatedRange? {
-        nodes.lazy.compactMap { $0.ranges[replica]?[shard] }.first
+        shells.lazy.compactMap { $0.ranges[replica]?[shard] }.first
     }
 
     private func isRunning(_ replica: ReplicaID) -> Bool {
         nodes.contains { node in
-            node.isRunning && node.replicas.contains { $0.replica.id == replica }
+            node.isRunning && node.holds(replica)
         }
     }
 
     /// The first owner that runs looks after a shard: it fills the newcomer from as many as a read asks.
     func reports(of replica: ReplicaID, at index: Int) -> [RangeReport] {
-        guard var ranges = nodes[index].ranges[replica] else { return [] }
+        guard var ranges = shells[index].ranges[replica] else { return [] }
         for var range in ranges.elements {
             let placement = range.placement
             guard let newcomer = placement.newcomer,
@@ -99,7 +93,7 @@ extension ClusterSimulation {
             if range.beats >= Self.fillingBeats { range.filled = placement.epoch }
             ranges.set(range, for: range.shard.id)
         }
-        nodes[index].ranges[replica] = ranges
+        shells[index].ranges[replica] = ranges
         return ranges.elements.map { range in
             RangeReport(
                 shard: range.shard.id, epoch: range.state.epoch,
@@ -182,7 +176,7 @@ extension ClusterSimulation {
                 found.append("replica \(replica) has not stored shard \(owners.shard) as it is")
             }
         }
-        let held = nodes.flatMap { $0.ranges.values.flatMap(\.elements) }
+        let held = shells.flatMap { $0.ranges.values.flatMap(\.elements) }
         let named = state.owners.reduce(0) {
             $0 + $1.placement.owners.count + $1.placement.substitutes.count
         }

@@ -4,11 +4,11 @@ import KVBase
 import ShardCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
 /// Applies transactions at once and records every broken invariant.
 struct SimulatedStore {
-    private(set) var revision: Revision = .none
-    private(set) var records: [Bytes: MetadataRecord] = [:]
+    private var metadata = SimulatedMetadata()
     /// The records, decoded after each change.
     private(set) var durable = decode(MetadataSnapshot(revision: .none, records: []))
     private(set) var violations: [String] = []
@@ -25,11 +25,9 @@ struct SimulatedStore {
     ]
     private var replicaOwners: [ReplicaID: GroupID] = [:]
 
-    var snapshot: MetadataSnapshot {
-        MetadataSnapshot(
-            revision: revision,
-            records: records.values.sorted { compareBytes($0.key, $1.key) < 0 })
-    }
+    var revision: Revision { metadata.revision }
+    var records: [Bytes: MetadataRecord] { metadata.records }
+    var snapshot: MetadataSnapshot { metadata.snapshot }
 
     /// For a controller that stood by.
     var snapshotWithoutShards: MetadataSnapshot {
@@ -43,24 +41,17 @@ struct SimulatedStore {
         where (records[comparison.key]?.modRevision ?? .none) != comparison.modRevision {
             return .failure(DatabaseError(.fenced, "comparison failed"))
         }
-        revision = revision.next()
         var keys: Set<Bytes> = []
         for change in transaction.changes {
             if !keys.insert(change.key).inserted { violations.append("key changed twice") }
-            switch change {
-            case .put(let key, let value, let lease):
-                largestRecord = max(largestRecord, key.count + value.count)
-                let isCounted = !Self.recurring.contains { key.starts(with: $0) }
-                if isCounted, records[key] == nil, !everSeen.insert(key).inserted {
-                    violations.append("id reused: \(key)")
-                }
-                records[key] = MetadataRecord(
-                    key: key, value: value,
-                    createRevision: records[key]?.createRevision ?? revision,
-                    modRevision: revision, lease: lease)
-            case .delete(let key): records[key] = nil
+            guard case .put(let key, let value, _) = change else { continue }
+            largestRecord = max(largestRecord, key.count + value.count)
+            let isCounted = !Self.recurring.contains { key.starts(with: $0) }
+            if isCounted, records[key] == nil, !everSeen.insert(key).inserted {
+                violations.append("id reused: \(key)")
             }
         }
+        metadata.apply(transaction)
         do throws(DatabaseError) {
             try standby.apply(MetadataEvent(revision: revision, changes: transaction.changes))
         } catch {
@@ -73,7 +64,7 @@ struct SimulatedStore {
 
     /// The lease of a crashed controller ends.
     mutating func endLease() {
-        records[StoreKey.acting] = nil
+        metadata.records[StoreKey.acting] = nil
         durable = Self.decode(snapshot)
     }
 

@@ -101,7 +101,7 @@ struct SimulatedTraffic {
     }
 
     /// The shards that a group answers for.
-    private static func serving(_ group: SimulatedGroup?) -> [Shard] {
+    private static func serving(_ group: GroupShards?) -> [Shard] {
         (group?.state.shards.elements ?? []).compactMap { owned in
             if case .fenced = owned.phase { return nil }
             return owned.shard
@@ -109,16 +109,16 @@ struct SimulatedTraffic {
     }
 
     /// As nodes do: a shard on the move is not counted.
-    private static func counted(_ group: SimulatedGroup?) -> [Shard] {
+    private static func counted(_ group: GroupShards?) -> [Shard] {
         (group?.state.shards.elements ?? []).filter { $0.phase == .owned }.map(\.shard)
     }
 
-    func load(of node: ClusterSimulation.SimNode, _ states: [GroupID: SimulatedGroup])
+    func load(of groups: [GroupID], _ states: [GroupID: GroupShards])
         -> LoadReport
     {
         var report = LoadReport(
             groups: [], shards: [], vitals: vitals, transactionalTables: transactionalTables)
-        for group in node.leads.keys.sorted() {
+        for group in groups {
             let loads = Self.serving(states[group]).map { load(of: $0) }
             let rate = loads.reduce(0) { $0 + $1.operations }
             report.groups.append(
@@ -132,18 +132,18 @@ struct SimulatedTraffic {
         return report
     }
 
-    func sizes(of node: ClusterSimulation.SimNode, _ states: [GroupID: SimulatedGroup])
+    func sizes(of groups: [GroupID], _ states: [GroupID: GroupShards])
         -> [ShardReport]
     {
-        node.leads.keys.sorted().flatMap { group in
+        groups.flatMap { group in
             Self.counted(states[group]).map { size(of: $0) }
         }
     }
 }
 
 extension ClusterSimulation {
-    func sizes(of node: SimNode) -> [ShardReport] {
-        traffic?.sizes(of: node, states) ?? sizes.keys.sorted().compactMap { sizes[$0] }
+    func sizes(of groups: [GroupID]) -> [ShardReport] {
+        traffic?.sizes(of: groups, states) ?? sizes.keys.sorted().compactMap { sizes[$0] }
     }
 
     /// Requests per second that each group serves, by the map.

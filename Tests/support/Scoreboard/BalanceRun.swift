@@ -38,7 +38,7 @@ struct BalanceRun {
         self.bed = bed
         let layout = bed.layout
         bounds = Bounds(tables: bed.traffic.tables, capacities: layout.capacities)
-        start = (bed.second, bed.operationCount, bed.fleet.receivedBytes)
+        start = (bed.second, bed.operationCount, bed.fleet.model.receivedBytes)
         let holders = Set(layout.groups.filter { $0.requests.count > 0 }.flatMap(\.members))
         let empty = layout.capacities.indices.filter { !holders.contains($0) }
         result.minimumBytes = bounds.bytesToMove(
@@ -93,7 +93,7 @@ struct BalanceRun {
         let best = bounds.busiest(mean: mean, intensity: intensity) / mean
         result.after = loads.max() ?? 0
         result.best = best
-        result.movedBytes = Double(bed.fleet.receivedBytes - start.bytes)
+        result.movedBytes = Double(bed.fleet.model.receivedBytes - start.bytes)
         result.operations = bed.operationCount - start.operations
         result.busyGroups = layout.groups.count { $0.requests.count > 0 }
         return loads.reduce(0) { $0 + max(0, $1 - best) }

@@ -79,7 +79,7 @@ struct EventRun {
     func stallFollower(_ score: inout Score) throws(DatabaseError) {
         try bed.advance(seconds: 30)
         let group = try busyGroup()
-        let bytes = bed.fleet.receivedBytes
+        let bytes = bed.fleet.model.receivedBytes
         bed.stalled[group.members.filter { $0 != group.leader }[0]] = Self.stall
         var keepsLeader = true
         for second in 0..<120 {
@@ -88,8 +88,8 @@ struct EventRun {
             if try busyGroup().leader != group.leader { keepsLeader = false }
         }
         score.remark =
-            "the leader \(keepsLeader ? "stays" : "changes"), \(bed.fleet.receivedBytes - bytes) bytes move"
-        score.require(keepsLeader && bed.fleet.receivedBytes == bytes, "no reaction")
+            "the leader \(keepsLeader ? "stays" : "changes"), \(bed.fleet.model.receivedBytes - bytes) bytes move"
+        score.require(keepsLeader && bed.fleet.model.receivedBytes == bytes, "no reaction")
     }
 
     func stallLeader(_ score: inout Score) throws(DatabaseError) {
@@ -140,16 +140,19 @@ struct EventRun {
         try bed.advance(seconds: 30)
         var repairAfter: Int?
         for _ in 0..<4 {
-            let bytes = bed.fleet.receivedBytes
+            let bytes = bed.fleet.model.receivedBytes
             bed.fleet.kill(try busyGroup().leader)
             var second = 0
             while second < 30 || bed.activeAt == bed.second && second < 300 {
                 try bed.advance()
                 second += 1
-                if repairAfter == nil, bed.fleet.receivedBytes > bytes { repairAfter = second }
+                if repairAfter == nil, bed.fleet.model.receivedBytes > bytes {
+                    repairAfter = second
+                }
             }
         }
-        let outage = bed.fleet.outages.map { ($0.to ?? bed.fleet.now) - $0.from }.max() ?? .zero
+        let outage =
+            bed.fleet.model.outages.map { ($0.to ?? bed.fleet.now) - $0.from }.max() ?? .zero
         score.remark =
             "repair starts after \(seconds(repairAfter)), longest outage \(outage.count / 1_000_000) ms"
         score.require(repairAfter != nil && outage <= .seconds(1), "availability")

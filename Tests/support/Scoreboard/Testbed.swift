@@ -33,7 +33,7 @@ final class Testbed {
 
     var second: Int { traffic.second }
     /// Splits, merges, moves and leader transfers.
-    var operationCount: Int { started + fleet.transferCount }
+    var operationCount: Int { started + fleet.model.transferCount }
 
     init(_ workload: Workload, seed: UInt64, trace: ((String) -> Void)?) throws(DatabaseError) {
         self.trace = trace
@@ -77,7 +77,7 @@ final class Testbed {
 
     /// The group as its replicas know it; nil while it has no leader.
     func group(_ id: GroupID) -> Layout.Group? {
-        guard let group = fleet.groups[id],
+        guard let group = fleet.model.groups[id],
             let place = group.voters.first(where: { $0.replica == group.leader }),
             let leader = nodeNumbers[place.node]
         else { return nil }
@@ -103,7 +103,7 @@ final class Testbed {
         let before = operationCount
         let isCalm =
             second - activeAt > Self.alertSeconds && stalled.isEmpty
-            && !fleet.nodes.contains(where: \.isDead)
+            && fleet.nodes.allSatisfy(\.isRunning)
         let steps: UInt64 = isCalm ? 1 : 4
         for _ in 0..<steps { fleet.pass(.milliseconds(1_000 / steps)) }
         followOperations()

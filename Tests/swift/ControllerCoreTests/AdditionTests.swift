@@ -1,5 +1,6 @@
 // Groups that are formed with too few replicas and get the others later.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -185,7 +186,7 @@ import Testing
             simulation.operate(1, .addReplica(GroupID(1), on: "node-3"))
             simulation.run(for: .milliseconds(delay))
             let comment: Comment = "died after \(delay) ms"
-            let isThrough = simulation.memberships[GroupID(1)]?.voters.count == 3
+            let isThrough = simulation.fleet.groups[GroupID(1)]?.voters.count == 3
             simulation.crash(node: 2)
             simulation.run(for: .seconds(30))
             #expect(sizes(simulation) == [3, 2], comment)

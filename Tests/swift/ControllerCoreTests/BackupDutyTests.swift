@@ -1,5 +1,6 @@
 // Who sends the changes of which group to the backup of the data.
 
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -20,8 +21,8 @@ import Testing
     /// By group, the nodes that have its duty as they see it.
     private static func holders(_ simulation: ClusterSimulation) -> [GroupID: [NodeID]] {
         var holders: [GroupID: [NodeID]] = [:]
-        for node in simulation.nodes where node.isRunning {
-            for duty in node.duties ?? [] { holders[duty.group, default: []].append(node.id) }
+        for (node, shell) in zip(simulation.nodes, simulation.shells) where node.isRunning {
+            for duty in shell.duties ?? [] { holders[duty.group, default: []].append(node.id) }
         }
         return holders
     }
@@ -64,13 +65,13 @@ import Testing
         let simulation = Self.cluster(seed: 3)
         let before = Self.holders(simulation)
         for index in simulation.nodes.indices {
-            simulation.nodes[index].backupFailsSince = simulation.now
+            simulation.faults[index].backupFailsSince = simulation.now
         }
         simulation.run(for: .seconds(30))
         #expect(Self.holders(simulation) == before)
         let holder = try #require(before[GroupID(1)]?.first)
         for index in simulation.nodes.indices where simulation.nodes[index].id != holder {
-            simulation.nodes[index].backupFailsSince = nil
+            simulation.faults[index].backupFailsSince = nil
         }
         simulation.run(for: .seconds(30))
         #expect(Self.holders(simulation)[GroupID(1)] != [holder], "\(simulation.log.suffix(30))")
@@ -93,13 +94,13 @@ import Testing
     @Test func aBackupThatIsAskedForWaitsForAllGroups() throws {
         let simulation = Self.cluster(seed: 4)
         for index in simulation.nodes.indices {
-            simulation.nodes[index].backupFailsSince = simulation.now
+            simulation.faults[index].backupFailsSince = simulation.now
         }
         simulation.operate(1, .backUpData)
         simulation.run(for: .seconds(3))
         let open = try #require(simulation.store.durable.operations.last)
         #expect(open.step == .writing && simulation.backups == 0)
-        for index in simulation.nodes.indices { simulation.nodes[index].backupFailsSince = nil }
+        for index in simulation.nodes.indices { simulation.faults[index].backupFailsSince = nil }
         simulation.run(for: .seconds(3))
         #expect(simulation.store.durable.operations.last?.step == .done)
         #expect(simulation.backups == 1)

@@ -1,5 +1,6 @@
 // Settings at run time: their forms, their refusals, and that they outlive a controller.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

@@ -1,5 +1,6 @@
 // The controller against simulated nodes: with crashes, lost frames, and a restart at every step.
 
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -31,15 +32,16 @@ import ValueCore
         #expect(state.retired.allSatisfy { !present.contains($0.node) }, comment)
         for record in state.groups {
             if record.group.isLed {
-                let members = simulation.memberships[record.group.id]
-                #expect(members?.learners == [], comment)
+                let members = simulation.fleet.groups[record.group.id]
+                #expect(members?.learners.count == 0, comment)
                 #expect(
-                    members?.voters.sorted() == record.group.placements.map(\.replica), comment)
+                    members?.voters.map(\.replica).sorted()
+                        == record.group.placements.map(\.replica), comment)
             }
             for placement in record.places {
                 let host = simulation.nodes.first { $0.id == placement.node }
                 #expect(
-                    host?.replicas.contains { $0.replica.id == placement.replica } == true,
+                    host?.holds(placement.replica) == true,
                     comment)
             }
         }

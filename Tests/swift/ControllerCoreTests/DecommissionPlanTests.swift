@@ -1,5 +1,6 @@
 // The check that precedes `kvctl node decommission`.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

@@ -1,5 +1,6 @@
 // Nodes that are heard but not well.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -294,13 +295,13 @@ import Testing
         options.spares = 1
         let simulation = ClusterSimulation(seed: 5, options)
         simulation.run(for: .seconds(4))
-        simulation.nodes[0].loopDelay = .seconds(2)
+        simulation.faults[0].loopDelay = .seconds(2)
         simulation.run(for: .seconds(1))
         #expect(simulation.nodes[0].leads.isEmpty)
         #expect(simulation.nodes[0].replicas.count == 2)
         simulation.run(for: .seconds(45))
         #expect(simulation.nodes[0].replicas.isEmpty)
-        simulation.nodes[0].loopDelay = .zero
+        simulation.faults[0].loopDelay = .zero
         simulation.run(for: .seconds(15))
         #expect(simulation.controller?.nodes[simulation.nodes[0].id]?.stateName == "up")
         ControllerSimulationTests.expectConverged(simulation, "ill for long")
@@ -320,7 +321,7 @@ import Testing
         simulation.run(for: .seconds(1))
         let leader = try #require(simulation.leader(of: group.id))
         let index = try #require(simulation.nodes.firstIndex { $0.id == leader })
-        simulation.nodes[index].loopDelay = .seconds(2)
+        simulation.faults[index].loopDelay = .seconds(2)
         simulation.run(for: .seconds(2))
         #expect(simulation.leader(of: group.id) != leader)
     }
@@ -344,14 +345,14 @@ import Testing
             switch draw.below(8) {
             case 0: simulation.crash(node: node)
             case 1, 2: simulation.start(node: node)
-            case 3, 4, 5: simulation.nodes[node].loopDelay = .seconds(2)
-            case 6: simulation.nodes[node].loopDelay = .zero
+            case 3, 4, 5: simulation.faults[node].loopDelay = .seconds(2)
+            case 6: simulation.faults[node].loopDelay = .zero
             default: simulation.crashController()
             }
         }
         simulation.lostPerMille = 0
         for index in simulation.nodes.indices {
-            simulation.nodes[index].loopDelay = .zero
+            simulation.faults[index].loopDelay = .zero
             simulation.start(node: index)
         }
         simulation.run(for: .seconds(30))

@@ -1,5 +1,6 @@
 // Groups without shards go, but never one that is wanted, and never with a shard.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -223,7 +224,7 @@ import Testing
         let simulation = withEmptyGroup(seed: 7)
         configure(simulation, ("repair", "off"))
         let away = simulation.nodes.firstIndex { node in
-            node.replicas.contains { $0.group.id == GroupID(3) }
+            node.replicas.contains { $0.group == GroupID(3) }
                 && simulation.leader(of: GroupID(3)) != node.id
         }
         simulation.crash(node: away ?? 0)

@@ -1,5 +1,6 @@
 // Spreading replicas over zones and hosts, and reporting where that failed.
 
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -105,7 +106,7 @@ import Testing
         options.zones = ["rack"]
         options.hosts = ["x", "x", "y", "y", "z", "z"]
         let simulation = ClusterSimulation(seed: 1, options)
-        for index in late { simulation.nodes[index].isRunning = false }
+        for index in late { simulation.crash(node: index) }
         simulation.run(for: .seconds(5))
         return simulation
     }

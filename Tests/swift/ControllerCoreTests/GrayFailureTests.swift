@@ -1,5 +1,6 @@
 // Nodes that are slower than their peers, or that keep failing.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -222,7 +223,7 @@ private final class GrayCluster {
         options.settings.groupsInitial = 12
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(4))
-        simulation.nodes[0].loopDelay = .seconds(2)
+        simulation.faults[0].loopDelay = .seconds(2)
         simulation.run(for: .seconds(1))
         #expect(simulation.nodes.map(\.leads.count) == [0, 6, 6])
     }

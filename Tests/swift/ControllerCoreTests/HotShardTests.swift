@@ -1,5 +1,6 @@
 // The rules for hot groups and large shards, against load that follows the shards.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -169,7 +170,7 @@ import Testing
     @Test(arguments: [false, true]) func whereNothingHelpsItIsSaidOnce(isFull: Bool) {
         let simulation = Self.cluster(seed: 45, .even(100, rate: 100), splits: ["k00050"])
         if isFull {
-            for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1 << 20 }
+            for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1 << 20 }
         } else {
             simulation.operate(998, .setWeight(node: simulation.nodes[0].name, weight: 0))
         }

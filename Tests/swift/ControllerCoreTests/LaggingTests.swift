@@ -1,5 +1,6 @@
 // Followers that stay behind although their nodes are well.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

@@ -1,5 +1,6 @@
 // What the controller does because data is large: copies in parallel, bounded groups, former copies kept for absent members.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -67,9 +68,9 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.nodes[6].isDeaf = true
         simulation.operate(1, .replace(node: "node-1", group: nil, with: "node-7"))
-        let moving = Set(simulation.nodes[0].replicas.map(\.group.id))
+        let moving = Set(simulation.nodes[0].replicas.map(\.group))
         let victim = simulation.nodes[..<6].firstIndex {
-            moving.isDisjoint(with: $0.replicas.map(\.group.id))
+            moving.isDisjoint(with: $0.replicas.map(\.group))
         }
         simulation.crash(node: try #require(victim))
         simulation.run(for: .seconds(18))
@@ -82,7 +83,7 @@ import Testing
         simulation.controller?.rise = FormatUpgrade(level: .sixth)
         simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
         simulation.operate(2, .configure(name: "split.large", value: mode))
-        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1_000 << 30 }
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
         simulation.run(for: .seconds(1))
         simulation.traffic = .even(60, bytes: 10 << 30)
         simulation.run(for: .seconds(8))
@@ -114,7 +115,7 @@ import Testing
         options.settings.releaseAfter = .seconds(2)
         let simulation = Base.cluster(seed: 3, options)
         simulation.controller?.rise = FormatUpgrade(level: .sixth)
-        let leader = try #require(simulation.nodes.firstIndex { $0.leads[GroupID(2)] != nil })
+        let leader = try #require(simulation.nodes.firstIndex { $0.leads.contains(GroupID(2)) })
         if hasMissed { simulation.crash(node: leader) }
         simulation.run(for: .seconds(2))
         simulation.operate(1, .move(ShardID(1), to: .group(GroupID(2))))

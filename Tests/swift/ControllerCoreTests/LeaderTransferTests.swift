@@ -1,5 +1,6 @@
 // The controller's own leader transfers: how they are remembered, explained and proposed.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

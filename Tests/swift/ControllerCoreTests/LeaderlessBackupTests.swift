@@ -1,5 +1,6 @@
 // Tables without a leader and the backup of the data: who sends, and how they are restored.
 
+import FleetCore
 import KVBase
 import QuorumCore
 import ShardCore
@@ -59,9 +60,9 @@ import Testing
         let simulation = Self.cluster(seed: 1, nodes: 6)
         let groups = simulation.store.durable.groups.filter { !$0.group.isLed }
         #expect(groups.contains { !$0.others.isEmpty })
-        for node in simulation.nodes {
+        for (node, shell) in zip(simulation.nodes, simulation.shells) {
             let own = groups.flatMap(\.places).filter { $0.node == node.id }
-            let duties = (node.duties ?? []).map(\.group).filter(\.isStream)
+            let duties = (shell.duties ?? []).map(\.group).filter(\.isStream)
             #expect(duties == own.map { GroupID(streamOf: $0.replica) }.sorted())
         }
     }
@@ -88,12 +89,12 @@ import Testing
 
     @Test func ownersWithAGapAreWaitedFor() {
         let simulation = Self.cluster(seed: 7)
-        for index in 0..<2 { simulation.nodes[index].hasBackupGap = true }
+        for index in 0..<2 { simulation.faults[index].hasBackupGap = true }
         simulation.run(for: .seconds(1))
         simulation.operate(1, .backUpData)
         simulation.run(for: .seconds(4))
         #expect(simulation.backups == 0)
-        simulation.nodes[0].hasBackupGap = false
+        simulation.faults[0].hasBackupGap = false
         simulation.run(for: .seconds(4))
         #expect(simulation.backups == 1)
     }
@@ -102,7 +103,7 @@ import Testing
         let simulation = Self.cluster(seed: 8)
         simulation.operate(1, .configure(name: "repair", value: "off"))
         simulation.run(for: .seconds(1))
-        simulation.nodes[0].replicas.removeAll { !$0.group.isLed }
+        simulation.nodes[0].replicas.removeAll { !$0.isLed }
         simulation.run(for: .seconds(3))
         simulation.operate(2, .backUpData)
         simulation.run(for: .seconds(4))

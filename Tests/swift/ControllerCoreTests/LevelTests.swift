@@ -1,5 +1,6 @@
 // How a level comes into force: the steps by themselves, and a cluster in which somebody fails at each moment.
 
+import FleetCore
 import KVBase
 import NodeCore
 import ShardCore
@@ -329,13 +330,14 @@ import Testing
         founding.put(StoreKey.cluster) { $0.write(UInt64(0xC1)) }
         founding.put(IDAllocators())
         _ = simulation.store.commit(founding)
-        simulation.nodes[3].isRunning = false
+        simulation.crash(node: 3)
         simulation.run(for: .seconds(4))
         return simulation
     }
 
     private static func levels(_ simulation: ClusterSimulation) -> [FormatVersion] {
-        simulation.nodes.filter { $0.id != .none }.map(\.levels.onDisk.inForce)
+        zip(simulation.nodes, simulation.shells).filter { $0.0.id != .none }.map(
+            \.1.levels.onDisk.inForce)
     }
 
     /// From then on the level may rise.
@@ -370,7 +372,7 @@ import Testing
                 simulation.run(for: gap)
             }
             simulation.crash(node: index)
-            simulation.nodes[index].highest = .first
+            simulation.shells[index].highest = .first
             simulation.start(node: index)
             if moment < 0 {
                 simulation.run(for: gap)
@@ -381,7 +383,7 @@ import Testing
             ends.insert(simulation.controller?.level ?? .first)
             // With the new program it goes on.
             simulation.crash(node: index)
-            simulation.nodes[index].highest = .highest
+            simulation.shells[index].highest = .highest
             simulation.start(node: index)
             simulation.run(for: .seconds(6))
             #expect(simulation.controller?.level == .highest, comment)
@@ -405,7 +407,7 @@ import Testing
             let level = simulation.controller?.level ?? .first
             #expect(Self.levels(simulation) == [level, level, level], comment)
             // Marks are taken back: the old program can open the disks.
-            let marks = simulation.nodes[..<3].map(\.levels.onDisk.mark)
+            let marks = simulation.shells[..<3].map(\.levels.onDisk.mark)
             #expect(marks == [level, level, level], comment)
         }
     }

@@ -1,6 +1,7 @@
 // Balancing by cost inside the controller: modes, holds and `kvctl rebalance`. The scoreboard rates its results.
 
 import BalanceCore
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -53,7 +54,7 @@ import Testing
     /// Requests per second that each node leads.
     private func rates(_ simulation: ClusterSimulation) -> [UInt64] {
         let rates = simulation.rates()
-        return simulation.nodes.map { $0.leads.keys.reduce(0) { $0 + rates[$1, default: 0] } }
+        return simulation.nodes.map { $0.leads.reduce(0) { $0 + rates[$1, default: 0] } }
     }
 
     private func why(_ simulation: ClusterSimulation) -> Comment {
@@ -194,7 +195,7 @@ import Testing
 
     @Test func simultaneousCopiesShareTheRoomOfADisk() throws {
         let simulation = HotShardTests.cluster(seed: 85, .even(2), rate: nil)
-        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 400 << 30 }
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 400 << 30 }
         simulation.run(for: .seconds(2))
         let controller = try #require(simulation.controller)
         var plan = try controller.plan(

@@ -1,6 +1,7 @@
 // Metadata rebuilt from an older state and from what simulated groups hold.
 
 import Cryptography
+import FleetCore
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -28,25 +29,23 @@ extension ClusterSimulation {
                 holdings.nodes = Array(follower.nodes.elements)
                 holdings.tables = Array(follower.tables.elements)
             }
-            holdings.replicas = node.replicas.map { replica(of: node, $0.group, $0.replica) }
+            holdings.replicas = node.replicas.map { replica($0) }
             return holdings
         }
     }
 
-    private func replica(
-        of node: SimNode, _ group: Group, _ replica: Replica
-    ) -> ReplicaHolding {
-        let members = memberships[group.id]
+    private func replica(_ replica: SimulatedReplica) -> ReplicaHolding {
+        let group = fleet.groups[replica.group]
         return ReplicaHolding(
-            group: group.id, replica: replica.id, engine: group.engine, disk: 0,
-            isServing: node.leads[group.id] != nil, term: replica.term,
-            applied: LogIndex(states[group.id]?.index ?? 0),
-            voters: (members?.voters ?? []).sorted().map { voter in
-                let host = nodes.first { $0.replicas.contains { $0.replica.id == voter } }
-                return Placement(replica: voter, node: host?.id ?? .none, disk: 0)
+            group: replica.group, replica: replica.id, engine: replica.engine, disk: 0,
+            isServing: group?.leader == replica.id, term: replica.log.term,
+            applied: group?.index ?? .none,
+            voters: (group?.voters ?? []).map(\.replica).sorted().map { voter in
+                Placement(
+                    replica: voter, node: nodes.first { $0.holds(voter) }?.id ?? .none, disk: 0)
             },
-            learners: members?.learners ?? [],
-            shards: states[group.id]?.state.holdings ?? [])
+            learners: group?.learners.map(\.place.replica) ?? [],
+            shards: states[replica.group]?.state.holdings ?? [])
     }
 
     /// All controllers are lost. What they had sent still arrives.
@@ -518,7 +517,7 @@ extension MetadataRecovery.Request {
         let others = simulation.holdings().filter { $0.node.id != id }
         _ = try simulation.rebuild(from: older, holdings: others)
         simulation.run(for: .seconds(5))
-        #expect(simulation.nodes[last].id == id && simulation.nodes[last].isAdmitted)
+        #expect(simulation.nodes[last].id == id && simulation.shells[last].isAdmitted)
         #expect(
             simulation.store.durable.nodes.first { $0.id == id }?.name
                 == simulation.nodes[last].name)

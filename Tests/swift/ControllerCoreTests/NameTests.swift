@@ -1,3 +1,4 @@
+import FleetCore
 import KVBase
 import ShardCore
 import Testing

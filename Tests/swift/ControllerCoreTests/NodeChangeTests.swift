@@ -1,5 +1,6 @@
 // Weights, the spare pool, nodes that are forgotten, and maintenance.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

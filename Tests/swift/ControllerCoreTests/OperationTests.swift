@@ -1,6 +1,7 @@
 // Operations against simulated nodes: with crashes at every stored step, cancellations at every
 // moment, and nodes that die on the way.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -234,11 +235,11 @@ import Testing
     @Test func takesTheOneSpareThatIsFit() throws {
         let simulation = ClusterSimulation(seed: 11, options(nodes: 3, spares: 5))
         // Full, refusing, taking nothing in, dead, and fit.
-        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1 << 38 }
-        simulation.nodes[3].freeBytes = 1 << 20
-        simulation.nodes[4].refusesReplicas = true
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1 << 38 }
+        simulation.faults[3].freeBytes = 1 << 20
+        simulation.faults[4].refusesReplicas = true
         simulation.nodes[5].isDeaf = true
-        simulation.nodes[7].freeBytes = 60 << 30
+        simulation.faults[7].freeBytes = 60 << 30
         simulation.run(for: .seconds(4))
         simulation.crash(node: 6)
         simulation.run(for: .seconds(1))
@@ -259,7 +260,7 @@ import Testing
     @Test func aNodeThatNeverAnswersIsFollowedByAnother() throws {
         let simulation = ClusterSimulation(seed: 17, options(spares: 2))
         simulation.run(for: .seconds(4))
-        simulation.nodes[3].isStuck = true
+        simulation.faults[3].isStuck = true
         simulation.operate(1, .replace(node: "node-1", group: GroupID(1), with: "node-4"))
         simulation.run(for: .seconds(20))
         #expect(
@@ -270,7 +271,7 @@ import Testing
         let why = simulation.store.texts { $0.operation != .none }
         #expect(Golden.mismatch(why, "creation timeout") == nil)
         #expect(isSpare(simulation, 3) == true)
-        simulation.nodes[3].isStuck = false
+        simulation.faults[3].isStuck = false
         ControllerSimulationTests.expectConverged(simulation, "a stuck spare")
     }
 
@@ -297,7 +298,7 @@ import Testing
     @Test func failsWhenNoNodeIsFit() throws {
         let simulation = ClusterSimulation(seed: 12, options())
         simulation.run(for: .seconds(4))
-        simulation.nodes[3].refusesReplicas = true
+        simulation.faults[3].refusesReplicas = true
         simulation.operate(1, .replace(node: "node-1", group: GroupID(1), with: nil))
         simulation.run(for: .seconds(5))
         let record = try #require(simulation.store.durable.operations.first)
@@ -309,10 +310,9 @@ import Testing
 
     @Test func repairsAReplicaWhoseDiskFailed() {
         let simulation = ClusterSimulation(seed: 13, options())
-        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1 << 36 }
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1 << 36 }
         simulation.run(for: .seconds(4))
-        simulation.nodes[1].diskFailed = true
-        simulation.nodes[1].leads = [:]
+        simulation.failDisk(node: 1)
         simulation.run(for: .seconds(10))
         #expect(placed(simulation, on: 1) == [])
         #expect(placed(simulation, on: 3).count == 2)
@@ -323,14 +323,13 @@ import Testing
     /// A disk was changed for an empty one: no other node is free, so the replicas are made anew there.
     @Test func replicasOfAnEmptiedDiskAreMadeAnewInTheirPlace() {
         let simulation = ClusterSimulation(seed: 15, options(spares: 0))
-        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1 << 36 }
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1 << 36 }
         simulation.run(for: .seconds(4))
-        let before = simulation.nodes[1].replicas.map(\.replica.id)
+        let before = simulation.nodes[1].replicas.map(\.id)
         #expect(!before.isEmpty)
-        simulation.nodes[1].replicas.removeAll()
-        simulation.nodes[1].leads = [:]
+        simulation.loseReplicas(node: 1)
         simulation.run(for: .seconds(30))
-        let after = simulation.nodes[1].replicas.map(\.replica.id)
+        let after = simulation.nodes[1].replicas.map(\.id)
         #expect(after.count == before.count)
         #expect(!after.contains(where: before.contains))
         #expect(placed(simulation, on: 1).count == before.count)
@@ -340,7 +339,7 @@ import Testing
     /// Its disk failed before the groups were formed.
     @Test func aReplicaThatWasNeverCreatedIsReplaced() {
         let simulation = ClusterSimulation(seed: 19, options())
-        simulation.nodes[1].refusesReplicas = true
+        simulation.faults[1].refusesReplicas = true
         simulation.run(for: .seconds(20))
         #expect(simulation.store.durable.groups.map(\.group.state) == [.active, .active])
         #expect(placed(simulation, on: 1).count == 2)
@@ -356,8 +355,7 @@ import Testing
         options.settings.repairs = false
         let simulation = ClusterSimulation(seed: 16, options)
         simulation.run(for: .seconds(4))
-        simulation.nodes[1].replicas.removeAll()
-        simulation.nodes[1].leads = [:]
+        simulation.loseReplicas(node: 1)
         simulation.run(for: .seconds(2))
         let advice = "kvctl replace --group 1 --replica node-2"
         simulation.operate(1, .replace(node: "node-2", group: nil, with: nil))
@@ -370,18 +368,17 @@ import Testing
         simulation.operate(4, .replace(node: "node-2", group: GroupID(1), with: "node-2"))
         simulation.run(for: .seconds(10))
         #expect(simulation.refusal(4) == "no error")
-        #expect(simulation.nodes[1].replicas.map(\.group.id) == [GroupID(1)])
+        #expect(simulation.nodes[1].replicas.map(\.group) == [GroupID(1)])
     }
 
     /// Its old replica has left the group by then, and the new one has not come.
     @Test func aNodeThatDiesWhileItsReplicaIsMadeAnewIsReplaced() {
         let simulation = ClusterSimulation(seed: 15, options(nodes: 4, spares: 0))
-        simulation.nodes[3].isRunning = false
+        simulation.crash(node: 3)
         simulation.run(for: .seconds(4))
-        simulation.nodes[1].replicas.removeAll()
-        simulation.nodes[1].leads = [:]
+        simulation.loseReplicas(node: 1)
         simulation.run(for: .seconds(30)) {
-            simulation.memberships.values.contains { $0.voters.count == 2 }
+            simulation.fleet.groups.elements.contains { $0.voters.count == 2 }
         }
         simulation.crash(node: 1)
         simulation.run(for: .seconds(20))

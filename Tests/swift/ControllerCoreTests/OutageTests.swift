@@ -1,6 +1,7 @@
 // Outages of many nodes at once, each gone through twice from the same seed: with repair and without.
 // Repair may leave things as they are, but at no moment may a group have fewer good copies because of it.
 
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -52,7 +53,7 @@ import Testing
         for index in simulation.nodes.indices where outage == .disksFill {
             // Room for what they hold, for its growth, and some for a replica or two more.
             let own = UInt64(simulation.nodes[index].replicas.count) << 10
-            simulation.nodes[index].capacity = (own + 1_760 + 100 * draw.below(20)) << 20
+            simulation.faults[index].capacity = (own + 1_760 + 100 * draw.below(20)) << 20
         }
         simulation.run(for: .seconds(5))
         return simulation
@@ -80,7 +81,7 @@ import Testing
         case .disksSlow:
             strike([hit[0]])
             for index in simulation.nodes.indices where draw.chance(1, in: 2) {
-                simulation.nodes[index].loopDelay = .seconds(2)
+                simulation.faults[index].loopDelay = .seconds(2)
             }
         }
     }
@@ -89,7 +90,7 @@ import Testing
         simulation.part { _ in 0 }
         simulation.cutOff(false) { _ in true }
         for index in simulation.nodes.indices {
-            simulation.nodes[index].loopDelay = .zero
+            simulation.faults[index].loopDelay = .zero
             simulation.start(node: index)
         }
     }
@@ -124,7 +125,7 @@ import Testing
         for simulation in [repaired, left] { Self.heal(simulation) }
         repaired.run(for: .seconds(240))
         let comment: Comment = "seed \(seed): \(repaired.log.suffix(30))"
-        #expect(!repaired.nodes.contains { $0.diskFailed }, comment)
+        #expect(!repaired.faults.contains { $0.diskFailed }, comment)
         #expect(repaired.goodCopies.values.allSatisfy { $0 == 3 }, comment)
         ControllerSimulationTests.expectConverged(repaired, comment)
         for record in repaired.store.durable.groups where outage != .disksFill {

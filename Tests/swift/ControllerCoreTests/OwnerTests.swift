@@ -1,5 +1,6 @@
 // Tables without a leader: who gets their shards, and how owners change.
 
+import FleetCore
 import KVBase
 import QuorumCore
 import ShardCore
@@ -33,7 +34,7 @@ import Testing
         options.raisesLevels = true
         change(&options)
         let simulation = ClusterSimulation(seed: seed, options)
-        if late { simulation.nodes[nodes - 1].isRunning = false }
+        if late { simulation.crash(node: nodes - 1) }
         simulation.run(for: .seconds(12))
         guard !isEmpty else { return simulation }
         simulation.request(1, create())
@@ -274,8 +275,9 @@ import Testing
         let group = try #require(groups.first { $0.isLed == isLed })
         let old = try #require(simulation.nodes.first { $0.id == group.placements[0].node })
         let spare = try #require(simulation.nodes.firstIndex { $0.isSpare })
-        let copy = simulation.nodes[spare]
-        simulation.operate(10, .replace(node: old.name, group: group.id, with: copy.name))
+        let copy = simulation.diskImage(node: spare)
+        simulation.operate(
+            10, .replace(node: old.name, group: group.id, with: simulation.nodes[spare].name))
         simulation.run(for: .milliseconds(3 * moment * moment))
         simulation.putBack(node: spare, from: copy)
         if moment % 4 == 3 { simulation.crashController() }
@@ -302,7 +304,7 @@ import Testing
 
     @Test func anOwnerIsToldAgainWhatItsOlderDiskLacks() throws {
         let simulation = Self.cluster(seed: 13)
-        let copy = simulation.nodes[0]
+        let copy = simulation.diskImage(node: 0)
         simulation.request(3, Self.create("later"))
         simulation.run(for: .seconds(3))
         simulation.putBack(node: 0, from: copy)
@@ -499,8 +501,8 @@ import Testing
     {
         let (simulation, index) = try Self.substituted(isSloppy: isSloppy)
         let lost = try #require(simulation.store.durable.groups.flatMap(\.others).first).replica
-        var copy = simulation.nodes[index]
-        copy.replicas.removeAll { $0.replica.id == lost }
+        var copy = simulation.diskImage(node: index)
+        copy.replicas.removeAll { $0.id == lost }
         copy.ranges[lost] = nil
         simulation.putBack(node: index, from: copy)
         simulation.run(for: .seconds(20))
@@ -514,7 +516,7 @@ import Testing
     @Test func aSubstituteThatStartsAgainStays() throws {
         let (simulation, index) = try Self.substituted(isSloppy: true)
         let before = simulation.store.durable.groups.flatMap(\.others)
-        simulation.putBack(node: index, from: simulation.nodes[index])
+        simulation.putBack(node: index, from: simulation.diskImage(node: index))
         simulation.run(for: .seconds(20))
         #expect(simulation.store.durable.groups.flatMap(\.others) == before)
     }

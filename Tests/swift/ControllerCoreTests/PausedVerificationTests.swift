@@ -1,5 +1,6 @@
 // A pause during the verification of a split.
 
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -22,7 +23,7 @@ import Testing
 
         simulation.operate(2, .pause(OperationID(1)))
         simulation.run(for: .seconds(4))
-        #expect(simulation.nodes.allSatisfy { $0.digests.isEmpty })
+        #expect(simulation.nodes.flatMap(\.replicas).allSatisfy { $0.digests.isEmpty })
 
         simulation.digestTime = .zero
         simulation.operate(3, .resume(OperationID(1)))

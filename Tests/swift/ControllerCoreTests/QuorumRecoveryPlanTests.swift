@@ -1,5 +1,6 @@
 // Groups that lost their majority for good.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

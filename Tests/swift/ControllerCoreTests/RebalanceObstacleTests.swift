@@ -1,5 +1,6 @@
 // A node in trouble holds up the balancing of its own groups only.
 
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -27,7 +28,7 @@ import Testing
     /// Puts the spare into service, while node 1 has the trouble for 56 s.
     private func grow(_ simulation: ClusterSimulation, during trouble: Trouble) {
         if trouble == .dead { simulation.crash(node: 0) }
-        if trouble == .ill { simulation.nodes[0].loopDelay = .seconds(2) }
+        if trouble == .ill { simulation.faults[0].loopDelay = .seconds(2) }
         if trouble == .maintenance {
             simulation.operate(3, .maintenance(node: "node-1", for: .seconds(600)))
         }

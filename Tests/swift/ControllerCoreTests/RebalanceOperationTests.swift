@@ -1,5 +1,6 @@
 // Evening out the cluster because an operator asks for it.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

@@ -1,5 +1,6 @@
 // What repair does, and leaves alone, when more than one thing goes wrong.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -54,7 +55,7 @@ import Testing
     @Test func aGroupLacksAReplicaRatherThanFillingADisk() throws {
         let simulation = cluster(seed: 6, nodes: 4)
         for index in simulation.nodes.indices {
-            simulation.nodes[index].freeBytes = (256 << 20) + (1 << 20)
+            simulation.faults[index].freeBytes = (256 << 20) + (1 << 20)
         }
         simulation.run(for: .seconds(1))
         let group = try #require(simulation.store.durable.groups.first?.group)
@@ -90,8 +91,8 @@ import Testing
         let simulation = cluster(seed: 6, nodes: 4)
         simulation.request(1, ControllerSimulationTests.create("t"))
         for index in simulation.nodes.indices {
-            simulation.nodes[index].freeBytes = 60 << 30
-            simulation.nodes[index].dataBytes = 500 << 30
+            simulation.faults[index].freeBytes = 60 << 30
+            simulation.faults[index].dataBytes = 500 << 30
         }
         simulation.run(for: .seconds(1))
         let shard = try #require(simulation.store.durable.shards.first)
@@ -112,16 +113,16 @@ import Testing
         var options = ClusterSimulation.Options()
         options.nodes = 4
         let simulation = ClusterSimulation(seed: 18, options)
-        simulation.nodes[3].isRunning = false
+        simulation.crash(node: 3)
         simulation.run(for: .seconds(5))
         for index in 0..<3 {
             simulation.nodes[index].isFull = true
-            simulation.nodes[index].freeBytes = 0
+            simulation.faults[index].freeBytes = 0
         }
         simulation.run(for: .seconds(10))
         #expect(simulation.controller?.nodes.elements.count { $0.isIll } == 3)
         #expect(simulation.controller?.obstacleToRebalance() == nil)
-        simulation.nodes[3].freeBytes = 1 << 39
+        simulation.faults[3].freeBytes = 1 << 39
         simulation.start(node: 3)
         simulation.run(for: .seconds(60))
         #expect(placed(simulation, on: 3).count == 2, "\(why(simulation).suffix(10))")
@@ -203,7 +204,7 @@ import Testing
         options.zones = ["a", "b", "a", "c"]
         options.settings.groupsInitial = 10
         let simulation = ClusterSimulation(seed: 15, options)
-        simulation.nodes[3].isRunning = false
+        simulation.crash(node: 3)
         simulation.run(for: .seconds(5))
         // One shard for each group; the node in the third zone has room for that of the last one only.
         simulation.operate(1, .configure(name: "split.large", value: "off"))
@@ -216,7 +217,7 @@ import Testing
                 shard: ShardID(id), epoch: Epoch(1), bytes: 100 << 30, records: 1)
         }
         simulation.run(for: .seconds(1))
-        simulation.nodes[3].freeBytes = 60 << 30
+        simulation.faults[3].freeBytes = 60 << 30
         simulation.start(node: 3)
         simulation.run(for: .seconds(30))
         #expect(placed(simulation, on: 3) == [GroupID(10)], "\(operations(simulation))")
@@ -460,10 +461,10 @@ import Testing
 
     @Test func disksThatAreSlowTogetherAreNotEmptied() {
         let simulation = cluster(seed: 7, nodes: 6, spares: 2)
-        for index in 0..<3 { simulation.nodes[index].loopDelay = .seconds(2) }
+        for index in 0..<3 { simulation.faults[index].loopDelay = .seconds(2) }
         simulation.run(for: .seconds(90))
         #expect(operations(simulation) == [])
-        for index in 0..<3 { simulation.nodes[index].loopDelay = .zero }
+        for index in 0..<3 { simulation.faults[index].loopDelay = .zero }
         simulation.run(for: .seconds(30))
         #expect(operations(simulation) == [])
         ControllerSimulationTests.expectConverged(simulation, "slow")
@@ -472,9 +473,9 @@ import Testing
     @Test func aNodeThatIsSlowNowAndThenIsNotEmptied() {
         let simulation = cluster(seed: 8, nodes: 3, spares: 1)
         for _ in 0..<15 {
-            simulation.nodes[0].loopDelay = .seconds(2)
+            simulation.faults[0].loopDelay = .seconds(2)
             simulation.run(for: .seconds(1))
-            simulation.nodes[0].loopDelay = .zero
+            simulation.faults[0].loopDelay = .zero
             simulation.run(for: .seconds(7))
         }
         #expect(operations(simulation) == [])

@@ -1,6 +1,7 @@
 // The rules that act slowly: joining cold shards, evening things out, proposals of repair; and that
 // the rules together come to rest.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit

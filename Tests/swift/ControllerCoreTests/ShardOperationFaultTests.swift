@@ -1,6 +1,7 @@
 // Operations on shards with crashes at every stored step, cancellations and pauses at every moment,
 // leaders that die, commands that come late or twice, and all of it at once.
 
+import FleetCore
 import KVBase
 import ShardCore
 import Testing
@@ -126,7 +127,7 @@ import Testing
             simulation.operate(1, Self.split)
             simulation.run(for: .milliseconds(moment))
             guard var old = simulation.controller else { return }
-            let connections = simulation.nodes.map(\.connection)
+            let connections = simulation.shells.map(\.connection)
             simulation.crashController()
             simulation.run(for: .seconds(4))
             let before = simulation.store.revision

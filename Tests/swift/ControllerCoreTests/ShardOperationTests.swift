@@ -1,5 +1,6 @@
 // Split, move and merge against simulated nodes whose groups keep their shards as real ones do.
 
+import FleetCore
 import KVBase
 import NodeCore
 import ShardCore

@@ -1,5 +1,6 @@
 // Plans of splits, moves and merges: where they cut, where they move to, and what they refuse.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -153,7 +154,7 @@ import Testing
         // A group that is busier than this one is no relief; without spares none is formed either.
         simulation.loads[GroupID(2)] = LoadReport(
             groups: [GroupLoad(group: GroupID(2), reads: 5_000, writes: 0)], shards: [])
-        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1 << 20 }
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1 << 20 }
         simulation.run(for: .seconds(1))
         let alone = try #require(
             try simulation.controller?.plan(split: request, now: simulation.now))
@@ -173,8 +174,8 @@ import Testing
 
     @Test func keepsSparesForRepairs() throws {
         let simulation = Base.cluster(seed: 23, Base.options(nodes: 3, spares: 2))
-        for index in 0..<3 { simulation.nodes[index].freeBytes = 1 << 20 }
-        for index in 3..<5 { simulation.nodes[index].freeBytes = 1 << 40 }
+        for index in 0..<3 { simulation.faults[index].freeBytes = 1 << 20 }
+        for index in 3..<5 { simulation.faults[index].freeBytes = 1 << 40 }
         simulation.run(for: .seconds(1))
         let refused = message {
             _ = try simulation.controller?.plan(

@@ -1,5 +1,6 @@
 // Tables out of the backup of the data: they appear whole or not at all, whatever happens meanwhile.
 
+import FleetCore
 import KVBase
 import ShardCore
 import TestKit
@@ -55,12 +56,14 @@ import ValueCore
         let simulation = Self.cluster(seed: 32, backsUpData: true)
         simulation.digestTime = .seconds(3)
         simulation.operate(1, isDrill ? .drill(table: "t") : .restoreTable(Self.wanted()))
-        simulation.run(for: .seconds(10)) { simulation.nodes.contains { !$0.digestsAsked.isEmpty } }
-        try #require(simulation.nodes.contains { !$0.digestsAsked.isEmpty })
+        simulation.run(for: .seconds(10)) {
+            simulation.shells.contains { !$0.digestsAsked.isEmpty }
+        }
+        try #require(simulation.shells.contains { !$0.digestsAsked.isEmpty })
         let running = try #require(Self.newest(simulation))
         simulation.operate(2, .pause(running.id))
         simulation.run(for: .seconds(5))
-        #expect(simulation.nodes.allSatisfy { $0.digests.isEmpty })
+        #expect(simulation.nodes.flatMap(\.replicas).allSatisfy { $0.digests.isEmpty })
         #expect(Self.newest(simulation)?.step == running.step)
         simulation.digestTime = .zero
         simulation.operate(3, .resume(running.id))

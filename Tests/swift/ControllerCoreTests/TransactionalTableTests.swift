@@ -1,6 +1,7 @@
 // Balancing keeps a table together while it serves transactions over several records.
 
 import BalanceCore
+import FleetCore
 import KVBase
 import ShardCore
 import Testing

@@ -31,10 +31,10 @@ import Testing
         simulation.run(for: .seconds(12))
         simulation.operate(1, .configure(name: "data-backup.interval", value: "30s"))
         func uploader() -> Int? {
-            simulation.nodes.firstIndex { ($0.duties ?? []).contains { $0.group == GroupID(1) } }
+            simulation.shells.firstIndex { ($0.duties ?? []).contains { $0.group == GroupID(1) } }
         }
         let first = try #require(uploader())
-        simulation.nodes[first].backupFailsSince = simulation.now
+        simulation.faults[first].backupFailsSince = simulation.now
         simulation.run(for: .seconds(30))
         #expect(uploader() == first, "\(simulation.log.suffix(10))")
         simulation.run(for: .seconds(15))

@@ -1,4 +1,5 @@
-// The log of a group in the controller's simulation: linearized, with the state machine of real nodes.
+// Delays and repeats shard commands, and validates them with the state machine of real nodes
+// before the fleet applies them.
 
 import KVBase
 import NodeCore
@@ -6,11 +7,10 @@ import ReplicationCore
 import ShardCore
 
 @testable import ControllerCore
+@testable import FleetCore
 
-struct SimulatedGroup {
+struct GroupShards {
     var state: GroupState
-    /// Of the newest entry.
-    var index: UInt64 = 0
     /// Copies that rest because a controller asked for it.
     var heldUntil: [ShardID: Instant] = [:]
     /// Of the copies under way.
@@ -20,11 +20,6 @@ struct SimulatedGroup {
         state = GroupState(
             membership: Membership(
                 voters: [Member(replica: ReplicaID(1), node: NodeID(id.rawValue))]))
-    }
-
-    mutating func nextSequencer() -> Sequencer {
-        index += 1
-        return Sequencer(time: index, counter: 0, node: NodeID(1))
     }
 }
 
@@ -36,7 +31,7 @@ extension ClusterSimulation {
         _ command: ShardCommand, in group: GroupID, at index: Int, controllerTerm: Term, id: UInt64
     ) {
         let incarnation = nodes[index].incarnation
-        guard nodes[index].leads[group] != nil, hasMajority(group) else {
+        guard nodes[index].leads.contains(group), fleet.hasMajority(group) else {
             return answer(
                 CommandOutcome(
                     id: id, controllerTerm: controllerTerm,
@@ -60,25 +55,33 @@ extension ClusterSimulation {
     }
 
     func answer(_ outcome: CommandOutcome, from index: Int) {
-        guard let connection = nodes[index].connection, !random.chance(lostPerMille, in: 1_000)
+        guard let connection = shells[index].connection, !random.chance(lostPerMille, in: 1_000)
         else { return }
         schedule(.microseconds(300), .toController(.outcomes(connection, [outcome]), life: life))
+    }
+
+    private func append(to group: GroupID) -> Sequencer {
+        fleet.groups.update(group) { $0.append() }
+        return fleet.groups[group]?.sequencer ?? .zero
     }
 
     func applyShardCommand(
         _ command: ShardCommand, in group: GroupID
     ) -> (error: DatabaseError?, floor: Sequencer) {
-        guard hasMajority(group), leader(of: group) != nil else {
+        guard fleet.hasMajority(group), leader(of: group) != nil else {
             return (DatabaseError(.unavailable, "the group cannot commit"), .zero)
         }
-        var held = states[group] ?? SimulatedGroup(group)
-        let sequencer = held.nextSequencer()
+        var held = states[group] ?? GroupShards(group)
+        let sequencer = append(to: group)
         defer {
             states[group] = held
             checkShards()
         }
         do throws(DatabaseError) {
+            let before = held.state.shards[command.shard]
             let effect = try held.state.apply(command, sequencer: sequencer)
+            // A repeated command succeeds without effect.
+            if held.state.shards[command.shard] != before { fleet.apply(command, in: group) }
             trace("[group] \(group) \(command)")
             if case .activate(_, _, from: let source, floor: _) = command, source != .none {
                 held.copiedBytes[command.shard] = 0
@@ -88,7 +91,7 @@ extension ClusterSimulation {
                 held.copiedBytes[command.shard] = 0
                 schedule(.milliseconds(1 + random.below(30)), .copyChunk(group))
             }
-            if effect.verified != nil { digest(command.shard, command.epoch, held.index, group) }
+            if effect.verified != nil { digest(command.shard, command.epoch, group) }
             return (nil, effect.floor)
         } catch {
             trace("[group] \(group) refused \(command): \(error.message)")
@@ -97,8 +100,8 @@ extension ClusterSimulation {
     }
 
     func apply(_ command: LogCommand, in group: GroupID) -> DatabaseError? {
-        var held = states[group] ?? SimulatedGroup(group)
-        let sequencer = held.nextSequencer()
+        var held = states[group] ?? GroupShards(group)
+        let sequencer = append(to: group)
         defer { states[group] = held }
         do throws(DatabaseError) {
             _ = try held.state.apply(command, sequencer: sequencer)
@@ -119,10 +122,10 @@ extension ClusterSimulation {
             isUnderWay = true
             let id = owned.shard.id
             guard !holdsCopies, held.heldUntil[id].map({ now >= $0 }) ?? true,
-                hasMajority(group), leader(of: group) != nil
+                fleet.hasMajority(group), leader(of: group) != nil
             else { continue }
             if case .group(let source) = source {
-                guard hasMajority(source) else { continue }
+                guard fleet.hasMajority(source) else { continue }
                 guard let from = states[source]?.state.shards[id], case .fenced = from.phase,
                     from.shard.epoch.next() == owned.shard.epoch
                 else {
@@ -133,7 +136,7 @@ extension ClusterSimulation {
             let next = cursor + [1]
             let isLast = next.count - owned.shard.range.start.count >= options.chunks
             let to = !isLast && owned.shard.range.contains(next) ? next : nil
-            let sequencer = held.nextSequencer()
+            let sequencer = append(to: group)
             do throws(DatabaseError) {
                 _ = try held.state.apply(
                     .advance(id, owned.shard.epoch, from: cursor, to: to), sequencer: sequencer)
@@ -141,9 +144,12 @@ extension ClusterSimulation {
             } catch {
                 violations.append("a chunk was refused: \(error.message)")
             }
-            if to == nil, let leader = leader(of: group),
-                let index = nodes.firstIndex(where: { $0.id == leader })
-            {
+            if to == nil, let index = fleet.groups[group]?.leaderNode {
+                fleet.groups.update(group) { group in
+                    for slot in group.imports.indices where group.imports[slot].shard.id == id {
+                        group.imports[slot].copy = .complete(0)
+                    }
+                }
                 states[group] = held
                 beat(index)
             }
@@ -152,27 +158,31 @@ extension ClusterSimulation {
         if isUnderWay { schedule(.milliseconds(5 + random.below(30)), .copyChunk(group)) }
     }
 
-    func copies(of node: SimNode) -> [CopyReport] {
-        guard !isSilentAboutMoves else { return [] }
-        var reports: [CopyReport] = []
-        for group in node.leads.keys.sorted() {
+    /// Adds the bytes of the chunks, and checks that the fleet reports the copies that real nodes would.
+    func addProgress(to copies: inout [CopyReport], of groups: [GroupID]) {
+        var count = 0
+        for group in groups {
             for owned in states[group]?.state.shards.elements ?? [] {
                 guard case .importing(_, _, let cursor) = owned.phase else { continue }
-                let whole = cursor == nil ? traffic?.copiedBytes(of: owned.shard.range) : nil
-                reports.append(
-                    CopyReport(
-                        shard: owned.shard.id, epoch: owned.shard.epoch, isWhole: cursor == nil,
-                        bytes: whole ?? states[group]?.copiedBytes[owned.shard.id] ?? 0, records: 1,
-                        isThrottled: false))
+                count += 1
+                let shard = owned.shard
+                let slot = copies.firstIndex { $0.shard == shard.id && $0.epoch == shard.epoch }
+                guard let slot, copies[slot].isWhole == (cursor == nil) else {
+                    violations.append("the fleet misreports the copy of shard \(shard.id)")
+                    continue
+                }
+                let whole = cursor == nil ? traffic?.copiedBytes(of: shard.range) : nil
+                copies[slot].bytes = whole ?? states[group]?.copiedBytes[shard.id] ?? 0
+                copies[slot].records = 1
             }
         }
-        return reports
+        if copies.count > count { violations.append("the fleet reports a copy that has ended") }
     }
 
-    func load(of node: SimNode) -> LoadReport? {
-        if let traffic { return traffic.load(of: node, states) }
+    func load(of groups: [GroupID]) -> LoadReport? {
+        if let traffic { return traffic.load(of: groups, states) }
         var report = LoadReport(groups: [], shards: [])
-        for group in node.leads.keys.sorted() {
+        for group in groups {
             guard let load = loads[group] else { continue }
             report.groups += load.groups
             report.shards += load.shards
@@ -180,22 +190,17 @@ extension ClusterSimulation {
         return report.groups.isEmpty ? nil : report
     }
 
-    private func digest(_ shard: ShardID, _ epoch: Epoch, _ index: UInt64, _ group: GroupID) {
-        var right: UInt64 = 7
-        if case .importing(.archive, _, _) = states[group]?.state.shards[shard]?.phase {
-            right = archivedDigest
-        }
-        for (position, node) in nodes.enumerated() where node.isRunning {
-            guard let replica = node.replicas.first(where: { $0.group.id == group })?.replica.id
-            else { continue }
-            let digest = ShardDigest(
-                group: group, replica: replica, shard: shard, epoch: epoch,
-                index: LogIndex(index), digest: replica == corruptReplica ? 13 : right,
-                records: 100, floor: Sequencer(time: index, counter: 0, node: NodeID(1)))
-            nodes[position].digestsAsked[shard] = digest.index
+    private func digest(_ shard: ShardID, _ epoch: Epoch, _ group: GroupID) {
+        for (position, var digest) in fleet.digests(of: shard, epoch, in: group) {
+            digest.records = 100
+            if case .importing(.archive, _, _) = states[group]?.state.shards[shard]?.phase {
+                digest.digest = archivedDigest
+            }
+            if digest.replica == corruptReplica { digest.digest = 13 }
+            shells[position].digestsAsked[shard] = digest.index
             schedule(
                 digestTime + .milliseconds(1 + random.below(80)),
-                .digested(position, incarnation: node.incarnation, digest))
+                .digested(position, incarnation: nodes[position].incarnation, digest))
         }
     }
 

@@ -1,0 +1,179 @@
+// Quorums, elections and leader transfers in simulated groups.
+
+import KVBase
+import ShardCore
+
+extension Fleet {
+    struct Election: Sendable {
+        var endsAt: Instant
+        var group: GroupID
+        var replica: ReplicaID
+        var term: Term
+        var node: Int
+    }
+
+    /// How long a group without a leader waits for a controller before a voter campaigns.
+    private static let campaignDelay = Nanoseconds.seconds(3)
+
+    // MARK: Quorums
+
+    /// Whether a majority of `voters` (default: the group's) runs on one side of the network.
+    func hasMajority(_ id: GroupID, of voters: [Placement]? = nil) -> Bool {
+        majoritySide(id, of: voters ?? groups[id]?.voters ?? []) != nil
+    }
+
+    private func majoritySide(_ id: GroupID, of voters: [Placement]) -> Int? {
+        let sides = voters.compactMap { locate($0, of: id).map { nodes[$0.node].side } }
+        return sides.first { side in sides.count { $0 == side } > voters.count / 2 }
+    }
+
+    /// A leader that does not reach a majority steps down.
+    mutating func checkQuorum(_ id: GroupID) {
+        guard let group = groups[id], let leader = group.leaderNode,
+            majoritySide(id, of: group.voters) != nodes[leader].side
+        else { return }
+        stepDown(id)
+    }
+
+    func leader(of group: SimulatedGroup, seenFrom node: Int) -> ReplicaID {
+        guard let leader = group.leaderNode, nodes[leader].side == nodes[node].side else {
+            return .none
+        }
+        return group.leader
+    }
+
+    /// Throws `.notLeader` unless `node` leads the group.
+    func ledGroup(_ id: GroupID, on node: Int) throws(DatabaseError) -> SimulatedGroup {
+        guard let group = groups[id], group.leaderNode == node else {
+            throw DatabaseError(.notLeader, "the node does not lead group \(id)")
+        }
+        return group
+    }
+
+    /// Throws `.notLeader` unless `node` leads the group and can commit.
+    func writableGroup(_ id: GroupID, on node: Int) throws(DatabaseError) -> SimulatedGroup {
+        guard hasMajority(id) else { throw DatabaseError(.notLeader, "group \(id) has no quorum") }
+        return try ledGroup(id, on: node)
+    }
+
+    // MARK: Elections
+
+    mutating func nominate(
+        _ replica: ReplicaID, of id: GroupID, term: Term, on node: Int
+    ) throws(DatabaseError) {
+        guard let delay = timings?.election, delay > .zero else {
+            try elect(replica, of: id, term: term, on: node)
+            return
+        }
+        guard hasMajority(id) else { return }
+        elections.append(
+            Election(endsAt: now + delay, group: id, replica: replica, term: term, node: node))
+    }
+
+    /// Schedules an election that no controller asked for, if the group has no leader.
+    mutating func campaign(_ id: GroupID) {
+        guard let group = groups[id], group.leader == .none, hasMajority(id),
+            let (node, slot) = group.voters.compactMap({ locate($0, of: id) }).first
+        else { return }
+        elections.append(
+            Election(
+                endsAt: now + Self.campaignDelay, group: id, replica: nodes[node].replicas[slot].id,
+                term: group.term.next(), node: node))
+    }
+
+    /// Holds the elections that are due until one is won, and returns the winner's node.
+    mutating func nextWinner() -> Int? {
+        while let index = elections.firstIndex(where: { [now] in $0.endsAt <= now }) {
+            let due = elections.remove(at: index)
+            guard nodes[due.node].isRunning else { continue }
+            let hasWon = try? elect(due.replica, of: due.group, term: due.term, on: due.node)
+            if hasWon == true { return due.node }
+        }
+        return nil
+    }
+
+    /// Returns whether the candidate won. As in Raft, a voter votes once per term, and only for
+    /// a log that is at least as recent as its own.
+    @discardableResult
+    mutating func elect(
+        _ replica: ReplicaID, of id: GroupID, term: Term, on node: Int
+    ) throws(DatabaseError) -> Bool {
+        guard let group = groups[id], let candidate = nodes[node].replica(of: id),
+            candidate.id == replica
+        else { throw DatabaseError(.fenced, "the node has no replica \(replica)") }
+        let own = log(of: candidate, in: group)
+        guard term > own.term else { throw DatabaseError(.fenced, "term \(term) is stale") }
+        guard group.isVoter(replica) else {
+            throw DatabaseError(.refused, "replica \(replica) is not a voter")
+        }
+        let votes = group.voters.compactMap { locate($0, of: id) }.filter { voter in
+            let other = log(of: nodes[voter.node].replicas[voter.slot], in: group)
+            return nodes[voter.node].side == nodes[node].side && other.term < term
+                && (other.lastTerm, other.lastIndex) <= (own.lastTerm, own.lastIndex)
+        }
+        nodes[node].updateReplica(of: id) { $0.log.term = term }
+        guard votes.count > group.voters.count / 2 else { return false }
+        for voter in votes {
+            nodes[voter.node].replicas[voter.slot].log = SimulatedLog(
+                term: term, lastTerm: term, lastIndex: own.lastIndex.next())
+        }
+        groups.update(id) { $0.term = term }
+        // Timed replicas derive their logs from the group's.
+        if timings != nil { groups.update(id) { $0.append() } }
+        setLeader(replica, of: id, on: node)
+        return true
+    }
+
+    mutating func transfer(
+        _ id: GroupID, to replica: ReplicaID, from node: Int
+    ) throws(DatabaseError) {
+        let group = try ledGroup(id, on: node)
+        guard let member = group.members.first(where: { $0.replica == replica }),
+            let target = locate(member, of: id)
+        else {
+            throw DatabaseError(
+                .refused, "the target node has no replica that can become the leader")
+        }
+        let hasWon = try elect(replica, of: id, term: group.term.next(), on: target.node)
+        if hasWon, group.leader != replica { transferCount += 1 }
+    }
+
+    /// A leader that is no longer a voter hands over to the first voter that can win.
+    mutating func handOver(_ id: GroupID) {
+        guard let group = groups[id] else { return }
+        for voter in group.voters {
+            guard let node = locate(voter, of: id)?.node else { continue }
+            let hasWon = try? elect(voter.replica, of: id, term: group.term.next(), on: node)
+            if hasWon == true { return }
+        }
+        stepDown(id)
+    }
+
+    // MARK: Leadership
+
+    mutating func setLeader(_ replica: ReplicaID, of id: GroupID, on node: Int) {
+        clearLeader(of: id)
+        groups.update(id) { ($0.leader, $0.leaderNode) = (replica, node) }
+        nodes[node].leads.append(id)
+        nodes[node].leads.sort()
+        for index in outages.indices where outages[index].group == id && outages[index].to == nil {
+            outages[index].to = now
+        }
+    }
+
+    mutating func clearLeader(of id: GroupID) {
+        guard let node = groups[id]?.leaderNode else { return }
+        nodes[node].leads.removeAll { $0 == id }
+        groups.update(id) { ($0.leader, $0.leaderNode) = (.none, nil) }
+    }
+
+    /// Begins an outage of the group.
+    mutating func stepDown(_ id: GroupID) {
+        clearLeader(of: id)
+        outages.append(SimulatedOutage(group: id, from: now, to: nil))
+    }
+
+    mutating func stepDown(node: Int) {
+        for id in nodes[node].leads { stepDown(id) }
+    }
+}

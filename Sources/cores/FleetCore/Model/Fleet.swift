@@ -1,0 +1,111 @@
+// The model of how nodes and groups respond to a controller (docs/internals/fleet.md).
+//
+// It has no controller, network or clock. A driver sets `now`, delivers commands and collects
+// heartbeats. Nodes are addressed by their index in `nodes`, since new ones have no id yet.
+
+import KVBase
+import ShardCore
+
+/// Durations of simulated actions.
+public struct FleetTimings: Hashable, Sendable {
+    /// From a nomination until the new leader serves.
+    var election: Nanoseconds
+    /// Bytes per second of a copy, of a group to a new replica and of a shard to another group; 0: at once.
+    var replica: UInt64
+    var shard: UInt64
+
+    public static let atOnce = FleetTimings(election: .zero, replica: 0, shard: 0)
+
+    public init(election: Nanoseconds, replica: UInt64, shard: UInt64) {
+        self.election = election
+        self.replica = replica
+        self.shard = shard
+    }
+}
+
+public struct Fleet {
+    /// If nil, background work makes no progress by itself: the driver advances copies and
+    /// delivers digests, and a replica that missed entries stays behind until it votes.
+    let timings: FleetTimings?
+    var now = Instant(nanoseconds: 1_000_000_000)
+    /// Simulated requests and records. If nil, nodes report none.
+    public var traffic: (any FleetTraffic)?
+
+    public internal(set) var nodes: [SimulatedNode] = []
+    /// Excludes the groups of quorum tables, which have no log.
+    public internal(set) var groups = SortedRecords<GroupID, SimulatedGroup>()
+    /// For look-up only.
+    private(set) var indexOfNode: [NodeID: Int] = [:]
+    var elections: [Election] = []
+    /// When timed copies end.
+    private(set) var copiesEnd: [Instant] = []
+
+    /// In the order in which they began.
+    public internal(set) var outages: [SimulatedOutage] = []
+    /// Bytes of finished and running copies.
+    private(set) var copiedBytes: UInt64 = 0
+    /// The same bytes, counted once for each replica that receives them.
+    public private(set) var receivedBytes: UInt64 = 0
+    /// Completed leader transfers.
+    public internal(set) var transferCount = 0
+
+    init(timings: FleetTimings?) { self.timings = timings }
+
+    // MARK: Nodes
+
+    mutating func admit(_ node: Int, as id: NodeID, cluster: UInt64) {
+        nodes[node].id = id
+        nodes[node].cluster = cluster
+        indexOfNode[id] = node
+    }
+
+    /// The process ends. Its identity, replicas and terms are durable.
+    mutating func stop(_ node: Int) {
+        nodes[node].isRunning = false
+        stepDown(node: node)
+        for slot in nodes[node].replicas.indices { nodes[node].replicas[slot].digests = [] }
+    }
+
+    mutating func start(_ node: Int, incarnation: UInt64) {
+        nodes[node].isRunning = true
+        nodes[node].incarnation = incarnation
+        nodes[node].sequence = 0
+    }
+
+    func isLive(_ id: NodeID) -> Bool { indexOfNode[id].map { nodes[$0].isRunning } ?? false }
+
+    /// Where a member's replica is, or nil if it does not exist or its node is stopped.
+    func locate(_ member: Placement, of group: GroupID) -> (node: Int, slot: Int)? {
+        guard let node = indexOfNode[member.node], nodes[node].isRunning,
+            let slot = nodes[node].slot(of: group), nodes[node].replicas[slot].id == member.replica
+        else { return nil }
+        return (node, slot)
+    }
+
+    func log(of replica: SimulatedReplica, in group: SimulatedGroup) -> SimulatedLog {
+        guard timings != nil else { return replica.log }
+        return group.hasData(replica.id, now: now)
+            ? SimulatedLog(term: group.term, lastTerm: group.term, lastIndex: group.index)
+            : SimulatedLog(term: group.term)
+    }
+
+    // MARK: Copies
+
+    /// `rate` is in bytes per second; see `timings` for 0 and nil.
+    mutating func startCopy(_ bytes: UInt64, at rate: UInt64?, receivers: Int = 1) -> SimulatedCopy
+    {
+        guard let rate else { return .stalled }
+        copiedBytes += bytes
+        receivedBytes += bytes * UInt64(receivers)
+        guard rate > 0, bytes > 0 else { return .complete(bytes) }
+        let (whole, rest) = bytes.quotientAndRemainder(dividingBy: rate)
+        let time = Nanoseconds(whole * 1_000_000_000 + UInt64(1_000_000_000).share(rest, of: rate))
+        copiesEnd.append(now + time)
+        return SimulatedCopy(begunAt: now, endsAt: now + time, bytes: bytes)
+    }
+
+    mutating func advance(by time: Nanoseconds) {
+        now = now + time
+        copiesEnd.removeAll { [now] in $0 <= now }
+    }
+}

@@ -1,0 +1,111 @@
+// A group of a simulated fleet, as its replicas know it: whatever the controller thinks, this is who belongs to it and
+// who leads.
+
+import KVBase
+import ShardCore
+
+/// Bytes that arrive at an even pace.
+struct SimulatedCopy: Sendable {
+    var begunAt: Instant
+    var endsAt: Instant
+    var bytes: UInt64
+
+    static let stalled = SimulatedCopy(begunAt: .origin, endsAt: .distantFuture, bytes: 0)
+
+    static func complete(_ bytes: UInt64) -> SimulatedCopy {
+        SimulatedCopy(begunAt: .origin, endsAt: .origin, bytes: bytes)
+    }
+
+    func isWhole(_ now: Instant) -> Bool { now >= endsAt }
+
+    func bytes(_ now: Instant) -> UInt64 {
+        isWhole(now) ? bytes : bytes.share((now - begunAt).count, of: (endsAt - begunAt).count)
+    }
+}
+
+/// A shard that a group has taken over, and whose records still come.
+struct ShardCopy: Sendable {
+    var shard: Shard
+    var copy: SimulatedCopy
+
+    func report(now: Instant) -> CopyReport {
+        CopyReport(
+            shard: shard.id, epoch: shard.epoch, isWhole: copy.isWhole(now), bytes: copy.bytes(now),
+            records: 0, isThrottled: false)
+    }
+}
+
+public struct SimulatedGroup: Sendable {
+    public struct Learner: Sendable {
+        public let place: Placement
+        var copy: SimulatedCopy
+
+        /// Nil unless it is receiving a snapshot. A group without data sends only its log.
+        func snapshotBytes(_ now: Instant) -> UInt64? {
+            copy.isWhole(now) || copy.bytes == 0 ? nil : copy.bytes(now)
+        }
+
+        func report(last: LogIndex, now: Instant) -> MemberReport {
+            MemberReport(
+                replica: place.replica, role: .learner, match: copy.isWhole(now) ? last : .none,
+                snapshotBytes: snapshotBytes(now))
+        }
+    }
+
+    public let id: GroupID
+    public internal(set) var voters: [Placement]
+    public internal(set) var learners: [Learner] = []
+    /// Of the latest leader.
+    public internal(set) var term = Term.none
+    /// `.none`: nobody leads.
+    public internal(set) var leader = ReplicaID.none
+    /// The index of the leader's node, which is running.
+    var leaderNode: Int?
+    /// Of the last applied entry.
+    public internal(set) var index = LogIndex.none
+    var imports: [ShardCopy] = []
+
+    init(_ id: GroupID, voters: [Placement]) {
+        self.id = id
+        self.voters = voters
+    }
+
+    var members: [Placement] { voters + learners.map(\.place) }
+
+    /// Of the last applied entry.
+    var sequencer: Sequencer { Sequencer(time: index.rawValue, counter: 0, node: NodeID(1)) }
+
+    mutating func append() { index = index.next() }
+
+    func isVoter(_ replica: ReplicaID) -> Bool { voters.contains { $0.replica == replica } }
+
+    func requireNonVoter(_ replica: ReplicaID) throws(DatabaseError) {
+        if isVoter(replica) { throw DatabaseError(.refused, "replica \(replica) is a voter") }
+    }
+
+    func learner(_ replica: ReplicaID) -> Learner? {
+        learners.first { $0.place.replica == replica }
+    }
+
+    /// True for voters, and for learners whose copy is complete.
+    func hasData(_ replica: ReplicaID, now: Instant) -> Bool {
+        isVoter(replica) || learner(replica)?.copy.isWhole(now) == true
+    }
+
+    func isImporting(_ shard: Shard) -> Bool {
+        imports.contains { $0.shard.id == shard.id && $0.shard.epoch == shard.epoch }
+    }
+
+    mutating func startImport(of shard: Shard, _ copy: SimulatedCopy) {
+        imports.removeAll { $0.shard.id == shard.id }
+        imports.append(ShardCopy(shard: shard, copy: copy))
+    }
+}
+
+/// A time in which nobody served a group.
+public struct SimulatedOutage: Hashable, Sendable {
+    public var group: GroupID
+    public var from: Instant
+    /// Nil while it lasts.
+    public var to: Instant?
+}

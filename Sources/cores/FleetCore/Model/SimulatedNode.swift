@@ -1,0 +1,130 @@
+// One node of a simulated fleet: who it is, what it holds, and its disks.
+
+import KVBase
+import ShardCore
+
+public struct SimulatedNode: Sendable {
+    public internal(set) var id: NodeID = .none
+    public internal(set) var cluster: UInt64 = 0
+    public let name: String
+    public let zone: String
+    public let isSpare: Bool
+    let rpcAddress: String
+    let adminAddress: String
+
+    public internal(set) var isRunning = true
+    var incarnation: UInt64 = 0
+    /// Of the last heartbeat.
+    var sequence: UInt64 = 0
+    public internal(set) var seenControllerTerm = Term.none
+
+    /// In a network partition, it reaches only the nodes with the same number.
+    var side = 0
+    /// Its followers respond, but append no entries.
+    public var isDeaf = false
+    /// Its disks take nothing more.
+    public var isFull = false
+
+    /// At most one of each group, in order of groups.
+    public var replicas: [SimulatedReplica] = []
+    /// The groups whose `leaderNode` it is, in order.
+    public internal(set) var leads: [GroupID] = []
+    /// Removed replicas, which a late command must not recreate. For look-up only.
+    var removed: Set<ReplicaID> = []
+    /// As they were when it came, and how many bytes of records its replicas had there then.
+    var disks: [DiskReport]
+    var bytesBefore: [UInt64]
+
+    init(
+        name: String, zone: String, isSpare: Bool, rpcAddress: String,
+        adminAddress: String, disks: [DiskReport]
+    ) {
+        self.name = name
+        self.zone = zone
+        self.isSpare = isSpare
+        self.rpcAddress = rpcAddress
+        self.adminAddress = adminAddress
+        self.disks = disks
+        bytesBefore = disks.map { _ in 0 }
+    }
+
+    public func registration(level: FormatVersion) -> NodeRegistration {
+        var registration = NodeRegistration(
+            node: id, cluster: cluster, incarnation: incarnation, name: name,
+            rpcAddress: rpcAddress, adminAddress: adminAddress, zone: zone, isSpare: isSpare,
+            diskPaths: disks.map(\.path))
+        registration.levels = .own(from: level)
+        return registration
+    }
+
+    // MARK: Replicas
+
+    /// The index in `replicas`.
+    func slot(of group: GroupID) -> Int? {
+        let slot = insertionSlot(of: group)
+        return slot < replicas.count && replicas[slot].group == group ? slot : nil
+    }
+
+    private func insertionSlot(of group: GroupID) -> Int {
+        var (low, high) = (0, replicas.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if replicas[middle].group < group { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    func replica(of group: GroupID) -> SimulatedReplica? { slot(of: group).map { replicas[$0] } }
+
+    public func holds(_ replica: ReplicaID) -> Bool { replicas.contains { $0.id == replica } }
+
+    mutating func updateReplica(of group: GroupID, _ change: (inout SimulatedReplica) -> Void) {
+        if let slot = slot(of: group) { change(&replicas[slot]) }
+    }
+
+    /// Idempotent.
+    mutating func create(_ new: SimulatedReplica) throws(DatabaseError) {
+        guard !removed.contains(new.id) else {
+            throw DatabaseError(.fenced, "replica \(new.id) was removed")
+        }
+        guard let existing = replica(of: new.group) else {
+            return replicas.insert(new, at: insertionSlot(of: new.group))
+        }
+        guard existing.id == new.id else {
+            throw DatabaseError(.refused, "the node has another replica of group \(new.group)")
+        }
+    }
+
+    mutating func remove(_ replica: ReplicaID) {
+        replicas.removeAll { $0.id == replica }
+        removed.insert(replica)
+    }
+
+    // MARK: Disks
+
+    /// Less than this is free on a full disk.
+    private static let roomMin: UInt64 = 1 << 30
+
+    /// The disks, given what the replicas on each have now.
+    func disks(holding bytes: [UInt64]) -> [DiskReport] {
+        disks.indices.map { place in
+            // What lies on one file system takes from the same room.
+            let system = disks[place].fileSystem
+            let sharing = disks.indices.filter {
+                $0 == place || system != 0 && disks[$0].fileSystem == system
+            }
+            let before = sharing.reduce(disks[place].freeBytes) { $0 + bytesBefore[$1] }
+            let taken = sharing.reduce(UInt64(0)) { $0 + bytes[$1] }
+            var disk = disks[place]
+            disk.freeBytes = isFull ? 0 : min(before - min(taken, before), disk.totalBytes)
+            let data = disk.dataBytes + bytes[place]
+            disk.dataBytes = data - min(data, bytesBefore[place])
+            if disk.state == .healthy, disk.totalBytes > 0,
+                disk.freeBytes < min(Self.roomMin, disk.totalBytes / 32)
+            {
+                disk.state = .full
+            }
+            return disk
+        }
+    }
+}

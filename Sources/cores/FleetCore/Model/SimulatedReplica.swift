@@ -1,0 +1,40 @@
+// A replica on a simulated node.
+
+import KVBase
+import ShardCore
+
+/// What elections compare.
+public struct SimulatedLog: Sendable {
+    public internal(set) var term = Term.none
+    var lastTerm = Term.none
+    var lastIndex = LogIndex.none
+}
+
+public struct SimulatedReplica: Sendable {
+    private static let digestsMax = 16
+
+    public let id: ReplicaID
+    public let group: GroupID
+    public let engine: EngineKind
+    /// False for a replica of quorum tables.
+    public let isLed: Bool
+    /// Index of the data directory.
+    let disk: UInt8
+    public internal(set) var log = SimulatedLog()
+    /// The latest of each recently verified shard. Not durable.
+    public internal(set) var digests: [ShardDigest] = []
+
+    init(_ id: ReplicaID, of group: Group, disk: UInt8) {
+        self.id = id
+        self.group = group.id
+        engine = group.engine
+        isLed = group.isLed
+        self.disk = disk
+    }
+
+    mutating func keep(_ digest: ShardDigest) {
+        digests.removeAll { $0.shard == digest.shard }
+        digests.append(digest)
+        if digests.count > Self.digestsMax { digests.removeFirst() }
+    }
+}
