@@ -2,7 +2,7 @@
 
     RANGEKEEPER_BIN=.build/release python3 measure_console.py [--pictures DIRECTORY] [PAGE...]      # three minutes
 
-The controller is real, nodes and routers are those of `fake_fleet`. Every history is as full as it gets: load of 31 days,
+The controller is real, nodes are those of `kvsim fleet`, routers are canned. Every history is as full as it gets: load of 31 days,
 the log of decisions, the audit log, ended operations, slow requests of each router. Fails if a page fetches more than 1 MB.
 """
 
@@ -17,18 +17,18 @@ import re
 import shutil
 import statistics
 import struct
-import subprocess
 import tempfile
 import time
 
 from admin_client import AdminClient
-from conftest import BINARIES, free_port, run, wait_for
+from canned_daemons import CannedDaemons
 from fake_cluster import blob, crc32c
-from fake_fleet import FakeFleet
+from fleet_controller import FleetController
 from playwright.sync_api import TimeoutError as BrowserTimeout
 from playwright.sync_api import sync_playwright
 
 NODES, GROUPS, SHARDS, ROUTERS = 200, 1_000, 100_000, 20
+SHAPE = ["--nodes", NODES - 1, "--spares", 1, "--groups", GROUPS, "--shards", SHARDS]
 PAGES = ["overview", "overview?span=30d", "metrics", "nodes", "node", "tables", "table", "operations", "operations?op=1",
          "events?span=30d", "heat", "heat?span=30d", "clients", "backups", "whatif", "settings"]
 SIZES = {"desk": (1280, 800), "wall": (3840, 2160), "telephone": (390, 844)}
@@ -89,38 +89,6 @@ def write_heat(file, cluster, tables):
 
 # The cluster
 
-class Controller:
-    def __init__(self, directory):
-        self.data, self.rpc, self.admin = directory / "c1", f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
-        made = run("kvsim", "metadata", "--nodes", NODES - 1, "--spares", 1, "--groups", GROUPS, "--shards", SHARDS, "--into", self.data,
-                   "--peers", f"c1={self.rpc}", timeout=900)
-        assert made.returncode == 0, made.stdout + made.stderr
-
-    @contextlib.contextmanager
-    def running(self):
-        with self.data.with_suffix(".log").open("a") as log:
-            self.process = subprocess.Popen([BINARIES / "kvcontrollerd", "--name", "c1", "--data", self.data, "--listen-rpc", self.rpc,
-                                             "--listen-admin", self.admin], stdout=log, stderr=log)
-        try:
-            wait_for(lambda: time.sleep(0.5) or run("kvctl", "controller", "list", "--controllers", self.rpc).returncode == 0, 120, "a controller")
-            with AdminClient(self.rpc) as self.client:
-                wait_for(lambda: time.sleep(0.5) or self.client.call("nodes")["ok"], 120, "a controller that acts")
-                yield
-        finally:
-            self.process.terminate()
-            self.process.wait()
-
-    def call(self, verb, **arguments):
-        answer = self.client.call(verb, **arguments)
-        assert answer["ok"], answer
-        return answer["result"]
-
-    def seconds(self):
-        """Of a processor that it has used."""
-        fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def make_history(controller):
     def set_often(first):
         with AdminClient(controller.rpc) as client:
@@ -136,15 +104,15 @@ def make_history(controller):
 
 @contextlib.contextmanager
 def large_cluster(directory):
-    controller = Controller(directory)
+    controller = FleetController(directory, SHAPE)
     with controller.running():
-        # Nodes are only played: they would never copy anything.
+        # The reported load would not follow shards that move.
         for rule in ("repair", "rebalance", "split.hot"):
             controller.call("config.set", name=rule, value="propose")
-        status, tables, shards = controller.call("status"), controller.call("tables")["tables"], controller.call("shards")["shards"]
+        status, tables = controller.call("status"), controller.call("tables")["tables"]
     write_heat(controller.data / "heat", status["cluster"], tables)
-    with controller.running(), contextlib.closing(FakeFleet(controller.rpc, status, tables, shards, ROUTERS)):
-        wait_for(lambda: time.sleep(1) or controller.call("upgrade.status")["phase"] == "done" and controller.call("doctor")["isWhole"], 120, "a whole cluster")
+    with controller.running(), contextlib.closing(CannedDaemons(controller.rpc, status, tables, ROUTERS)) as canned, \
+            controller.fleet(canned.node_admin):
         make_history(controller)
         yield controller
 
@@ -202,7 +170,6 @@ def main():
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=["--no-sandbox"])
         print("| page | first view | all of it | fetched |\n|---|---|---|---|")
         large = [place for place in options.pages if measure(browser, controller, place, options.times) > BYTES_MAX]
-        # Fake nodes do not register again after a starved controller has lost its lease.
         assert controller.call("doctor")["isWhole"], "the cluster failed during the measurement; use an idle machine"
         for place in options.pages if options.pictures else []:
             take_pictures(browser, controller, place, options.pictures)

@@ -16,6 +16,8 @@ let usage = """
            kvsim controller [--groups N] [--nodes N] [--spares N] [--shards N] [--failures N]
            kvsim metadata [--into DIR --peers NAME=HOST:PORT,...] [--backup DIR] [--holdings DIR]
                           [--groups N] [--nodes N] [--spares N] [--shards N] [--node-port N]
+           kvsim fleet --controller IP:PORT --admin IP:PORT
+                       [--groups N] [--nodes N] [--spares N] [--shards N] [--node-port N]
 
     Simulates a replication group under faults, one run per seed, and checks every invariant after
     every event. Stops at the first run that fails and prints the command that repeats it.
@@ -71,6 +73,9 @@ let usage = """
     kvsim controller), for measurements with real processes: as the data directory of the first of
     the controllers that --peers names, as a backup, and as the answers of its nodes, one file named by
     the port of each (127.0.0.1, from --node-port on).
+
+    kvsim fleet connects those nodes to a controller that runs on that metadata, until it is terminated.
+    Give it the same numbers. All nodes register --admin as their admin address; kvsim does not serve it.
 
     Exit status: 0 all runs passed, 1 a run failed, 2 wrong usage.
     """
@@ -187,6 +192,7 @@ case "cluster": exit(ClusterRuns(words.dropFirst()).run())
 case "controller": ControllerMeasurement(words.dropFirst()).run()
 case "scoreboard": exit(ScoreboardRuns(words.dropFirst()).run())
 case "metadata": MetadataMaker(words.dropFirst()).run()
+case "fleet": ServedFleet(words.dropFirst()).run()
 case "map": MapMeasurement(words.dropFirst()).run()
 case "compare": ComparisonMeasurement(words.dropFirst()).run()
 case "quorum": exit(QuorumRuns(words.dropFirst()).run())
