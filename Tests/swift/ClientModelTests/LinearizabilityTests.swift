@@ -111,6 +111,15 @@ struct LinearizabilityTests {
         #expect(s.isCorrect == isValid)
     }
 
+    @Test(arguments: [true, false]) func aWatchWithoutReplyMayHaveSucceeded(isValid: Bool) {
+        let s = Script()
+        let transaction = Transaction(client: 0)
+        s.add(0...1, transaction.watch([s.a]), isValid ? nil : .unavailable)
+        s.add(0...1, transaction.execute([Strings.set(s.a, "1")]), nil)
+        s.add(2...3, Strings.get(s.a), .bulk("1"))
+        #expect(s.isCorrect == isValid)
+    }
+
     @Test(arguments: [true, false]) func sequencersIncrease(isValid: Bool) {
         let s = Script()
         s.add(0...1, Records.put(s.x, "1"), .bulk("s2"))

@@ -16,7 +16,7 @@ final class Transaction {
         }
         var command = Command.combining(["WATCH"] + keys.map(\.name), parts, .ok, isAtomic: false)
         command.followUp = { exchange in
-            self.hasWatchFailed = exchange.result == nil
+            self.hasWatchFailed = exchange.reply?.errorCode != nil
             return nil
         }
         return command.with(\.isBarrier, true)

@@ -29,7 +29,7 @@ final class Mix {
     }
 
     func choose<Value>(_ alternatives: KeyValuePairs<String, Value>) -> Value {
-        choose(Array(alternatives), name: \.key).value
+        choose(Array(alternatives)) { $0.key }.value
     }
 
     func choose<Element>(_ elements: [Element], name: (Element) -> String) -> Element {
