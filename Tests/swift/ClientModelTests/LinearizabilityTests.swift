@@ -171,8 +171,8 @@ struct LinearizabilityTests {
 
     @Test(arguments: [true, false]) func theRemainingLifetimeDecreases(isValid: Bool) {
         let s = Script()
-        s.add(0...1, Strings.set(s.a, "1", .milliseconds(100)), .ok)
-        s.add(50...51, Keys.remainingLifetime(s.a), .integer(isValid ? 50 : 100))
+        s.add(0...1, Strings.set(s.a, "1", .milliseconds(2_000)), .ok)
+        s.add(900...901, Keys.remainingLifetime(s.a), .integer(isValid ? 1_100 : 2_000))
         #expect(s.isCorrect == isValid)
     }
 }

@@ -47,6 +47,10 @@ struct Store {
         case milliseconds(Int)
     }
 
+    /// A router computes `PTTL` from the controller's time, which it measures over the network and extrapolates for up
+    /// to 30 s with a clock that may drift by 1 %.
+    private static let routerClockError = Nanoseconds.milliseconds(500)
+
     private(set) var cells: [Cell]
     /// The operation takes effect at some time in this range.
     private let period: ClosedRange<Instant>
@@ -117,13 +121,17 @@ struct Store {
     func remainingLifetime(of key: Key, observed: Reply?) -> Reply {
         guard let range = self[key].expiry else { return .integer(self[key].exists ? -1 : -2) }
         guard let count = observed?.number, (0..<1 << 43).contains(count),
-            expiry(after: count).overlaps(range)
+            expiry(after: count, margin: Self.routerClockError).overlaps(range)
         else { return .status("the time until \(range.lowerBound.text)-\(range.upperBound.text)") }
         return .integer(count)
     }
 
-    private func expiry(after milliseconds: Int) -> ClosedRange<Instant> {
-        guard let tolerance else { return Instant.origin...Instant.distantFuture }
+    private func expiry(after milliseconds: Int, margin: Nanoseconds = .zero) -> ClosedRange<
+        Instant
+    > {
+        guard let tolerance = tolerance.map({ $0 + margin }) else {
+            return Instant.origin...Instant.distantFuture
+        }
         let length = Nanoseconds.milliseconds(UInt64(milliseconds))
         let earliest = (period.lowerBound + length).earlier(by: tolerance)
         return earliest...(period.upperBound + length + tolerance)
