@@ -110,8 +110,9 @@ final class Scheduler {
 
     private func release() {
         guard let cleanUp = cleanUp.take() else { return }
-        cleanUp()
+        // Jobs may hold views of a real engine, which must be released before `cleanUp` closes it.
         for work in exchange(&pending, with: []) { work.body = nil }
+        cleanUp()
         ready = []
         endTurn = nil
     }

@@ -68,7 +68,9 @@ final class SimulatedLog: DiskLog {
                 entry.index > state.compacted.index && entry.index <= state.last.index.next(),
                 "entry \(entry.index) of group \(group) leaves a gap after \(state.last.index)")
             state.last = LogPosition(index: entry.index, term: entry.term)
-            bytesInSegment += LogFormat.recordHeaderBytes + entry.payload.count
+            let bytes = LogFormat.recordHeaderBytes + entry.payload.count
+            bytesInSegment += bytes
+            statistics.bytes += UInt64(bytes)
         }
         groups[group] = state
     }
