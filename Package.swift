@@ -416,6 +416,10 @@ package.targets += tests([
         "ControllerCore", "ControllerRuntime", "MetadataCore",
     ],
     "SimulationTests": ["KVBase", "SimulationKit"],
+    "ClusterScenarioTests": [
+        "KVBase", "ShardCore", "NodeCore", "ControllerCore", "WireProtocol", "RESP", "AdminAPI",
+        "EventLoop", "RPC", "SystemdSupport", "SimulatedHosts", "ClusterSimulator",
+    ],
 ])
 
 // SwiftPM builds all targets or one product, and always all tests. RANGEKEEPER_TARGETS, names separated
