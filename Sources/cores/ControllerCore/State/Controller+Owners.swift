@@ -104,9 +104,11 @@ extension Controller {
     func firstOwners(
         of shards: [Shard], in newGroups: [GroupRecord], epoch: Epoch = Epoch(1)
     ) -> [OwnerRecord] {
-        shards.compactMap { shard in
+        // The groups of a table that was created a moment ago may not be stored yet either.
+        let unstored = newGroups + groups.planned
+        return shards.compactMap { shard in
             let group =
-                newGroups.first { $0.group.id == shard.group } ?? groups[shard.group]?.current
+                unstored.first { $0.group.id == shard.group } ?? groups[shard.group]?.current
             guard let group else { return nil }
             let placement = QuorumPlacement(
                 epoch: epoch, owners: group.group.placements.map(\.replica),
