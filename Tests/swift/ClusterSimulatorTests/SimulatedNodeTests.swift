@@ -39,11 +39,9 @@ import Testing
     @Test(arguments: [StorageFault.damaged, .broken])
     func aFailedDiskIsRefilledAfterItsReplacement(fault: StorageFault) throws {
         let index = try busiestReplica().disk.index
-        let disk = node.disks[index]
-        if fault == .damaged { disk.isCorrupt = true } else { disk.device.isBroken = true }
+        node.failDisk(of: try busiestReplica().group, byCorruption: fault == .damaged)
         try cluster.wait("the disk's failure") { node.server?.disks[index].failure?.fault == fault }
         node.crash()
-        disk.wipe()
         try write(100..<200)
         node.start()
         try expectRecovery()

@@ -15,6 +15,7 @@ final class ReplicaDamage {
     private let keepsEngineCopies: Bool
     /// By disk. Each closure restores a copy.
     private var engineCopies: [[EngineKind: () -> Void]] = []
+    private(set) var failedDisk: Int?
     private var stopped: Set<ReplicaID> = []
     private var affected: [(group: GroupID, id: ReplicaID, applied: LogIndex)] = []
 
@@ -34,6 +35,20 @@ final class ReplicaDamage {
     func stop(_ replica: GroupReplica) {
         if stopped.insert(replica.id).inserted { track(replica) }
         replica.stop(because: "a record is damaged")
+    }
+
+    func failDisk(of replica: GroupReplica, byCorruption: Bool) {
+        let disk = disks[replica.disk.index]
+        if byCorruption { disk.isCorrupt = true } else { disk.device.isBroken = true }
+        failedDisk = replica.disk.index
+    }
+
+    /// Call when the node has exited.
+    func replaceFailedDisk(of server: NodeServer) {
+        guard let index = failedDisk.take() else { return }
+        for replica in server.replicas.elements where replica.disk.index == index { track(replica) }
+        disks[index].wipe()
+        engineCopies = []
     }
 
     /// Restoring it affects every replica in the same engine.
@@ -56,7 +71,7 @@ final class ReplicaDamage {
             }
             return !replica.isFailed && !replica.core.owesEntries && replica.core.applied >= applied
         }
-        return !affected.isEmpty
+        return !affected.isEmpty || failedDisk != nil
     }
 
     private func track(_ replica: GroupReplica) {

@@ -110,8 +110,9 @@ public final class SimulatedNode {
             }
             server.close()
         }
-        server.releaseReplicas()
         for disk in disks { disk.didClose() }
+        injected.replaceFailedDisk(of: server)
+        server.releaseReplicas()
     }
 
     private func countCoverage(_ metrics: NodeMetrics) {
@@ -203,5 +204,14 @@ public final class SimulatedNode {
         process.perform { injected.stop(replica) }
     }
 
+    /// The disk that holds the group fails its checksums or its writes. When the node exits, the disk
+    /// is replaced with an empty one.
+    public func failDisk(of group: GroupID, byCorruption: Bool) {
+        guard let replica = server?.replica(group) else { return }
+        injected.failDisk(of: replica, byCorruption: byCorruption)
+        recorder.count("node.failedDisks")
+    }
+
+    var hasFailedDisk: Bool { injected.failedDisk != nil }
     var hasUnrepairedDamage: Bool { injected.isUnrepaired(on: server, invariants) }
 }

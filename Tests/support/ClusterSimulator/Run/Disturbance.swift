@@ -15,7 +15,7 @@ public enum Disturbance: String, Codable, Sendable, CaseIterable {
     case fullDisk
     /// A node crashes, and a replica's engine state is rolled back to an older copy.
     case putBack
-    /// A replica detects corruption.
+    /// A replica detects corruption, or one of a node's disks fails and is replaced.
     case damage
     case killController
     case pauseController

@@ -69,6 +69,11 @@ final class FaultInjector {
             if kind == .putBack {
                 return host.rollBackEngine(replica.group) ? kill(host, for: outage) : nil
             }
+            if host.disks.count > 1, random.coin() {
+                host.failDisk(of: replica.group, byCorruption: random.coin())
+                unlessHealed(after: stall) { [self] in _ = kill(host, for: outage) }
+                return "the disk of group \(replica.group) on \(host.name)"
+            }
             host.damage(replica.group)
             return "group \(replica.group) on \(host.name)"
         case .split, .move, .merge, .replace, .transfer, .cancel, .drain, .pause:
@@ -102,6 +107,7 @@ final class FaultInjector {
             device.slow(for: .zero)
             device.stall(for: .zero)
         }
+        for node in cluster.nodes where node.hasFailedDisk { node.crash() }
         try cluster.wait("\(stopping) to stop") { stopping.isEmpty }
         for daemon in daemons { daemon.start() }
     }

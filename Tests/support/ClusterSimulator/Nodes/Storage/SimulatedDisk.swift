@@ -36,9 +36,8 @@ public final class SimulatedDisk: @unchecked Sendable {
         usesRealEngines = realEngines
         device = SimulatedDevice(process: process)
         logFile = SimulatedLogFile(device, segmentBytes: smallLimits ? 2 << 10 : 64 << 10)
-        let layerBytes = smallLimits ? 2 << 10 : 4 << 20
-        lsm = SimulatedStore(.lsm, on: device, layerBytes: layerBytes)
-        btree = SimulatedStore(.btree, on: device, layerBytes: layerBytes)
+        lsm = SimulatedStore(.lsm, on: device, smallLimits: smallLimits)
+        btree = SimulatedStore(.btree, on: device, smallLimits: smallLimits)
         DirectoryImage(emptyAt: path).restore()
     }
 

@@ -9,6 +9,8 @@ import Threads
 
 /// Holds what is durable, and outlives the process. `@unchecked`: a simulation has one thread.
 final class SimulatedStore: BaseStore, @unchecked Sendable {
+    private static let tombstonesMax = 16
+
     /// Assigning an earlier value rolls the engine back.
     var records = SortedMap()
     /// Lookups, scans and scrubs fail their checksums.
@@ -18,15 +20,16 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
 
     private let kind: EngineKind
     private let device: SimulatedDevice
-    private let layerBytes: Int
+    private let smallLimits: Bool
+    /// Deleted keys, each of which stands for a long run of deletions that awaits compaction.
+    private var tombstones = SortedMap()
     /// Limited only while a crash interrupts a checkpoint.
     private var writesLeft = Int.max
 
-    /// `layerBytes`: of recent writes that become durable atomically.
-    init(_ kind: EngineKind, on device: SimulatedDevice, layerBytes: Int) {
+    init(_ kind: EngineKind, on device: SimulatedDevice, smallLimits: Bool) {
         self.kind = kind
         self.device = device
-        self.layerBytes = layerBytes
+        self.smallLimits = smallLimits
     }
 
     func openEngine(readers: Helpers?) -> any StorageEngine {
@@ -61,7 +64,7 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
 
     func state() throws(DatabaseError) -> any BaseState {
         try verifyChecksums()
-        return MemoryState(records)
+        return MemoryState(records, tombstones: tombstones)
     }
 
     func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError) {
@@ -108,6 +111,9 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
                 records.put(changes.key, value)
             } else {
                 records.remove(changes.key)
+                if kind == .lsm, smallLimits, tombstones.count < Self.tombstonesMax {
+                    tombstones.put(changes.key, changes.key)
+                }
             }
             changes.next()
         }
@@ -120,7 +126,7 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
     }
 
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool {
-        writes.byteCount >= layerBytes
+        writes.byteCount >= (smallLimits ? 2 << 10 : 4 << 20)
     }
 
     // MARK: Sizes
@@ -143,7 +149,7 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
 
     var lacksRoom: Bool { false }
     var obstacle: WriteStallReason? { nil }
-    func didCheckpoint(bytes: Int) {}
+    func didCheckpoint(bytes: Int) { if device.random.chance(1, in: 8) { tombstones.removeAll() } }
     func reclaim(_ ranges: [KeyRange]) {}
     func endWaiting() {}
     func close() {}
