@@ -56,6 +56,12 @@ import Testing
         try expectRecovery()
     }
 
+    @Test func aReadThatFindsDamageIsServedByTheNextLeader() throws {
+        let group = try busiestReplica().group
+        try #require(cluster.leader(of: group)).failDisk(of: group, byCorruption: true)
+        #expect(try cluster.redis("EXISTS", "missing") == .integer(0))
+    }
+
     @Test func aRolledBackEngineCatchesUp() throws {
         try cluster.run(for: .seconds(3))
         try write(100..<200)

@@ -72,10 +72,12 @@ extension NodeServer {
             answerNotLeader(waiter, LeaderHint(term: .none, node: .none))
         } else {
             let message = Bytes(error.message.utf8)
+            // The request is valid and was not applied: the router retries it with the next leader.
+            let code = error.code == .storageFailed ? .unavailable : error.code
             respond(waiter, RequestResult(error.code)) { writer in
                 message.withUnsafeBytes {
                     writer.writeResponse(
-                        token: UInt32(truncatingIfNeeded: waiter.token), error: error.code,
+                        token: UInt32(truncatingIfNeeded: waiter.token), error: code,
                         sequencer: sequencer, payload: $0)
                 }
             }
