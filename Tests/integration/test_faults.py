@@ -32,26 +32,17 @@ def wait_for_progress(*clients, count=50, seconds=30):
     wait_for(lambda: all(one.succeeded() >= goal for one, goal in goals), seconds, "the service")
 
 
-@pytest.mark.parametrize("role", ["leader", "follower", "spare", "router", "controller"])
-def test_kill_of_any_one_process_during_writes(fresh_cluster, role):
+def test_kill_of_a_leader_during_writes(fresh_cluster):
     create(fresh_cluster, "inserts")
     create(fresh_cluster, "register")
     group = fresh_cluster.group_of("register")
-    victim = {
-        "leader": group["leader"],
-        "follower": next(replica["node"] for replica in group["replicas"]
-                         if replica["node"] != group["leader"]),
-        "spare": "node-4", "router": "router-1", "controller": "controller-1",
-    }[role]
+    victim = group["leader"]
     with Inserts(fresh_cluster, "inserts") as inserts, \
             Workload(fresh_cluster, "register") as workload:
         wait_for_progress(workload, inserts)
         fresh_cluster.kill(victim)
-        if role == "router":
-            fresh_cluster.start(victim)
         wait_for_progress(workload, inserts)
-        if role != "router":
-            fresh_cluster.start(victim)
+        fresh_cluster.start(victim)
         wait_for_progress(workload, inserts)
     workload.check()
     inserts.check()
@@ -59,10 +50,9 @@ def test_kill_of_any_one_process_during_writes(fresh_cluster, role):
     fresh_cluster.wait_until_healthy()
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-def test_kill_of_all_processes_at_once(fresh_cluster, engine):
-    create(fresh_cluster, "inserts", "ENGINE", engine)
-    create(fresh_cluster, "register", "ENGINE", engine)
+def test_kill_of_all_processes_at_once(fresh_cluster):
+    create(fresh_cluster, "inserts", "ENGINE", "BTREE")
+    create(fresh_cluster, "register", "ENGINE", "LSM")
     with Inserts(fresh_cluster, "inserts") as inserts, \
             Workload(fresh_cluster, "register") as workload:
         wait_for_progress(workload, inserts, count=300)

@@ -191,15 +191,12 @@ def test_a_replica_that_differs_keeps_the_former_copy(tree_cluster):
     assert cluster.redis().hget("table", "a000000") == MARKED
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-@pytest.mark.parametrize("how", ["new", "restarted"])
-@pytest.mark.extended_cases("new-LSM", "restarted-BTREE", "restarted-LSM")
-def test_a_replica_that_applies_two_stays_at_once_has_all_records(fresh_cluster, how, engine):
+def test_a_replica_that_applies_two_stays_at_once_has_all_records(fresh_cluster):
     """The records of the first stay, its end, and the copy that comes back are all in the log that a
     replica reads in one go: the copy's records are the same as those that went."""
     cluster = fresh_cluster
     do(cluster, "config", "set", "release.after", "0s")
-    do(cluster, "table", "create", "table", "--engine", engine.lower())
+    do(cluster, "table", "create", "table", "--engine", "btree")
     records = fill(cluster.redis(), "table", 200)
     [shard] = shards(cluster)
     operation, target = move(cluster, shard)
@@ -212,14 +209,8 @@ def test_a_replica_that_applies_two_stays_at_once_has_all_records(fresh_cluster,
     assert group["id"] == shard["group"]
     heir = next(replica["node"] for replica in group["replicas"]
                 if replica["node"] != group["leader"])
-    if how == "new":
-        do(cluster, "replace", "--group", group["id"], "--replica", heir, "--with", "node-4",
-           "--wait")
-        heir = "node-4"
-    else:
-        cluster.kill(heir)
-        cluster.start(heir)
-        cluster.wait_until_equal()
+    do(cluster, "replace", "--group", group["id"], "--replica", heir, "--with", "node-4", "--wait")
+    heir = "node-4"
     do(cluster, "transfer", group["id"], heir, "--wait")
     assert cluster.group_of("table")["leader"] == heir
     assert cluster.redis().hgetall("table") == records

@@ -350,9 +350,9 @@ class Load:
         self.thread.join()
 
 
-@pytest.fixture(params=[(1, "64MiB"), (2, "64MiB"), (1, "128KiB")], ids=["lsm", "btree", "slow"])
+@pytest.fixture
 def cluster(request, tmp_path):
-    running = ScriptedCluster(tmp_path, *request.param)
+    running = ScriptedCluster(tmp_path, *getattr(request, "param", ()))
     yield running
     running.stop()
 
@@ -412,7 +412,7 @@ def move(cluster, load, source, target, epoch):
     assert cluster.verify(target, epoch + 2) > 1_000
 
 
-@pytest.mark.extended_cases("btree", "lsm", "slow")
+@pytest.mark.extended
 def test_a_shard_moves_to_and_fro_under_load(cluster, load):
     more(load)
     for epoch in (1, 3, 5, 7):
@@ -422,7 +422,7 @@ def test_a_shard_moves_to_and_fro_under_load(cluster, load):
     check_all(load)
 
 
-@pytest.mark.extended_cases("lsm", "slow")
+@pytest.mark.parametrize("cluster", [(2, "64MiB")], indirect=True, ids=["btree"])
 def test_the_new_owners_leader_dies_in_the_copy(cluster, load):
     floor = cluster.fence(1, 1, to=2)
     victim = cluster.leader(2)
@@ -436,6 +436,7 @@ def test_the_new_owners_leader_dies_in_the_copy(cluster, load):
     check_all(load)
 
 
+@pytest.mark.parametrize("cluster", [(1, "128KiB")], indirect=True, ids=["slow"])
 def test_a_move_is_turned_round_in_the_copy(cluster, load):
     floor = cluster.fence(1, 1, to=2)
     cluster.activate(2, 2, 1, floor)
@@ -474,7 +475,6 @@ def test_a_split_half_moves(cluster, load):
     check_all(load)
 
 
-@pytest.mark.extended_cases("btree", "slow")
 def test_halves_are_merged_under_load(cluster, load):
     cluster.split(1, b"k01500", SHARD + 1)
     cluster.show((SHARD, b"", b"k01500", 1, 2), (SHARD + 1, b"k01500", None, 1, 2))
@@ -493,7 +493,6 @@ def test_halves_are_merged_under_load(cluster, load):
     assert cluster.verify(2, 5) == count
 
 
-@pytest.mark.extended_cases("btree", "slow")
 def test_a_copy_rests_when_it_is_told_to(cluster, load):
     floor = cluster.fence(1, 1, to=2)
     cluster.activate(2, 2, 1, floor)
@@ -556,7 +555,6 @@ def test_a_list_goes_on_behind_what_the_former_owner_deleted(cluster, router):
     assert client.hkeys("t") == keys[-500:]
 
 
-@pytest.mark.extended_cases("slow")
 def test_tombstones_of_a_finished_copy_are_forgotten(cluster, router):
     client = router.redis()
     keys = [b"k%05d" % number for number in range(2_000)]

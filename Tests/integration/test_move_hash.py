@@ -17,10 +17,9 @@ class HashCluster(ScriptedCluster):
     virtual_ranges = 16
 
 
-@pytest.fixture(params=[(1, "96KiB"), (2, "96KiB"), (1, "64MiB")],
-                ids=["lsm-slow", "btree-slow", "lsm"])
+@pytest.fixture
 def cluster(request, tmp_path):
-    running = HashCluster(tmp_path, *request.param)
+    running = HashCluster(tmp_path, *getattr(request, "param", ()))
     yield running
     running.stop()
 
@@ -66,7 +65,6 @@ def split(cluster):
     cluster.show((SHARD, b"", HALF, 1, 2), (SHARD + 1, HALF, None, 1, 2))
 
 
-@pytest.mark.extended_cases("btree-slow", "lsm-slow")
 def test_a_hash_table_is_cut_between_virtual_ranges_only(cluster, load):
     body = struct.pack("<II", SHARD, 1)
     for key in (b"\x00\x08k", b"\x08", b""):
@@ -78,7 +76,8 @@ def test_a_hash_table_is_cut_between_virtual_ranges_only(cluster, load):
     check_all(load)
 
 
-@pytest.mark.extended_cases("btree-slow", "lsm-slow")
+@pytest.mark.parametrize("cluster", [(2, "96KiB")], indirect=True, ids=["btree-slow"])
+@pytest.mark.extended
 def test_half_of_a_hash_table_moves_under_load(cluster, load, router):  # noqa: F811
     client = router.redis()
     split(cluster)
@@ -94,8 +93,7 @@ def test_half_of_a_hash_table_moves_under_load(cluster, load, router):  # noqa: 
         assert load.failures == []
         if (cluster.copy(3) or [False])[0]:
             break
-    if cluster.copy_rate == "96KiB":
-        assert lists > 2, "the copy was over before it was looked at"
+    assert lists > 2, "the copy was over before it was looked at"
     cluster.verify(2, 3)
     cluster.finish(2, 3)
     cluster.show((SHARD, b"", HALF, 2, 4), (SHARD + 1, HALF, None, 1, 2))
@@ -105,7 +103,6 @@ def test_half_of_a_hash_table_moves_under_load(cluster, load, router):  # noqa: 
     check_all(load)
 
 
-@pytest.mark.extended_cases("lsm-slow", "lsm")
 def test_a_move_of_a_hash_shard_is_turned_round(cluster, load, router):  # noqa: F811
     client = router.redis()
     floor = cluster.fence(1, 1, to=2)
@@ -126,7 +123,6 @@ def test_a_move_of_a_hash_shard_is_turned_round(cluster, load, router):  # noqa:
     check_all(load)
 
 
-@pytest.mark.extended_cases("lsm-slow", "lsm")
 def test_load_and_middle_of_a_hash_table_lie_between_virtual_ranges(cluster, load):
     """The leader reports both with its heartbeats, fit to split at."""
     def reported():

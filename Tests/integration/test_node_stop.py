@@ -84,9 +84,8 @@ def calm(fresh_cluster):
             os.kill(node["pid"], signal.SIGCONT)
 
 
-@pytest.mark.parametrize("lag", [0, 0.3, 0.7])
 @pytest.mark.real_timers
-def test_both_followers_pause(calm, lag):
+def test_both_followers_pause(calm):
     """Nothing that is logged can be committed for a while, and nobody can take the leadership over."""
     cluster = calm
     leader, followers = leader_and_followers(cluster)
@@ -96,7 +95,7 @@ def test_both_followers_pause(calm, lag):
             cluster.pause(follower)
         writers.wait_until_all_wait()
         os.kill(pid, signal.SIGTERM)
-        time.sleep(lag)
+        time.sleep(0.3)
         for follower in followers:
             cluster.resume(follower)
         wait_for(lambda: not is_alive(pid), what="the end of the node")

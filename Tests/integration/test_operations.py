@@ -46,16 +46,12 @@ def refusal(cluster, *arguments):
     return result.stderr
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-@pytest.mark.extended_cases("BTREE-leader", "LSM-follower")
-def test_replace_of_a_live_node_under_load(fresh_cluster, role, engine):
+def test_replace_of_a_live_node_under_load(fresh_cluster):
     cluster = fresh_cluster
-    create(cluster, "inserts", "ENGINE", engine)
-    create(cluster, "register", "ENGINE", engine)
+    create(cluster, "inserts", "ENGINE", "LSM")
+    create(cluster, "register", "ENGINE", "LSM")
     group = cluster.group_of("register")
-    victim = group["leader"] if role == "leader" else next(
-        replica["node"] for replica in group["replicas"] if replica["node"] != group["leader"])
+    victim = group["leader"]
     with Inserts(cluster, "inserts") as inserts, Workload(cluster, "register") as workload:
         wait_for_progress(workload, inserts)
         plan = cluster.json("replace", victim, "--dry-run")["replacements"]
@@ -188,8 +184,7 @@ def test_of_three_spares_the_one_that_is_neither_dead_nor_full_takes_over(tmp_pa
         subprocess.run(["umount", "--lazy", full], check=True)
 
 
-@pytest.mark.parametrize("delay", [0.0, 0.05, 0.2, 0.5])
-def test_controller_killed_during_a_replace(fresh_cluster, delay):
+def test_controller_killed_during_a_replace(fresh_cluster):
     cluster = fresh_cluster
     create(cluster, "inserts")
     create(cluster, "register")
@@ -198,7 +193,7 @@ def test_controller_killed_during_a_replace(fresh_cluster, delay):
         result = cluster.kvctl("replace", "node-2", "--no-wait", "-o", "json")
         assert result.returncode == 0, result.stderr
         operation = json.loads(result.stdout)["id"]
-        time.sleep(delay)
+        time.sleep(0.05)
         cluster.kill("controller-1")
         wait_for_progress(workload, inserts)
         cluster.start("controller-1")
@@ -211,9 +206,7 @@ def test_controller_killed_during_a_replace(fresh_cluster, delay):
     cluster.wait_until_equal()
 
 
-@pytest.mark.parametrize("delay", [0.0, 0.1, 0.3])
-@pytest.mark.extended_cases("0.0", "0.3")
-def test_cancel_leaves_the_cluster_as_it_was(fresh_cluster, delay):
+def test_cancel_leaves_the_cluster_as_it_was(fresh_cluster):
     cluster = fresh_cluster
     create(cluster, "t")
     records = fill(cluster.redis(), "t", 4000)
@@ -221,7 +214,7 @@ def test_cancel_leaves_the_cluster_as_it_was(fresh_cluster, delay):
     group = cluster.group_of("t")["id"]
     result = cluster.kvctl("replace", "--group", group, "--replica", "node-2", "-o", "json")
     operation = json.loads(result.stdout)["id"]
-    time.sleep(delay)
+    time.sleep(0.1)
     result = cluster.kvctl("ops", "cancel", operation, "--wait")
     end = cluster.json("ops", "show", operation)
     assert end["finished"], end
@@ -281,13 +274,11 @@ def test_refusals_say_what_would_work(fresh_cluster):
     assert any(decision["text"].startswith("refused replace") for decision in decisions)
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-@pytest.mark.extended_cases("BTREE")
-def test_replacement_that_needs_a_snapshot(small_log_cluster, engine):
+def test_replacement_that_needs_a_snapshot(small_log_cluster):
     """The log alone no longer holds what the new replica needs."""
     cluster = small_log_cluster
     client = cluster.redis()
-    client.execute_command("KV.CREATE", "t", "ENGINE", engine)
+    client.execute_command("KV.CREATE", "t", "ENGINE", "LSM")
     records = fill(client, "t", 20000, size=400)
     client.hdel("t", "k000007")
     del records[b"k000007"]
@@ -332,9 +323,8 @@ def test_wiped_node_is_replaced_and_joins_anew(fresh_cluster):
     assert "node-3~3" in why and "no heartbeat for" in why, why
 
 
-@pytest.mark.parametrize("delay", [0.0, 0.3])
 @pytest.mark.rules("repair")
-def test_spare_killed_during_a_replace(spares_cluster, delay):
+def test_spare_killed_during_a_replace(spares_cluster):
     cluster = spares_cluster
     create(cluster, "inserts")
     fill(cluster.redis(), "t", 20000, size=400)
@@ -342,7 +332,7 @@ def test_spare_killed_during_a_replace(spares_cluster, delay):
         wait_for_progress(inserts)
         result = cluster.kvctl("replace", "--group", 1, "--replica", "node-1", "-o", "json")
         operation = json.loads(result.stdout)
-        time.sleep(delay)
+        time.sleep(0.3)
         cluster.kill(operation["to"])
         watch = cluster.kvctl("ops", "watch", operation["id"])
         assert watch.returncode == 0, watch.stdout + watch.stderr

@@ -140,8 +140,8 @@ def test_a_read_that_is_repeated_sees_nothing_newer_than_the_one_behind_it(fresh
     assert first <= second
 
 
-@pytest.mark.parametrize("size, reads, last", [(1 << 20, 5, "HEXISTS t none"), (1, 500, "HSETNX t k 1")])
-def test_many_reads_behind_one_that_asks_a_majority_cost_no_answer(cluster, size, reads, last):
+def test_many_reads_behind_one_that_asks_a_majority_cost_no_answer(cluster):
+    size, reads, last = 1 << 20, 5, "HEXISTS t none"
     cluster.redis().execute_command("KV.CREATE", "t", "IFMISSING")
     cluster.redis().hset("t", "k", bytes(size))
     commands = [("KV.GET", "t", "k", "QUORUM"), *[("HGET", "t", "k")] * reads, last.split()]

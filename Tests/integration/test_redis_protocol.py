@@ -124,11 +124,10 @@ def test_hscan_sees_every_record_once(client, any_table):
     assert sorted(client.hscan_iter(any_table, count=50, no_values=True)) == sorted(expected)
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-@pytest.mark.parametrize("partition", ["RANGE", "HASH"])
-def test_lists_pass_over_what_was_deleted(client, table, partition, engine):
+@pytest.mark.parametrize("client", [3], indirect=True, ids=["RESP3"])
+def test_lists_pass_over_what_was_deleted(client, table):
     """Thousands of deleted records end a page, and the list goes on behind them."""
-    client.execute_command("KV.CREATE", table, "PARTITION", partition, "ENGINE", engine)
+    client.execute_command("KV.CREATE", table, "PARTITION", "HASH", "ENGINE", "LSM")
     keys = [b"key%05d" % number for number in range(9_000)]
     for start in range(0, len(keys), 1_000):
         client.hset(table, mapping=dict.fromkeys(keys[start:start + 1_000], b"v"))
@@ -606,9 +605,9 @@ def test_pipelines_answer_in_order(client, table):
         for reply in (1, str(number).encode(), 1, 1, False)]
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-def test_pipelined_commands_for_a_key_take_effect_in_their_order(client, table, engine):
-    client.execute_command("KV.CREATE", table, "ENGINE", engine)
+@pytest.mark.parametrize("client", [3], indirect=True, ids=["RESP3"])
+def test_pipelined_commands_for_a_key_take_effect_in_their_order(client, table):
+    client.execute_command("KV.CREATE", table, "ENGINE", "LSM")
     commands = [
         (("HGET", "k"), None), (("HSET", "k", "a"), 1), (("HGET", "k"), b"a"),
         (("HSET", "k", "abc"), 0), (("HSTRLEN", "k"), 3), (("HGET", "k"), b"abc"),

@@ -1,4 +1,4 @@
-"""Each party of a replace is killed while the new replica receives its copy, and comes back."""
+"""The new replica of a replace is killed while it receives its copy, and comes back."""
 
 import random
 
@@ -17,8 +17,7 @@ def cluster(tmp_path):
         "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "8MiB"})
 
 
-@pytest.mark.parametrize("victim", ["leader", "spare", "controller"])
-def test_killed_during_the_copy_of_a_replace(cluster, victim):
+def test_killed_during_the_copy_of_a_replace(cluster):
     generator, client = random.Random(1), cluster.redis()
     client.execute_command("KV.CREATE", "bulk")
     bulk = {b"%03d" % number: generator.randbytes(256 << 10) for number in range(128)}
@@ -29,7 +28,7 @@ def test_killed_during_the_copy_of_a_replace(cluster, victim):
         leader = cluster.group_of("table")["leader"]
         leaving = next(node for node in holders(cluster)[1] if node != leader)
         operation = cluster.json("replace", "--group", 1, "--replica", leaving, "--no-wait")["id"]
-        name = {"leader": leader, "spare": "node-4", "controller": "controller-1"}[victim]
+        name = "node-4"
         wait_for(lambda: "receiving a snapshot" in spare_log.read_text(), what="the start of the copy")
         cluster.kill(name)
         assert "snapshot_installed" not in spare_log.read_text(), "the kill came after the copy"

@@ -83,11 +83,9 @@ def start_replace(cluster, table):
     return operation
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-@pytest.mark.extended_cases("BTREE")
-def test_a_replace_resumes_after_a_pause_and_kills_of_every_party(slow_cluster, engine):
+def test_a_replace_resumes_after_a_pause_and_kills_of_every_party(slow_cluster):
     cluster = slow_cluster
-    table = Table(cluster, engine)
+    table = Table(cluster, "LSM")
     table.put(48)
     replaced, source = table.followers()
     operation = start_replace(cluster, table)

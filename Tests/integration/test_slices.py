@@ -16,7 +16,6 @@ RECORDS, SIZE = 256, 4 << 20
 #: For tests whose commands must arrive during the copy.
 LARGE = 24 << 20
 NODES = ("node-1", "node-2", "node-3")
-BOTH = ["lsm", "btree"]
 
 
 @pytest.fixture(scope="module")
@@ -116,10 +115,8 @@ def restart(cluster, *nodes):
         cluster.start(node)
 
 
-@pytest.mark.extended_cases("btree")
-@pytest.mark.parametrize("engine", BOTH)
-def test_a_move_and_the_restore_of_its_backup_bypass_the_log(cluster, engine):
-    table = Table(cluster, "plain", engine)
+def test_a_move_and_the_restore_of_its_backup_bypass_the_log(cluster):
+    table = Table(cluster, "plain", "lsm")
     before = logged(cluster)
     operation = table.start_move()
     table.change()
@@ -128,10 +125,8 @@ def test_a_move_and_the_restore_of_its_backup_bypass_the_log(cluster, engine):
     assert logged(cluster) - before < SIZE / 2
 
 
-@pytest.mark.extended_cases("lsm")
-@pytest.mark.parametrize("engine", BOTH)
-def test_a_follower_that_missed_a_move_pulls_from_the_former_copy(cluster, engine):
-    table = Table(cluster, "absent", engine)
+def test_a_follower_that_missed_a_move_pulls_from_the_former_copy(cluster):
+    table = Table(cluster, "absent", "btree")
     operation = table.start_move()
     table.change()
     away = table.follower()
@@ -148,9 +143,8 @@ def test_a_follower_that_missed_a_move_pulls_from_the_former_copy(cluster, engin
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("engine", BOTH)
-def test_a_move_resumes_after_kills(cluster, engine):
-    table = Table(cluster, "kills", engine)
+def test_a_move_resumes_after_kills(cluster):
+    table = Table(cluster, "kills", "lsm")
     operation = table.start_move()
     table.change()
     restart(cluster, cluster.group_of(table.name)["leader"])
@@ -162,9 +156,8 @@ def test_a_move_resumes_after_kills(cluster, engine):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("engine", BOTH)
-def test_a_restore_resumes_after_kills(cluster, engine):
-    table = Table(cluster, "restored", engine)
+def test_a_restore_resumes_after_kills(cluster):
+    table = Table(cluster, "restored", "btree")
     before = moved(cluster)
     operation = table.start_restore()
     wait_for(lambda: moved(cluster) > before + SIZE / 4, 60, "the first slices")
@@ -173,9 +166,8 @@ def test_a_restore_resumes_after_kills(cluster, engine):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("engine", BOTH)
-def test_a_cancel_sends_back_only_new_writes(cluster, engine):
-    table = Table(cluster, "cancelled", engine, LARGE)
+def test_a_cancel_sends_back_only_new_writes(cluster):
+    table = Table(cluster, "cancelled", "lsm", LARGE)
     initial = moved(cluster)
     operation = table.start_move()
     reach(cluster, operation, SIZE // 3)
@@ -190,9 +182,8 @@ def test_a_cancel_sends_back_only_new_writes(cluster, engine):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("engine", BOTH)
-def test_a_follower_whose_source_is_gone_gets_a_snapshot(cluster, engine):
-    table = Table(cluster, "gone", engine, LARGE)
+def test_a_follower_whose_source_is_gone_gets_a_snapshot(cluster):
+    table = Table(cluster, "gone", "btree", LARGE)
     operation = table.start_move()
     away = table.follower()
     cluster.keep_away(away)

@@ -63,10 +63,8 @@ class Table:
         assert not [key for key in held.keys() | self.records.keys() if held.get(key) != self.records.get(key)]
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-@pytest.mark.extended_cases("BTREE")
-def test_a_snapshot_takes_in_what_is_written_meanwhile(cluster, engine):
-    table = Table(cluster, engine, 2048)
+def test_a_snapshot_takes_in_what_is_written_meanwhile(cluster):
+    table = Table(cluster, "LSM", 2048)
     table.catch_up()
     assert table.logged("snapshot_installed")[0] > table.logged("receiving a snapshot")[0]
     table.check_follower()

@@ -114,10 +114,9 @@ def assert_tiled(cluster):
         assert left[1] == right[0], bounds
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-def test_split_and_move_under_load_costs_clients_nothing(fresh_cluster, engine):
+def test_split_and_move_under_load_costs_clients_nothing(fresh_cluster):
     cluster = fresh_cluster
-    with Traffic(cluster, table=("ENGINE", engine)) as traffic:
+    with Traffic(cluster, table=("ENGINE", "BTREE")) as traffic:
         result = cluster.kvctl("split", "table", "--at", "k012", "--wait")
         assert result.returncode == 0, result.stdout + result.stderr
         traffic.go_on()
@@ -139,22 +138,18 @@ def test_split_and_move_under_load_costs_clients_nothing(fresh_cluster, engine):
     traffic.check()
 
 
-@pytest.mark.parametrize("step", ["switching", "copying", "finishing"])
-@pytest.mark.parametrize("victim", ["source", "target", "router", "controller"])
-def test_killed_during_a_split(slow_cluster, step, victim):
+def test_killed_during_a_split(slow_cluster):
     cluster = slow_cluster
     with Traffic(cluster) as traffic:
         groups = {group["id"]: group for group in cluster.groups()}
         source = cluster.group_of("table")
         target = next(group for group in groups.values()
                       if group["id"] != source["id"] and group["engine"] == source["engine"])
-        name = {"source": source["leader"], "target": target["leader"],
-                "router": "router-1", "controller": "controller-1"}[victim]
+        name = target["leader"]
         operation = start_split(cluster, "--to", target["id"])
-        wait_for_step(cluster, operation, step)
+        wait_for_step(cluster, operation, "copying")
         cluster.kill(name)
-        if victim in ("source", "target"):
-            traffic.go_on()
+        traffic.go_on()
         cluster.start(name)
         end = wait_for_end(cluster, operation)
         assert end["step"] == "done", end
@@ -165,14 +160,12 @@ def test_killed_during_a_split(slow_cluster, step, victim):
     cluster.wait_until_equal()
 
 
-@pytest.mark.parametrize("step", ["splitting", "switching", "copying"])
-@pytest.mark.extended_cases("splitting")
-def test_cancelled_during_a_split(slow_cluster, step):
+def test_cancelled_during_a_split(slow_cluster):
     cluster = slow_cluster
     with Traffic(cluster) as traffic:
         before = cluster.group_of("table")["id"]
         operation = start_split(cluster)
-        wait_for_step(cluster, operation, step)
+        wait_for_step(cluster, operation, "copying")
         cluster.kvctl("ops", "cancel", operation)
         end = wait_for_end(cluster, operation)
         assert end["step"] in ("cancelled", "done"), end

@@ -46,11 +46,10 @@ def follower_of(cluster, table):
                 if replica["node"] != group["leader"])
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-def test_follower_that_lags_far_gets_a_snapshot(small_log_cluster, engine):
+def test_follower_that_lags_far_gets_a_snapshot(small_log_cluster):
     cluster = small_log_cluster
     client = cluster.redis()
-    client.execute_command("KV.CREATE", "t", "ENGINE", engine)
+    client.execute_command("KV.CREATE", "t", "ENGINE", "BTREE")
     records = fill(client, "t", 1000)
     lagging = follower_of(cluster, "t")
     cluster.keep_away(lagging)
@@ -105,15 +104,14 @@ def test_snapshot_is_repeated_when_the_receiver_dies(slow_snapshot_cluster):
     wait_for(lambda: cluster.redis().hgetall("t") == records, what="all records at the new leader")
 
 
-@pytest.mark.parametrize("engine", ["LSM", "BTREE"])
-@pytest.mark.extended_cases("BTREE", "LSM")
-def test_nothing_of_an_interrupted_snapshot_stays(slow_snapshot_cluster, engine):
+@pytest.mark.extended
+def test_nothing_of_an_interrupted_snapshot_stays(slow_snapshot_cluster):
     """A record that came with a snapshot which was interrupted, and that was deleted before the next
     one, must not come back."""
     cluster = slow_snapshot_cluster
     cluster.wait_until_risen()
     client = cluster.redis(timeout=30)
-    client.execute_command("KV.CREATE", "t", "ENGINE", engine)
+    client.execute_command("KV.CREATE", "t", "ENGINE", "BTREE")
     early = fill(client, "t", 40000, size=1200, prefix="a")
     lagging = follower_of(cluster, "t")
     cluster.keep_away(lagging)

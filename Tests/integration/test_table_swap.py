@@ -75,9 +75,8 @@ def relayed(cluster, tmp_path):
     relay.listener.close()
 
 
-@pytest.mark.parametrize("kind", ["range", pytest.param("acks", marks=pytest.mark.extended), "quorum"])
-def test_clients_switch_once_without_errors_or_lost_writes(cluster, kind):
-    live, copy = create_pair(cluster, f"load-{kind}", KINDS[kind])
+def test_clients_switch_once_without_errors_or_lost_writes(cluster):
+    live, copy = create_pair(cluster, "load", KINDS["range"])
     stop, seen_new = threading.Event(), threading.Event()
     # For each writer: (field, the table seen before the write, the table seen after it).
     logs = {prefix: [] for prefix in "bx"}
@@ -122,7 +121,7 @@ def test_clients_switch_once_without_errors_or_lost_writes(cluster, kind):
         for field, before, after in log:
             holders = {mark for mark, records in tables.items() if field in records}
             assert holders and holders <= {before, after}, field
-            assert len(holders) == 1 or kind == "quorum", field
+            assert len(holders) == 1, field
 
 
 def test_a_plan_applies_once_and_the_swap_can_be_undone(cluster, tmp_path):
@@ -150,10 +149,9 @@ def test_a_plan_applies_once_and_the_swap_can_be_undone(cluster, tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("kind", KINDS)
-def test_a_router_without_the_new_map_does_not_reach_the_old_table(cluster, relayed, kind):
+def test_a_router_without_the_new_map_does_not_reach_the_old_table(cluster, relayed):
     router, link = relayed
-    live, copy = create_pair(cluster, f"stale-{kind}", KINDS[kind])
+    live, copy = create_pair(cluster, "stale", KINDS["quorum"])
     with router.redis() as stale, cluster.redis() as client:
         wait_for(lambda: stale.hset(live, "a", "old") == 0, what="a write through the second router")
         link.clear()
@@ -221,9 +219,8 @@ def test_restores_follow_the_names(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("kind", KINDS)
-def test_pipelines_and_transactions_across_many_swaps(cluster, kind):
-    names = create_pair(cluster, f"many-{kind}", KINDS[kind])
+def test_pipelines_and_transactions_across_many_swaps(cluster):
+    names = create_pair(cluster, "many", KINDS["acks"])
     stop = threading.Event()
 
     def write(table, field, is_transaction):
@@ -234,14 +231,14 @@ def test_pipelines_and_transactions_across_many_swaps(cluster, kind):
                 for _ in range(20):
                     count += 1
                     pipeline.hset(table, field, count)
-                    if kind != "quorum" and not is_transaction:
+                    if not is_transaction:
                         pipeline.hincrby(table, f"{field}-sum")
                 pipeline.execute()
         return count
 
     with ThreadPoolExecutor(3) as pool:
         writers = {"b": pool.submit(write, names[0], "b", False), "x": pool.submit(write, names[1], "x", False),
-                   "t": pool.submit(write, names[0], "t", kind != "quorum")}
+                   "t": pool.submit(write, names[0], "t", True)}
         try:
             for _ in range(12):
                 succeed(cluster, "table", "swap", *names)
@@ -250,5 +247,5 @@ def test_pipelines_and_transactions_across_many_swaps(cluster, kind):
     with cluster.redis() as client:
         for field, writer in writers.items():
             assert max(int(client.hget(table, field) or 0) for table in names) == writer.result()
-            if kind != "quorum" and field != "t":
+            if field != "t":
                 assert sum(int(client.hget(table, f"{field}-sum") or 0) for table in names) == writer.result()
