@@ -16,6 +16,12 @@ public protocol TCPConnectionDelegate: AnyObject {
     /// The last call, exactly once per connection, never from within `close`. `reason` is nil when
     /// this side closed.
     func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?)
+    /// Replaces `connectionDidClose` when a simulated process crashes. It only breaks reference cycles.
+    func connectionWasAbandoned()
+}
+
+extension TCPConnectionDelegate {
+    public func connectionWasAbandoned() {}
 }
 
 /// One TCP connection, with `TCP_NODELAY` and keep-alive. The loop keeps it until it is closed.
@@ -469,10 +475,11 @@ extension TCPConnection {
             delegate?.connectionDidClose(connection, reason: connection.closeReason)
         }
 
-        /// Closes the connection and releases its owner without telling it: a simulated process has crashed.
+        /// Closes the connection and releases its owner: a simulated process has crashed.
         public func abandon() {
             connection.close()
-            connection.delegate = nil
+            let delegate = connection.delegate.take()
+            delegate?.connectionWasAbandoned()
             connection.peerDidEnd = nil
             connection.preamble = nil
         }

@@ -416,6 +416,11 @@ extension RPCConnection: TCPConnectionDelegate {
         owner?.connectionDidClose(self, reason: why)
     }
 
+    public func connectionWasAbandoned() {
+        isClosed = true
+        transport.abandon(self)
+    }
+
     private func consumeInput() throws(DatabaseError) {
         // The buffer is out of `self` while its bytes are handed out: a callback may re-enter.
         var buffer: Bytes = []

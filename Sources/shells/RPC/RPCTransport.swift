@@ -47,6 +47,12 @@ public final class RPCTransport {
         unauthenticated.remove(connection)
     }
 
+    /// As `forget`, when no further turn will flush it.
+    func abandon(_ connection: RPCConnection) {
+        forget(connection)
+        dirty.removeAll { $0 === connection }
+    }
+
     /// Unauthenticated connections displace each other before they use up the descriptors that members need.
     func didAccept(_ connection: RPCConnection, descriptorsMax: Int) {
         if unauthenticated.count >= min(unauthenticatedMax, descriptorsMax / 2) {

@@ -86,4 +86,6 @@ final class ClientConnection: ClientTransport, TCPConnectionDelegate {
     func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?) {
         session.take()?.transportDidClose(reason: reason)
     }
+
+    func connectionWasAbandoned() { session = nil }
 }
