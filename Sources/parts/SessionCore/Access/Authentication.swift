@@ -44,7 +44,7 @@ struct Authentication {
     }
 
     mutating func setAccount(_ account: Account?, _ credential: Credential) {
-        assert(isIdentified)
+        invariant(isIdentified)
         self.account = account
         self.credential = credential
         isFree = account?.isFree ?? false
@@ -89,7 +89,7 @@ struct Authentication {
     var bytesBeforeLogin: Int? { allowance?.receivedBytes }
 
     mutating func setLoginPending(_ isPending: Bool) {
-        assert(isPending != isLoginPending, "a client must not get a new allowance")
+        invariant(isPending != isLoginPending, "a client must not get a new allowance")
         allowance = isPending ? LoginAllowance() : nil
     }
 

@@ -17,7 +17,7 @@ struct InputBudget {
     mutating func replace(_ old: Share, with new: Share) {
         total.unfinished += new.unfinished - old.unfinished
         total.unauthenticated += new.unauthenticated - old.unauthenticated
-        assert(total.unfinished >= 0 && total.unauthenticated >= 0)
+        invariant(total.unfinished >= 0 && total.unauthenticated >= 0)
     }
 
     /// Whether an unauthenticated client holds too much. An ordinary login always fits.

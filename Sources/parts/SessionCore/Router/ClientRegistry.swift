@@ -34,7 +34,7 @@ public final class ClientRegistry {
         precondition(self[session.client] === session)
         sessions[Int(session.client)] = nil
         count -= 1
-        assert(count > 0 || pendingLogins.count == 0 && inputBudget.total == InputBudget.Share())
+        invariant(count > 0 || pendingLogins.count == 0 && inputBudget.total == InputBudget.Share())
     }
 
     /// Releases the sessions, which refer to the router. No event may follow.

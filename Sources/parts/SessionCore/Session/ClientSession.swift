@@ -81,7 +81,7 @@ public final class ClientSession {
     /// `fillsBuffer`: the read was cut short by the size of its buffer.
     public func receive(_ bytes: UnsafeRawBufferPointer, fillsBuffer: Bool) {
         // Reading is paused in every other mode, unless the connection is closing.
-        guard mode == .open else { return assert(mode == .closing, "input was lost") }
+        guard mode == .open else { return invariant(mode == .closing, "input was lost") }
         router.tick()
         router.statistics.receivedBytes += UInt64(bytes.count)
         profile.receivedBytes += UInt64(bytes.count)
@@ -132,7 +132,7 @@ public final class ClientSession {
 
     /// Returns whether the next command may follow. `isAdmitted`: quotas admitted it before it was deferred.
     private func take(_ command: ClientCommand, isAdmitted: Bool = false) -> Bool {
-        assert(mode == .open && deferred.isEmpty, "a command overtook an earlier one")
+        invariant(mode == .open && deferred.isEmpty, "a command overtook an earlier one")
         guard authentication.admitCommand() else { return false }
         replies.beginCommand()
         switch command {
@@ -195,7 +195,7 @@ public final class ClientSession {
 
     /// Defers the command. Nothing more is read until it has run.
     func postpone(_ command: ParsedCommand, _ mode: Mode) {
-        assert(mode == .waitingForEarlier || mode == .waitingForTable || mode == .working)
+        invariant(mode == .waitingForEarlier || mode == .waitingForTable || mode == .working)
         lifecycle.enter(mode)
         if mode == .waitingForTable { deferred.beginWait(now: router.now) }
         // EXEC is deferred already, and starts over.
@@ -371,7 +371,7 @@ public final class ClientSession {
 
     /// Handles a node's response.
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        assert(destination.client == client)
+        invariant(destination.client == client)
         guard isWaiting(for: destination) else { return }
         charge(sent: answer.payload.count, destination)
         if answer.holders == .leader { hasUnconfirmedWrite = true }
@@ -418,7 +418,7 @@ public final class ClientSession {
     }
 
     func setReplies(_ wanted: ReplyQueue.Delivery) {
-        assert(replies.ring.isEmpty, "the setting must not affect earlier commands")
+        invariant(replies.ring.isEmpty, "the setting must not affect earlier commands")
         send(replies.setDelivery(wanted))
     }
 
@@ -437,7 +437,7 @@ public final class ClientSession {
         let isPartial = scans.hasUnsentReply
         let hasServed = lifecycle.beginFlush(isPartial: isPartial, now: router.now)
         guard !isClosed else { return }
-        assert(violatedInvariant == nil, violatedInvariant!)
+        invariant(violatedInvariant == nil, violatedInvariant!)
         replay.releaseIfAnswered()
         if hasServed { authentication.noteRequest() }
         // Not after AUTH, PING and other commands that precede a request, and not in the middle of a pipeline.
@@ -508,7 +508,7 @@ public final class ClientSession {
 
     private func closeIfFlushed() {
         guard replies.ring.isEmpty, !lifecycle.isFlushScheduled else { return }
-        assert(isClosed || replies.readyBytes == 0)
+        invariant(isClosed || replies.readyBytes == 0)
         transport.close(after: [])
     }
 }

@@ -109,7 +109,7 @@ public struct FlowControl {
     }
 
     mutating func endWatch(isPaused: Bool, writtenBytes: Int, now: Instant) {
-        assert(isWatchingReader)
+        invariant(isWatchingReader)
         isWatchingReader = false
         guard isPaused, writtenBytes == progress.bytes else { return }
         if reader == .prompt {
@@ -121,7 +121,7 @@ public struct FlowControl {
 
     /// Stops refusing commands if the client has caught up.
     mutating func keepsRefusing(unread: Int) -> Bool {
-        assert(isRefusing)
+        invariant(isRefusing)
         if unread <= Self.unreadBytesHigh { reader = .late }
         return isRefusing
     }

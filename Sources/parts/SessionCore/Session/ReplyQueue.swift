@@ -45,7 +45,7 @@ final class ReplyQueue {
     }
 
     func reopen(_ slot: UInt32, parts: Int) {
-        assert(ring.isOpen(slot))
+        invariant(ring.isOpen(slot))
         ring.reopen(slot, remaining: parts)
     }
 
@@ -75,7 +75,7 @@ final class ReplyQueue {
 
     /// Writes the slot's reply. Returns false if it was stashed.
     func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) -> Bool {
-        assert(ring.isOpen(slot), "a command has one reply")
+        invariant(ring.isOpen(slot), "a command has one reply")
         guard ring.isHead(slot) else {
             let start = stash.count
             body(&stash)
@@ -119,7 +119,7 @@ final class ReplyQueue {
 
     /// Writes the next replies into this empty buffer. Must follow `takeReady`.
     func reuse(_ buffer: Bytes) {
-        assert(output.isEmpty)
+        invariant(output.isEmpty)
         output.handOut { _ in buffer }
     }
 }

@@ -39,7 +39,7 @@ struct SessionLifecycle {
     func idleTime(now: Instant) -> Nanoseconds { now - flushedAt }
 
     mutating func enter(_ mode: Mode) {
-        assert(mode != .congested || self.mode == .open, "congestion must not end another wait")
+        invariant(mode != .congested || self.mode == .open, "congestion must not end another wait")
         self.mode = mode
     }
 
@@ -62,7 +62,7 @@ struct SessionLifecycle {
 
     /// False if buffered commands must not run any more.
     mutating func beginResume() -> Bool {
-        assert(isResumeScheduled)
+        invariant(isResumeScheduled)
         isResumeScheduled = false
         return !isClosed && !isDisconnected
     }
@@ -77,7 +77,7 @@ struct SessionLifecycle {
 
     /// Returns whether a data command is among those answered. `isPartial`: the last reply continues in the next turn.
     mutating func beginFlush(isPartial: Bool, now: Instant) -> Bool {
-        assert(isFlushScheduled)
+        invariant(isFlushScheduled)
         defer { (isFlushScheduled, hasServed, flushedAt) = (false, isPartial, now) }
         return hasServed
     }

@@ -30,20 +30,20 @@ struct TransactionState {
 
     /// Ends the transaction and all watches.
     mutating func reset() {
-        assert(!isPlanning)
+        invariant(!isPlanning)
         self = TransactionState()
     }
 
     // MARK: Queueing
 
     mutating func begin() {
-        assert(!isOpen && count == 0)
+        invariant(!isOpen && count == 0)
         isOpen = true
     }
 
     /// False if the transaction would be too large. A refused one discards its commands.
     mutating func append(_ command: ParsedCommand) -> Bool {
-        assert(isOpen && !isPlanning)
+        invariant(isOpen && !isPlanning)
         if isRefused { return true }
         guard count < Limits.atomicOperationsMax,
             commands.count + command.byteCount <= Limits.atomicBytesMax
@@ -76,7 +76,7 @@ struct TransactionState {
 
     /// Returns the index of the command's first key.
     mutating func beginWatch(_ command: ParsedCommand) -> Int {
-        assert(!isOpen)
+        invariant(!isOpen)
         defer { watched += command.names.map { WatchedKey(name: command.bytes($0)) } }
         return watched.count
     }
@@ -109,7 +109,7 @@ struct TransactionState {
 
     /// `foundHash`: the result of the table request that interrupted the previous plan.
     mutating func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
-        assert(isOpen && !isRefused && !isPlanning)
+        invariant(isOpen && !isRefused && !isPlanning)
         tables.endRequest(foundHash: foundHash)
         charges.beginPlan()
         draft = plan

@@ -2,13 +2,13 @@
 
 import KVBase
 import RouterCore
-import SessionCore
 import ShardCore
 import SimulatedHosts
 import SystemdSupport
 import Trust
 
 @testable import RouterRuntime
+@testable import SessionCore
 
 public final class SimulatedRouter {
     public let process: SimulatedProcess
@@ -20,6 +20,7 @@ public final class SimulatedRouter {
         process: SimulatedProcess, controllers: [SocketAddress], settings: [String: String] = [:],
         recorder: Recorder
     ) {
+        Invariants.enable()
         self.process = process
         address = process.address(port: 6379)
         let defaults = [

@@ -40,6 +40,7 @@ final class TestHost: RouterHost {
     private var revision: UInt64 = 1
 
     init(seed: UInt64 = 1, _ configure: (inout RouterSettings) -> Void = { _ in }) {
+        Invariants.enable()
         generator = SeededRandom(seed: seed)
         var settings = RouterSettings()
         configure(&settings)
