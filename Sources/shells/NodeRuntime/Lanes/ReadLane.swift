@@ -95,9 +95,9 @@ final class ReadLane {
             Frame.end(start, in: &responses)
         }
         (outcome.yield.left, outcome.yield.groups) = (left, sources.all.count)
-        outcome.tallies = sources.all.compactMap { group, source in source.map { (group, $0.tally) }
+        outcome.tallies = sources.all.elements.compactMap { group, source in
+            source.map { (group, $0.tally) }
         }
-        outcome.tallies.sort { $0.group < $1.group }
         return outcome
     }
 
@@ -140,7 +140,7 @@ final class ReadLane {
     /// Of one round: readers must not outlast it.
     private struct Sources {
         let clock: UInt64
-        private(set) var all: [GroupID: Source?] = [:]
+        private(set) var all = SortedRecords<GroupID, (group: GroupID, source: Source?)>()
         private var last: (group: GroupID, source: Source?)?
         private var readers: [(engine: any StorageEngine, reader: any QuickReader)] = []
 
@@ -148,7 +148,7 @@ final class ReadLane {
 
         mutating func source(of group: GroupID, _ replica: (GroupID) -> Group?) -> Source? {
             if let last, last.group == group { return last.source }
-            let source = all[group] ?? add(group, replica(group))
+            let source = all[group].map { $0.source } ?? add(group, replica(group))
             last = (group, source)
             return source
         }
@@ -157,7 +157,7 @@ final class ReadLane {
             let source = replica.flatMap { replica in
                 reader(of: replica.store.engine).map { Source(replica, $0, clock: clock) }
             }
-            all[group] = .some(source)
+            all.set((group, source), for: group)
             return source
         }
 
