@@ -67,11 +67,16 @@ extension Controller {
                     "group \(record.group) has since undergone unsafe quorum recovery", now: now,
                     into: &effects)
             }
+            // With READ 1, every former owner would have to respond, including the dead one that is being
+            // replaced. Weak tables allow stale reads, so they do not wait for lost owners.
+            let lost = group.stored.places.filter { isLost($0, of: group) }.map(\.replica)
             let isOver = shards.allSatisfy { status in
                 guard let shard = self.shards[status.shard],
                     let terms = tables[shard.table]?.quorum
                 else { return true }
-                return status.placement.mayFinish(stored: status.settled, terms)
+                let excused: [ReplicaID] =
+                    terms.isWeak && 2 * terms.reads <= terms.copies ? lost : []
+                return status.placement.mayFinish(stored: status.settled + excused, terms)
             }
             guard isOver else { return }
             settle(

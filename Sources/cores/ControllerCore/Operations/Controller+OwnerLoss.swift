@@ -150,7 +150,7 @@ extension Controller {
     }
 
     /// Whether nothing can be had of a replica: its node is gone, or has it no more.
-    private func isLost(_ place: Placement, of group: GroupStatus) -> Bool {
+    func isLost(_ place: Placement, of group: GroupStatus) -> Bool {
         guard let node = nodes[place.node], node.isLive else { return true }
         let report =
             group.placementIndex(replica: place.replica).flatMap { group.reports[$0] }
