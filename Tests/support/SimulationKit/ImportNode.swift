@@ -51,7 +51,7 @@ final class ImportNode: CustomStringConvertible {
     func tick() throws {
         if world.now >= core.deadline { try step(.tick) }
         if !unapplied.isEmpty, world.random.chance(1, in: 2) {
-            for entry in exchange(&unapplied, with: []) { _ = try engine.apply(entry) { _, _ in } }
+            for entry in exchange(&unapplied, with: []) { _ = try engine.apply(entry) }
             try step(.applied(engine.state.applied.index))
         }
         if let blocked = gate.blocked, blocked.term != core.term || mayAppend(blocked.range) {

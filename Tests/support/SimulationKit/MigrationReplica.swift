@@ -117,7 +117,7 @@ struct MigrationReplica {
 
     /// The next entry of a log.
     mutating func apply(
-        _ entry: LogEntry, between visit: (Int, MigrationReplica) -> Void
+        _ entry: LogEntry
     ) throws(Violation) -> Applied {
         guard entry.index == state.applied.index.next() else {
             throw Violation(
@@ -131,15 +131,14 @@ struct MigrationReplica {
                 throw Violation(description: "group \(group): members that do not decode")
             }
             state.membership = membership
-        case .command: result = try apply(entry.payload, between: visit)
+        case .command: result = try apply(entry.payload)
         }
         state.applied = LogPosition(index: entry.index, term: entry.term)
         return result
     }
 
-    /// `visit` sees the records as they are between two operations: in front of the one with that number.
     mutating func apply(
-        _ payload: Bytes, between visit: (Int, MigrationReplica) -> Void = { _, _ in }
+        _ payload: Bytes
     ) throws(Violation) -> Applied {
         // A real replica would stop here. Canaries must be found without this check.
         if canary == nil, let range = IngestedRange(entry: payload), let witness = range.witness,
@@ -155,7 +154,6 @@ struct MigrationReplica {
             try payload.withRawBytes { (payload) throws(DatabaseError) in
                 var batch = try CommandBatch(payload)
                 for position in 0..<Int(batch.count) {
-                    visit(position, self)
                     let step = try batch.next()
                     let sequencer = batch.base.advanced(by: UInt32(position))
                     var outcome = MigrationOutcome(waiter: .none)
@@ -186,7 +184,6 @@ struct MigrationReplica {
                     }
                     result.outcomes.append(outcome)
                 }
-                visit(Int(batch.count), self)
                 state.floor = max(state.floor, batch.last)
                 result.mark = batch.last
             }

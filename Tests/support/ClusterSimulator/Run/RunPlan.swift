@@ -57,7 +57,7 @@ struct RunPlan {
             let hasTightDisks = random.chance(1, in: 4)
             ending = .minorityLoss(
                 hasTightDisks: hasTightDisks, leavesWorkPaused: random.coin(),
-                idles: hasTightDisks && random.chance(1, in: 4))
+                idles: hasTightDisks && random.chance(1, in: 8))
         }
     }
 

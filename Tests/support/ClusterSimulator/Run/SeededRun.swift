@@ -144,6 +144,8 @@ public final class SeededRun {
             }
         }
         restoreEnvironment()
+        // A low rate keeps copies open during the disturbances, but would make repairs take minutes.
+        for node in cluster.nodes { node.host.reload(["copy.rate": "1GiB"]) }
         try faults.heal()
     }
 

@@ -89,7 +89,8 @@ final class Trials {
             cluster.block(from: node, to: controller)
             cluster.block(from: controller, to: node)
         }
-        try expectNoRepair(of: [node]) {
+        // Only a leader can vouch for the node, so the owners of quorum tables are replaced.
+        try expectNoRepair(of: [node], in: node.replicas.map(\.group)) {
             try operators.keepWorking([.transfer], for: outage, &random)
         }
         cluster.healNetwork()
@@ -170,14 +171,18 @@ final class Trials {
         for node in nodes { node.process.resume() }
     }
 
-    private func expectNoRepair(of nodes: [SimulatedNode], during incident: () throws -> Void)
+    private func expectNoRepair(
+        of nodes: [SimulatedNode], in groups: [GroupID]? = nil, during incident: () throws -> Void
+    )
         throws
     {
         // Until the controller notices the incident, it may still spread replicas across zones.
         let wall = cluster.activeController?.process.clock.wall ?? 0
         let noticedAt = cluster.configuration.zones > 0 ? wall / 1_000_000 + 1_000 : 0
         for record in try repairs(during: incident)
-        where record.startedAt > noticedAt && nodes.contains(where: { $0.id == record.old.node }) {
+        where record.startedAt > noticedAt && groups?.contains(record.group) != false
+            && nodes.contains(where: { $0.id == record.old.node })
+        {
             try cluster.fail(
                 .repair, "operation \(record.id) replaces a healthy replica: \(record.reason)")
         }
