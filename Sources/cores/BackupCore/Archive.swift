@@ -43,12 +43,6 @@ public struct Archive: Hashable, Sendable {
 
     public init() {}
 
-    /// Something of it is of quorum tables.
-    public var hasStreams: Bool {
-        tables.contains { $0.table.quorum != nil } || pages.contains { $0.header.table.isStream }
-            || sets.contains { $0.runs.contains { $0.group.isStream } }
-    }
-
     /// Whether the object can be read, as far as is known.
     public func isUsable(_ name: String) -> Bool { !name.isEmpty && !unusable.contains(name) }
 

@@ -24,6 +24,7 @@ public struct Coverage {
     private let cuts: [TableID: [Bytes]]
     let ownerships: Ownerships
     let drops: [TableID: [RangeEvent]]
+    private let flushes: [TableID: [RangeEvent]]
     let skipsGaps: Bool
 
     /// `skipsGaps`: plans use whatever is readable, instead of stopping at the first missing change.
@@ -35,6 +36,7 @@ public struct Coverage {
         var bases: [TableID: [Base]] = [:]
         var cuts: [TableID: [Bytes]] = [:]
         var drops: [TableID: [RangeEvent]] = [:]
+        var flushes: [TableID: [RangeEvent]] = [:]
         func cut(_ table: TableID, _ range: KeyRange) {
             cuts[table, default: []] += [range.start] + (range.end.map { [$0] } ?? [])
         }
@@ -54,6 +56,7 @@ public struct Coverage {
                 for event in run.events {
                     cut(event.table, event.range)
                     if event.kind == .dropped { drops[event.table, default: []].append(event) }
+                    if event.kind == .flushed { flushes[event.table, default: []].append(event) }
                     guard case .created(let partitioning) = event.kind else { continue }
                     let position = LogPosition(index: event.index, term: run.term(at: event.index))
                     let start = WalkStart(
@@ -70,6 +73,7 @@ public struct Coverage {
         }
         ownerships = Ownerships(archive)
         self.drops = drops
+        self.flushes = flushes
         self.bases = bases.mapValues { list in
             list.sorted { compareBytes($0.range.start, $1.range.start) < 0 }
         }
@@ -167,7 +171,8 @@ public struct Coverage {
                 sets.formUnion(found.walk.sets)
                 let piece = RestorePlan.Piece(
                     range: interval, page: found.base.page, floor: found.base.start.floor,
-                    moment: found.walk.known)
+                    moment: found.walk.known
+                ).starting(at: found.walk.flush)
                 if let last = pieces.last, last.page == piece.page, last.floor == piece.floor,
                     last.moment == piece.moment, last.range.end == interval.start
                 {
@@ -191,6 +196,16 @@ public struct Coverage {
     }
 
     var tables: [TableID] { bases.keys.sorted() }
+
+    /// The last stored flush of any of these keys in a period, whether or not a chain leads to it.
+    func lastFlush(
+        of table: TableID, _ range: KeyRange, after floor: Sequencer,
+        until moment: Sequencer = .highest
+    ) -> Sequencer? {
+        flushes[table]?.filter {
+            $0.sequencer > floor && $0.sequencer <= moment && $0.range.overlaps(range)
+        }.map(\.sequencer).max()
+    }
 
     /// Each interval whose keys go the same way, with the states that it can begin with, newest first.
     func basesByInterval(

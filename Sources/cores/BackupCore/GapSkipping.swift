@@ -21,9 +21,11 @@ extension Coverage {
         else { return nil }
         let pieces = intervals.map { interval, bases in
             let base = bases.first { $0.isUsable && $0.start.floor <= moment }
+            let floor = base?.start.floor ?? .zero
             return RestorePlan.Piece(
-                range: interval, page: base?.page, floor: base?.start.floor ?? .zero, moment: moment
+                range: interval, page: base?.page, floor: floor, moment: moment
             )
+            .starting(at: lastFlush(of: table, interval, after: floor, until: moment))
         }
         let superseded = archive.superseded
         let sets = archive.sets.indices.filter { !superseded.contains(archive.sets[$0].name) }

@@ -100,6 +100,8 @@ public struct RangeEvent: Hashable, Sendable {
         case placed(Ownership)
         /// After a revival the group goes on with whatever it has of the keys: no earlier state leads there.
         case adopted
+        /// All records were deleted. Changes with the event's own sequencer come after that.
+        case flushed
     }
 
     public var index: LogIndex

@@ -23,6 +23,8 @@ struct Walk {
     var obstacle: CoverageGap.Reason?
     /// Behind the obstacle, where that is known.
     var next: Sequencer?
+    /// The last flush of the key on the way. Unreliable along a `Trail`.
+    var flush: Sequencer?
 }
 
 /// Where walks of one key towards one moment came by. Those that come to the same place end alike: the way on from there is
@@ -250,6 +252,7 @@ struct LogIndexes {
                 }
                 switch event.kind {
                 case .created, .placed: continue
+                case .flushed: if heir == nil { walk.flush = event.sequencer }
                 case .adopted:
                     walk.obstacle = .revived(group)
                     return walk

@@ -49,6 +49,7 @@ public struct PageRenewal {
         let later = (parts[table] ?? []).prefix { $0.last > base.start.floor }
         // Anything may have been deleted during a gap.
         return later.contains { $0.range.overlaps(base.range) }
+            || coverage.lastFlush(of: table, base.range, after: base.start.floor) != nil
             || coverage.logs.walk(key, of: table, from: base.start, until: moment).obstacle != nil
     }
 }

@@ -13,6 +13,11 @@ public struct RestorePlan: Hashable, Sendable {
         public var floor: Sequencer
         /// The state is the one of this moment.
         public var moment: Sequencer
+
+        /// Without the page and the changes that precede a flush.
+        func starting(at flush: Sequencer?) -> Piece {
+            flush.map { Piece(range: range, page: nil, floor: $0.previous, moment: moment) } ?? self
+        }
     }
 
     public var table: TableID

@@ -33,6 +33,7 @@ private enum RangeEventCode: UInt8 {
     case dropped = 4
     case placed = 5
     case adopted = 6
+    case flushed = 7
 }
 
 extension RangeEvent {
@@ -58,6 +59,7 @@ extension RangeEvent {
             writer.write(RangeEventCode.placed.rawValue)
             ownership.encode(into: &writer)
         case .adopted: writer.write(RangeEventCode.adopted.rawValue)
+        case .flushed: writer.write(RangeEventCode.flushed.rawValue)
         }
     }
 
@@ -73,6 +75,7 @@ extension RangeEvent {
             kind = .activated(from: try reader.read(), floor: try reader.readSequencer())
         case .dropped: kind = .dropped
         case .adopted: kind = .adopted
+        case .flushed: kind = .flushed
         case .placed: kind = .placed(try Ownership(from: &reader))
         }
     }

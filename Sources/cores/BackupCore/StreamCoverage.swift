@@ -199,7 +199,7 @@ extension Coverage {
 extension Partitioning {
     /// Routed keys of each virtual range of a HASH table, in order; all of another one.
     public var virtualRanges: [KeyRange] {
-        guard case .hash(let count) = self else { return [.all] }
+        guard case .hash(let count, _) = self else { return [.all] }
         return (0..<count).map { routedRange(ofVirtualRange: $0) }
     }
 }

@@ -38,6 +38,7 @@ extension Controller {
                 removalOutcome(replica, outcome.error, now: now, into: &effects)
             case .former(let id):
                 formerOutcome(id, outcome, now: now, into: &effects)
+            case .flush: flushes.observe(outcome, &outbox)
             case .hold, .stray: break
             }
         }

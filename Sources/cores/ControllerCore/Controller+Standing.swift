@@ -91,6 +91,7 @@ extension Controller {
         let requests = operations.elements.flatMap { operation in
             operation.requests + operation.cancellations + operation.pauses.map(\.request)
         }
+        flushes.abandon(notActing, &outbox)
         outbox.dismiss(waiters.map(\.request), requests, notActing, into: &effects)
         for request in desk.requests {
             effects.append(.securityAnswer(request, .failure(notActing)))

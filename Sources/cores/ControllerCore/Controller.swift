@@ -44,6 +44,7 @@ public struct Controller: Sendable {
     var heat = HeatMinute()
     var operations: Operations
     var formations = GroupFormations()
+    var flushes = DatabaseFlushes()
     public internal(set) var leftovers: PendingDeletions
     public internal(set) var dataBackup = DataBackup()
     public internal(set) var restoreSources = RestoreSources()
@@ -215,6 +216,7 @@ public struct Controller: Sendable {
         if case .candidate = standing { return }
         for table in tables.takeWoken() { pump(table, now: now, into: &effects) }
         for operation in operations.takeWoken() { pump(operation, now: now, into: &effects) }
+        if flushes.isDue { advanceFlushes(now: now) }
         let list = outbox.takeNominations()
         if !list.isEmpty {
             var transaction = MetadataTransaction()
@@ -245,6 +247,7 @@ public struct Controller: Sendable {
         }
         tellOwners(now: now)
         expireWaiters(now: now)
+        advanceFlushes(now: now)
         retryParked(now: now, into: &effects)
         tellLeaders(now: now, into: &effects)
         if now >= upkeepAt {

@@ -70,6 +70,7 @@ struct Outbox: Sendable {
         case reconciled(OperationID, GroupID)
         /// The name of a table, whose claim a revival may have lost.
         case reclaimed(OperationID, TableID)
+        case flush
         case hold
         case removal(ReplicaID)
         case former(OperationID)

@@ -10,6 +10,8 @@ public struct CommandEffect: Hashable, Sendable {
     /// The shard, or the parts of it, that must start without a record: what lies there is left from an earlier
     /// stay and is deleted with this command.
     public var cleared: [OwnedShard] = []
+    /// The shard whose records a flush deletes.
+    public var flushed: OwnedShard?
     /// After a fence: the floor for the new owner.
     public var floor: Sequencer = .zero
     /// The shard that was taken in by its neighbour: what is known of it means nothing any more.
@@ -48,8 +50,21 @@ extension GroupState {
         case .adopt(let shard, let partitioning, let next):
             return try adopt(OwnedShard(shard: shard, partitioning: partitioning), next: next)
         case .raiseEpoch(let table, let epoch): try raiseEpoch(of: table, to: epoch)
+        case .flush(let id, let epoch, _, _):
+            var effect = CommandEffect()
+            effect.flushed = try flushable(id, epoch)
+            return effect
         }
         return CommandEffect()
+    }
+
+    /// During a move, the former owner has records that the copy or a reversal would bring back.
+    public func flushable(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
+        let held = try owned(id, epoch)
+        guard held.phase == .owned else {
+            throw DatabaseError(.refused, "shard \(id) is being moved")
+        }
+        return held
     }
 
     /// Former copies keep their epoch: they serve no client, and their release names it.

@@ -62,7 +62,7 @@ extension LogCommand {
     public var endsSpan: Bool {
         switch self {
         case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release),
-            .shard(.adopt):
+            .shard(.adopt), .shard(.flush):
             true
         case .shard, .ingested, .resync, .sourceRevived: false
         }

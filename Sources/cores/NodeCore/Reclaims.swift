@@ -25,7 +25,8 @@ public struct Reclaims: Sendable {
     public mutating func add(_ range: KeyRange, of engine: EngineKind) {
         // The last round found no room. This range may be the very data that it had to rewrite.
         if !hasUntried, !waiting.isEmpty { pauseEnd = .origin }
-        waiting[engine, default: []].append(range)
+        // A database can be flushed many times between two rounds.
+        if waiting[engine]?.last != range { waiting[engine, default: []].append(range) }
         hasUntried = true
         isSaved = false
     }

@@ -101,6 +101,7 @@ public struct RestoreInquiry: Sendable {
     /// begins with so many shards at most: where it would be more, neighbours share the lower moment, if that is little older.
     private func cuts(of plan: RestorePlan) -> [Bytes] {
         guard plan.partitioning == .range else { return [] }
+        if DatabaseID(tableName: name)?.hasTables == false, keys == .all { return [] }
         var spread: UInt64 = 0
         while true {
             let cuts = cuts(of: plan, spread: spread)
@@ -149,7 +150,7 @@ public struct RestoreInquiry: Sendable {
     /// Of the shards, in order.
     private func ranges(of plan: RestorePlan, _ cuts: [Bytes]) -> [KeyRange] {
         switch plan.partitioning {
-        case .hash(let count):
+        case .hash(let count, _):
             (0..<count).map { plan.partitioning.routedRange(ofVirtualRange: $0) }
         case .range:
             (0...cuts.count).map {

@@ -44,12 +44,16 @@ public enum ShardCommand: Hashable, Sendable {
     /// Raises all shards that the group owns of the table to this epoch, so that requests routed by an older
     /// map are rejected. Format version 6.
     case raiseEpoch(TableID, to: Epoch)
+    /// Deletes the records of an owned shard, except for the claims of the tables that `keeping` names. Unlike the other
+    /// commands it is not idempotent. Only the leader of `term` logs it, because a later one may have logged claims that
+    /// `keeping` lacks. Format version 6.
+    case flush(ShardID, Epoch, term: Term, keeping: [Bytes])
 
     public var shard: ShardID {
         switch self {
         case .split(let shard, _, _, _), .fence(let shard, _, _), .advance(let shard, _, _, _),
             .finish(let shard, _), .release(let shard, _), .decline(let shard, _),
-            .verify(let shard, _), .merge(let shard, _, _, _):
+            .verify(let shard, _), .merge(let shard, _, _, _), .flush(let shard, _, _, _):
             shard
         case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
             shard.id
@@ -61,7 +65,8 @@ public enum ShardCommand: Hashable, Sendable {
         switch self {
         case .split(_, let epoch, _, _), .fence(_, let epoch, _), .advance(_, let epoch, _, _),
             .finish(_, let epoch), .release(_, let epoch), .decline(_, let epoch),
-            .verify(_, let epoch), .merge(_, let epoch, _, _), .raiseEpoch(_, let epoch):
+            .verify(_, let epoch), .merge(_, let epoch, _, _), .raiseEpoch(_, let epoch),
+            .flush(_, let epoch, _, _):
             epoch
         case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
             shard.epoch
@@ -73,7 +78,7 @@ public enum ShardCommand: Hashable, Sendable {
         switch self {
         case .restore: .fourth
         case .adopt: .fifth
-        case .raiseEpoch: .sixth
+        case .raiseEpoch, .flush: .sixth
         default: .first
         }
     }
@@ -119,6 +124,10 @@ public enum ShardCommand: Hashable, Sendable {
             writer.write(UInt8(12))
             writer.write(table)
             writer.write(epoch)
+        case .flush(let shard, let epoch, let term, let names):
+            Self.head(13, shard, epoch, &writer)
+            writer.write(term)
+            writer.write(list: names) { writer, name in writer.write(name) }
         }
     }
 
@@ -153,6 +162,12 @@ public enum ShardCommand: Hashable, Sendable {
             self = .adopt(
                 try Shard(from: &reader), try Partitioning(from: &reader), next: try reader.read())
         case 12: self = .raiseEpoch(try reader.read(), to: try reader.read())
+        case 13:
+            self = .flush(
+                try reader.read(), try reader.read(), term: try reader.read(),
+                keeping: try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+                    try reader.readBytes()
+                })
         case let kind:
             throw DatabaseError(.malformed, "protocol error: unknown shard command type \(kind)")
         }

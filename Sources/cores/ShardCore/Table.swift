@@ -19,28 +19,47 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
     case range
     /// Consistent hashing: the routed key is a 2-byte virtual range, then the key. Each virtual
     /// range is a shard of its own, so that adding a group moves only its share. 2...4096.
-    case hash(virtualRanges: UInt16)
+    case hash(virtualRanges: UInt16, by: HashFunction = .key)
+
+    public enum HashFunction: Sendable {
+        /// `stableHash` of the whole key.
+        case key
+        /// `HashSlot`, so that keys with the same hash tag share a shard. Format version 6.
+        case slot
+    }
+
+    @inlinable
+    public var usesSlots: Bool { if case .hash(_, .slot) = self { true } else { false } }
 
     public var description: String {
         switch self {
         case .range: "RANGE"
-        case .hash: "HASH"
+        case .hash(_, .key): "HASH"
+        case .hash(_, .slot): "SLOT"
         }
     }
 
     public static let virtualRangesDefault: UInt16 = 64
     public static let virtualRangeBounds: ClosedRange<UInt16> = 2...4_096
+    /// In the encoded number of virtual ranges.
+    private static let slotFlag: UInt16 = 0x8000
 
     /// The virtual range that a key belongs to; 0 for RANGE tables.
     @inlinable
     public func virtualRange(of key: UnsafeRawBufferPointer) -> UInt16 {
         switch self {
         case .range: return 0
-        case .hash(let count):
+        case .hash(let count, .slot):
+            return UInt16(Int(HashSlot.of(key)) * Int(count) / HashSlot.count)
+        case .hash(let count, .key):
             // Multiply-shift keeps each virtual range a contiguous piece of the hash space.
             return UInt16(((stableHash(key) >> 32) &* UInt64(count)) >> 32)
         }
     }
+
+    /// The bytes of a routed key that precede the user's key.
+    @inlinable
+    public var prefixByteCount: Int { if case .range = self { 0 } else { 2 } }
 
     /// The routed key of `key`, owned.
     public func routedKey(_ key: UnsafeRawBufferPointer) -> Bytes {
@@ -54,7 +73,7 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
 
     /// The routed keys of one virtual range of a HASH table.
     public func routedRange(ofVirtualRange range: UInt16) -> KeyRange {
-        guard case .hash(let count) = self else { return .all }
+        guard case .hash(let count, _) = self else { return .all }
         func boundary(_ value: UInt16) -> Bytes { [UInt8(value >> 8), UInt8(value & 0xFF)] }
         return KeyRange(
             start: range == 0 ? [] : boundary(range),
@@ -64,7 +83,8 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .range: writer.write(UInt16(0))
-        case .hash(let count): writer.write(count)
+        case .hash(let count, .key): writer.write(count)
+        case .hash(let count, .slot): writer.write(count | Self.slotFlag)
         }
     }
 
@@ -74,6 +94,8 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
             self = .range
         } else if Self.virtualRangeBounds.contains(count) {
             self = .hash(virtualRanges: count)
+        } else if Self.virtualRangeBounds.contains(count ^ Self.slotFlag) {
+            self = .hash(virtualRanges: count ^ Self.slotFlag, by: .slot)
         } else {
             throw DatabaseError(.malformed, "invalid number of virtual ranges: \(count)")
         }

@@ -68,6 +68,18 @@ public enum TableRequest: Hashable, Sendable {
     /// tables (`QuorumOperation.Clock`). It stands behind the error of the answer, a `NodeID`, when
     /// there is none.
     case number
+    /// Deletes the keys of a database, but not its tables. After `.refused` nothing was deleted, because a shard is
+    /// moving or changing, and the request may be repeated. Format version 6.
+    case flush(DatabaseID)
+
+    /// Changes nothing more when it is done twice.
+    public var isRepeatable: Bool {
+        switch self {
+        case .create(_, _, _, _, _, let ifMissing, _, _): ifMissing
+        case .drop, .flush: false
+        case .confirmMap, .grow, .number: true
+        }
+    }
 
     public func encode(into writer: inout ByteWriter) {
         switch self {
@@ -95,6 +107,9 @@ public enum TableRequest: Hashable, Sendable {
             writer.write(UInt8(4))
             writer.write(name)
         case .number: writer.write(UInt8(7))
+        case .flush(let database):
+            writer.write(UInt8(8))
+            writer.write(database.number)
         }
     }
 
@@ -118,6 +133,7 @@ public enum TableRequest: Hashable, Sendable {
         case 3: self = .confirmMap
         case 4: self = .grow(name: try reader.readString())
         case 7: self = .number
+        case 8: self = .flush(try DatabaseID(from: &reader))
         case let kind:
             throw DatabaseError(.malformed, "protocol error: unknown table request type \(kind)")
         }

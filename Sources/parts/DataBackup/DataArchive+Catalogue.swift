@@ -83,7 +83,7 @@ extension DataArchive {
         let id = newID(.catalogue, after: former.last?.time ?? 0)
         var description = ByteWriter()
         archive.encode(into: &description)
-        var writer = ObjectWriter(id, seal, hasStreams: archive.hasStreams)
+        var writer = ObjectWriter(id, seal, version: ObjectVersion(archive))
         try storeSurely(id.name, try writer.finish(description.take()))
         memory.withLock { $0.catalogue = id.name }
         for old in former.dropLast(Self.cataloguesMax - 1) {

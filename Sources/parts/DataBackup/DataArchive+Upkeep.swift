@@ -50,7 +50,7 @@ extension DataArchive {
         let id = newID(.fold)
         let set = ChangeSet(name: id.name, folding: sets, parts: parts)
         var last = ObjectWriter(
-            id, seal, hasStreams: set.runs.contains { $0.group.isStream })
+            id, seal, version: ObjectVersion(set.runs))
         try storeSurely(id.name, try last.finish(Self.description(of: set)))
         return set
     }
@@ -80,7 +80,7 @@ extension DataArchive {
             }
             table = change.table
             if writer == nil {
-                writer = ObjectWriter(newID(.part), seal, hasStreams: table.isStream)
+                writer = ObjectWriter(newID(.part), seal, version: ObjectVersion(rowsOf: table))
             }
             try writer?.add(change)
         }

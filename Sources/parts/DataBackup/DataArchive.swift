@@ -92,7 +92,7 @@ public final class DataArchive: Sendable {
         _ runs: [(run: GroupRun, changes: ChangeList)]
     ) throws(DatabaseError) -> (name: String, bytes: Bytes, set: ChangeSet) {
         var writer = ObjectWriter(
-            newID(.changes), seal, hasStreams: runs.contains { $0.run.group.isStream },
+            newID(.changes), seal, version: ObjectVersion(runs.map(\.run)),
             level: Zstd.levelFast)
         var all = ChangeList()
         for (_, changes) in runs { all.append(contentsOf: changes) }

@@ -22,18 +22,14 @@ struct ObjectEncryption: Sendable {
 }
 
 struct Trailer: Hashable {
-    static let magic: UInt64 = 0x3130_4154_4144_4B52  // "RKDATA01"
-    /// The same where something is of a quorum table: who does not know of streams must not take
-    /// them for tables.
-    static let streamMagic: UInt64 = 0x3230_4154_4144_4B52  // "RKDATA02"
     static let byteCount = 109
     static let saltByteCount = 32
     /// The number of the contents among the blocks, for the cipher.
     static let contentsNumber = UInt32.max
 
     var id: ObjectID
-    var hasStreams = false
-    var ownMagic: UInt64 { hasStreams ? Self.streamMagic : Self.magic }
+    var version = ObjectVersion.tables
+    var ownMagic: UInt64 { version.rawValue }
     /// Of the master key; 0: it is not encrypted.
     var key: UInt64
     var salt: Bytes
@@ -84,9 +80,10 @@ struct Trailer: Hashable {
         guard length >= 16, length <= tail.count,
             crc32c(Bytes(tail.suffix(length).dropLast(4))) == checksum
         else { throw damaged("the object's trailer is invalid") }
-        guard [Self.magic, Self.streamMagic].contains(magic), length == Self.byteCount else {
+        guard let version = ObjectVersion(rawValue: magic), length == Self.byteCount else {
             throw EncodingVersion.newer(
-                "the object \(name) of the data backup", magic: magic, known: Self.streamMagic)
+                "the object \(name) of the data backup", magic: magic,
+                known: ObjectVersion.newest.rawValue)
                 ?? damaged("the object is not in the expected format")
         }
         guard let id = ObjectID(name) else {
@@ -115,16 +112,17 @@ struct Trailer: Hashable {
             found.contentsPlainBytes <= Self.contentsBytesMax
         else { throw damaged("the object's length fields are inconsistent") }
         self = found
-        hasStreams = magic == Self.streamMagic
+        self.version = version
     }
 
     init(
-        id: ObjectID, hasStreams: Bool = false, key: UInt64, salt: Bytes, objectBytes: UInt64 = 0,
+        id: ObjectID, version: ObjectVersion = .tables, key: UInt64, salt: Bytes,
+        objectBytes: UInt64 = 0,
         contentsBytes: UInt64 = 0,
         contentsPlainBytes: UInt64 = 0, contentsChecksum: UInt32 = 0
     ) {
         self.id = id
-        self.hasStreams = hasStreams
+        self.version = version
         self.key = key
         self.salt = salt
         self.objectBytes = objectBytes

@@ -24,15 +24,15 @@ struct ObjectWriter {
     private var blockRows: UInt32 = 0
     private var lastKey: Bytes = []
 
-    /// `hasStreams`: what is in it or described by it is of quorum tables, or some of it. `level`:
-    /// of compression.
+    /// `level`: of compression.
     init(
-        _ id: ObjectID, _ seal: ObjectEncryption, hasStreams: Bool, level: Int32 = Zstd.levelDefault
+        _ id: ObjectID, _ seal: ObjectEncryption, version: ObjectVersion,
+        level: Int32 = Zstd.levelDefault
     ) {
         self.id = id
         self.level = level
         trailer = Trailer(
-            id: id, hasStreams: hasStreams, key: seal.keys.newest,
+            id: id, version: version, key: seal.keys.newest,
             salt: SecureRandom.bytes(Trailer.saltByteCount))
         guard let cipher = BlockCipher(trailer, seal.keys) else {
             preconditionFailure("internal error: the newest backup encryption key is missing")

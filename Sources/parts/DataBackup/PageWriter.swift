@@ -18,7 +18,7 @@ public struct PageWriter {
         self.header = header
         object = ObjectWriter(
             ObjectID(.page, of: archive.seal.cluster, at: now), archive.seal,
-            hasStreams: header.table.isStream, level: Zstd.levelFast)
+            version: ObjectVersion(header), level: Zstd.levelFast)
     }
 
     /// About what it would be now, compressed.

@@ -270,17 +270,6 @@ final class ControllerLink {
     }
 }
 
-extension TableRequest {
-    /// Changes nothing more when it is done twice.
-    fileprivate var isRepeatable: Bool {
-        switch self {
-        case .create(_, _, _, _, _, let ifMissing, _, _): ifMissing
-        case .drop: false
-        case .confirmMap, .grow, .number: true
-        }
-    }
-}
-
 /// One controller's address and the connection to it.
 private final class ControllerEnd: RPCConnectionDelegate {
     private let place: Int

@@ -52,7 +52,7 @@ struct TableModel {
         func number(digits: Int) -> Int {
             (0..<digits).reduce(0) { $0 << 8 | ($1 < bound.count ? Int(bound[$1]) : 0) }
         }
-        if case .hash(let ranges) = partitioning {
+        if case .hash(let ranges, _) = partitioning {
             return number(digits: 2) * records / Int(ranges)
         }
         return number(digits: Self.keyBytes) + (bound.count > Self.keyBytes ? 1 : 0)

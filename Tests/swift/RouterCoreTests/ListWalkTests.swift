@@ -37,7 +37,7 @@ import Testing
                         replicas: 3, state: .active))
             ]
             var ranges: [KeyRange] = []
-            if case .hash(let count) = partitioning {
+            if case .hash(let count, _) = partitioning {
                 ranges = (0..<count).map { partitioning.routedRange(ofVirtualRange: $0) }
             } else {
                 var edges: [Bytes] = []

@@ -10,6 +10,9 @@ extension Controller {
     /// What a split would do.
     public func plan(split: SplitRequest, now: Instant) throws(DatabaseError) -> ShardPlan {
         let table = try activeTable(named: split.table)
+        guard !table.isIndivisible else {
+            throw DatabaseError(.refused, KeyspacePolicy.indivisible)
+        }
         let shard = try shardToSplit(split, table)
         try checkFree(shard)
         let (cut, grounds) = try cut(of: shard, table, at: split.at)

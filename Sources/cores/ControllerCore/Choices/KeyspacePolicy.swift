@@ -1,4 +1,4 @@
-// Which tables rules keep in one group: `_keys`, the table of all strings and inline hashes, and tables that serve
+// Which tables rules keep in one group: `_keys`, the other databases unless they are sharded, and tables that serve
 // transactions.
 
 import BalanceCore
@@ -8,16 +8,20 @@ import ShardCore
 /// Transactions, `RENAME` and `MSETNX` need their keys in one group. A rule that separated keys would
 /// make working applications fail, so none does unless the operator sets `split.keys`.
 public struct KeyspacePolicy {
-    static let reason =
+    static let indivisible =
+        "a database is not split unless it was declared sharded: see kvctl database create --help"
+    private static let reason =
         "\(Table.ofNames) is kept together for multi-key commands (split.keys is off)"
 
     private let table: TableID?
     private let isSplitAllowed: Bool
     private let all: Shards
+    private let tables: SortedRecords<TableID, Table>
     fileprivate var isTransactional: (TableID) -> Bool = { _ in false }
 
-    fileprivate init(table: TableID?, isSplitAllowed: Bool, shards: Shards) {
-        self.table = table
+    fileprivate init(tables: Tables, isSplitAllowed: Bool, shards: Shards) {
+        table = tables.id(named: Table.ofNames)
+        self.tables = tables.records
         self.isSplitAllowed = isSplitAllowed
         all = shards
     }
@@ -27,9 +31,12 @@ public struct KeyspacePolicy {
 
     func allowsSplit(of shard: Shard) -> Bool { !keepsTogether(shard.table) }
 
+    /// Why `allowsSplit` is false for a shard of a database.
+    func reason(keeping id: TableID) -> String { id == table ? Self.reason : Self.indivisible }
+
     func obstacle(toSplitOf shard: Shard) -> Obstacle? {
         guard keepsTogether(shard.table) else { return nil }
-        return shard.table == table ? .keyspace(shard.id) : .transactions(shard.id)
+        return tables[shard.table]?.database != nil ? .keyspace(shard.id) : .transactions(shard.id)
     }
 
     func allowsMove(of shard: Shard) -> Bool { allowsSplit(of: shard) || !hasSibling(shard) }
@@ -37,8 +44,8 @@ public struct KeyspacePolicy {
     /// Why a rule may not do this, or nil.
     func objection(to work: ShardWork) -> String? {
         guard keepsTogether(work.table), separatesKeys(work) else { return nil }
-        return work.table == table
-            ? Self.reason
+        return tables[work.table]?.database != nil
+            ? reason(keeping: work.table)
             : "the table of shard \(work.shard) is kept together because it serves multi-record transactions"
     }
 
@@ -54,7 +61,10 @@ public struct KeyspacePolicy {
     }
 
     private func keepsTogether(_ id: TableID) -> Bool {
-        id == table ? !isSplitAllowed : isTransactional(id)
+        if id == table { return !isSplitAllowed }
+        // The transactions of a sharded database stay within a slot, and so within a shard.
+        guard let other = tables[id], other.database != nil else { return isTransactional(id) }
+        return other.isIndivisible
     }
 
     private func separatesKeys(_ work: ShardWork) -> Bool {
@@ -84,17 +94,23 @@ extension ClusterView {
 extension Controller {
     public var keyspace: KeyspacePolicy {
         KeyspacePolicy(
-            table: tables.id(named: Table.ofNames), isSplitAllowed: runtime[.splitKeys] != 0,
+            tables: tables, isSplitAllowed: runtime[.splitKeys] != 0,
             shards: shards)
     }
 
-    /// The limits that `_keys` exceeds by itself, where `split.keys` keeps the rules from acting.
-    public func keyspaceExcesses(now: Instant) -> [String] {
+    /// The limits that a database exceeds by itself, where the rules may not split it.
+    public func keyspaceExcesses(now: Instant) -> [(database: DatabaseID, excess: String)] {
         let policy = keyspace
-        var excesses: [String] = []
+        var excesses: [(database: DatabaseID, excess: String)] = []
+        func add(_ table: TableID?, _ excess: String) {
+            if let database = table.flatMap({ tables[$0]?.database }) {
+                excesses.append((database, excess))
+            }
+        }
         for overload in rules.loadBalance.overloads {
             guard case .keyspace(let shard) = overload.obstacle else { continue }
-            excesses.append(
+            add(
+                shards[shard]?.table,
                 "\(Self.counted(loads.operations(of: shard))) requests/s in shard \(shard), so that \(describe(overload.node))"
             )
         }
@@ -102,16 +118,22 @@ extension Controller {
             let own = reportedShards(of: hot.group, now: now).filter {
                 !policy.allowsSplit(of: $0.shard)
             }
-            let rate = own.reduce(0) { $0 + $1.load.operations }
-            guard rate > runtime[.splitRate] else { continue }
-            excesses.append(
-                "\(Self.counted(rate)) requests/s in group \(hot.group), above split.rate (\(Self.counted(runtime[.splitRate])))"
-            )
+            for table in Set(own.map(\.shard.table)).sorted() {
+                let rate = own.filter { $0.shard.table == table }.reduce(0) {
+                    $0 + $1.load.operations
+                }
+                guard rate > runtime[.splitRate] else { continue }
+                add(
+                    table,
+                    "\(Self.counted(rate)) requests/s in group \(hot.group), above split.rate (\(Self.counted(runtime[.splitRate])))"
+                )
+            }
         }
         for shard in rules.largeShards.shards.compactMap({ shards[$0] })
         where !policy.allowsSplit(of: shard) {
             guard let bytes = shards.reports[shard.id]?.bytes else { continue }
-            excesses.append(
+            add(
+                shard.table,
                 "\(quantity(bytes)) in shard \(shard.id), above split.bytes (\(quantity(runtime[.splitBytes])))"
             )
         }

@@ -17,7 +17,7 @@ struct ShardCuts {
 
     /// Nil for a RANGE table.
     var virtualRanges: Range<Int>? {
-        guard case .hash(let count) = table.partitioning else { return nil }
+        guard case .hash(let count, _) = table.partitioning else { return nil }
         let first = Self.virtualRange(of: shard.range.start) ?? 0
         return first..<max(first, shard.range.end.flatMap(Self.virtualRange) ?? Int(count))
     }

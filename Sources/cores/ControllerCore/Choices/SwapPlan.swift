@@ -56,7 +56,7 @@ public struct SwapPlan: Sendable {
     private static func idleTable(_ name: String, in cluster: Controller) throws(DatabaseError)
         -> Table
     {
-        guard name != Table.ofNames else {
+        guard DatabaseID(tableName: name) == nil else {
             throw DatabaseError(.refused, "the internal table \(name) cannot be swapped")
         }
         // A restore that only waits for its table to be backed up changes nothing more.

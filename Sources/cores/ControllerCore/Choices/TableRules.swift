@@ -46,7 +46,18 @@ enum TableRules {
                 .invalidRequest,
                 "table \(name) must be a RANGE table, because Redis keys are stored in order")
         }
-        guard isOfNames || isValid(name) else {
+        let database = DatabaseID(tableName: name)
+        if database?.hasTables == false || partitioning.usesSlots {
+            if level < .sixth { return lacksDatabases(at: level) }
+            guard quorum == nil, partitioning.usesSlots || partitioning == .range && splits.isEmpty
+            else {
+                return DatabaseError(
+                    .invalidRequest,
+                    "a database has either one shard or hash slots, and no quorum options: see kvctl database create --help"
+                )
+            }
+        }
+        guard database != nil || isValid(name) else {
             return DatabaseError(
                 .invalidRequest,
                 "a table name must be 1 to \(Limits.tableNameBytesMax) printable ASCII "
@@ -62,7 +73,7 @@ enum TableRules {
                 .invalidRequest, "a table must have 1, 3 or 5 replicas, not \(replicas)")
         }
         switch partitioning {
-        case .hash(let count):
+        case .hash(let count, _):
             guard splits.isEmpty else {
                 return DatabaseError(.invalidRequest, "a HASH table does not accept split points")
             }
@@ -89,6 +100,13 @@ enum TableRules {
                 + "kvctl upgrade status")
     }
 
+    static func lacksDatabases(at level: FormatVersion) -> DatabaseError {
+        DatabaseError(
+            .refused,
+            "databases and FLUSHDB need format version 6, but the cluster is at \(level.rawValue): see "
+                + "kvctl upgrade status")
+    }
+
     static func isValid(_ name: String) -> Bool {
         Bytes(name.utf8).withUnsafeBytes { Limits.isValidTableName($0) }
     }
@@ -96,7 +114,7 @@ enum TableRules {
     /// The routed ranges of the shards, in order; they tile the key space.
     static func ranges(of partitioning: Partitioning, splits: [Bytes]) -> [KeyRange] {
         switch partitioning {
-        case .hash(let count): (0..<count).map { partitioning.routedRange(ofVirtualRange: $0) }
+        case .hash(let count, _): (0..<count).map { partitioning.routedRange(ofVirtualRange: $0) }
         case .range:
             (0...splits.count).map {
                 KeyRange(

@@ -137,7 +137,7 @@ extension Controller {
             return nil
         }
         let left = tables.named.filter { table in
-            table.id != names && table.id < progress.firstNewTable && tables.isActive(table.id)
+            table.database == nil && table.id < progress.firstNewTable && tables.isActive(table.id)
                 && !progress.claimed.contains(table.id)
         }
         guard now >= progress.claimAgainAt else { return left.first }

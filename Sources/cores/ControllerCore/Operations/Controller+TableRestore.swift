@@ -38,6 +38,12 @@ extension Controller {
                     + "version 6, but the cluster is at \(level.rawValue): see kvctl upgrade status"
             )
         }
+        if table.database == .zero, DatabaseID(tableName: wanted.name)?.hasTables == false {
+            throw DatabaseError(
+                .refused,
+                "database 0 cannot be restored as another database, because it lists the tables; use kvctl keys restore"
+            )
+        }
         let replaced = try tableReplaced(by: wanted)
         let ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
         guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {

@@ -27,7 +27,7 @@ extension Controller {
         let name = subject.name
         return switch subject.kind {
         case .user: name == User.defaultName || security.state.user(named: name) != nil
-        case .table: name == Table.ofNames || tables.id(named: name) != nil
+        case .table: DatabaseID(tableName: name) != nil || tables.id(named: name) != nil
         }
     }
 

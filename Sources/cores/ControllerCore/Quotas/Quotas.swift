@@ -72,7 +72,8 @@ public struct Quotas: Sendable {
             switch subject.kind {
             case .user: Identity.isValidName(name)
             case .table:
-                name == Table.ofNames || Bytes(name.utf8).withUnsafeBytes(Limits.isValidTableName)
+                DatabaseID(tableName: name) != nil
+                    || Bytes(name.utf8).withUnsafeBytes(Limits.isValidTableName)
             }
         guard isValid else {
             throw DatabaseError(

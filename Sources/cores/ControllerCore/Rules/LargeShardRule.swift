@@ -66,7 +66,7 @@ struct LargeShardRule: Rule {
         of shard: Shard, _ table: Table, _ report: ShardReport, in cluster: any ClusterView
     ) throws(DatabaseError) -> ShardPlan {
         guard cluster.keyspace.allowsSplit(of: shard) else {
-            throw DatabaseError(.refused, KeyspacePolicy.reason)
+            throw DatabaseError(.refused, cluster.keyspace.reason(keeping: shard.table))
         }
         if let id = cluster.stopped(
             .largeShard, now: cluster.now, where: { $0.work?.names(shard.id) == true })

@@ -21,9 +21,9 @@ extension Controller {
         let table = procedure.table
         var named: [Table] = []
         if table.name != Table.ofNames {
-            if canClaim { named = [table] }
+            if canClaim, table.database == nil { named = [table] }
         } else if !procedure.isDrop {
-            named = tables.named.filter { $0.id != table.id }
+            named = tables.named.filter { $0.database == nil }
         }
         if !procedure.isDrop {
             for table in named where table.state == .creating { outbox.publish(.table(table)) }

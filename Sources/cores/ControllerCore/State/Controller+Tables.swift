@@ -20,6 +20,26 @@ extension Controller {
         case .confirmMap where tables.lingering.isEmpty: outbox.answer(request, nil)
         case .confirmMap: followLingering(waiter, body)
         case .number: issueNumber(request, into: &effects)
+        case .flush where level < .sixth:
+            outbox.answer(request, TableRules.lacksDatabases(at: level))
+        case .flush(let database):
+            guard let id = tables.id(named: database.tableName), tables.isActive(id) else {
+                return outbox.answer(request, nil)
+            }
+            flushes.begin(
+                request, of: id, shards.elements.filter { $0.table == id }, now: now, &outbox)
+        }
+    }
+
+    mutating func advanceFlushes(now: Instant) {
+        flushes.expire(now: now, &outbox)
+        for (request, waiting) in flushes.waiting {
+            guard let table = waiting.first?.table else { continue }
+            let claims = tables.claimedNames(in: table)
+            let readiness = waiting.map {
+                DatabaseFlushes.Readiness(of: $0, claims: claims, in: self)
+            }
+            flushes.advance(request, readiness, &outbox)
         }
     }
 

@@ -125,6 +125,12 @@ public struct Tables: RecordOwner, Sendable {
         records.elements.filter { $0.state != .restoring && names[$0.name] == $0.id }
     }
 
+    /// The keys of a database's table that may hold claims, including those of tables being created or dropped.
+    func claimedNames(in id: TableID) -> [Bytes] {
+        guard records[id]?.database == .zero else { return [] }
+        return records.elements.filter { $0.database == nil }.map { Bytes($0.name.utf8) }
+    }
+
     /// Whether the table is there, and neither being created nor dropped.
     func isActive(_ id: TableID) -> Bool {
         records[id]?.state == .active && procedures[id] == nil

@@ -38,7 +38,7 @@ public enum KeyText {
     public static func cut(_ text: String, of partitioning: Partitioning) throws(DatabaseError)
         -> Bytes
     {
-        guard case .hash(let ranges) = partitioning else {
+        guard case .hash(let ranges, _) = partitioning else {
             guard let key = key(text) else {
                 throw DatabaseError(
                     .invalidRequest, "key \(text): a backslash must be followed by xNN")

@@ -145,7 +145,7 @@ extension Fleet {
             for (node, digest) in digests(of: shard, epoch, in: id) {
                 nodes[node].updateReplica(of: id) { $0.keep(digest) }
             }
-        case .split, .merge, .advance, .release, .decline, .raiseEpoch: break
+        case .split, .merge, .advance, .release, .decline, .raiseEpoch, .flush: break
         }
     }
 

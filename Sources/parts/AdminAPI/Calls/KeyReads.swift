@@ -14,6 +14,8 @@ extension API {
         public var pattern: String
         /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
         public var at: String
+        /// From 0 (the default) to 15.
+        public var database: Int?
 
         public init(pattern: String, at: String) {
             self.pattern = pattern

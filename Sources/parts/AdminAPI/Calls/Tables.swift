@@ -58,7 +58,7 @@ extension API {
         public static let aliases = ["table": "name"]
 
         public var name: String
-        /// `RANGE` (default) or `HASH`.
+        /// `RANGE` (default), `HASH`, or `SLOT` for a sharded database.
         public var partitioning: String?
         public var virtualRanges: Int?
         /// `LSM` (default) or `BTREE`.

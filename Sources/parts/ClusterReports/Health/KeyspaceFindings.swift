@@ -1,4 +1,4 @@
-// Findings about `_keys`. Both are notices: either state may be what the operator wants.
+// Findings about databases. Both are notices: either state may be what the operator wants.
 
 import ControllerCore
 import HealthCore
@@ -22,11 +22,14 @@ extension Finding {
         )
     }
 
-    static func outgrownKeyspace(_ excess: String) -> Finding {
+    static func outgrownKeyspace(_ database: DatabaseID, _ excess: String) -> Finding {
         Finding(
-            .keyspaceOutgrown, .notice, about: [.table(Table.ofNames)],
-            text: "table \(Table.ofNames) has \(excess), and is not split automatically",
-            advice: "raise that limit if the nodes have capacity; to see what a split would break: "
-                + Shell.kvctl("split", Table.ofNames, flags: ["--dry-run"]))
+            .keyspaceOutgrown, .notice, about: [.table(database.tableName)],
+            text: "table \(database.tableName) has \(excess), and is not split automatically",
+            advice: "raise that limit if the nodes have capacity; "
+                + (database.hasTables
+                    ? "to see what a split would break: "
+                        + Shell.kvctl("split", Table.ofNames, flags: ["--dry-run"])
+                    : "or copy its keys to a sharded database: kvctl runbook RK054"))
     }
 }

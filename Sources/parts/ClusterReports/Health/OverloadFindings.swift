@@ -52,7 +52,7 @@ extension Obstacle {
             )
         case .keyspace(let shard):
             (
-                "shard \(shard) belongs to _keys, which is not split automatically",
+                "shard \(shard) belongs to a Redis database that is not split automatically",
                 "see what splitting it would cost: kvctl runbook RK054"
             )
         case .transactions(let shard):

@@ -156,7 +156,7 @@ public struct ClusterViews {
         return tables.map { table in
             let total = totals[table.id] ?? (0, 0, 0, [])
             var ranges: UInt16?
-            if case .hash(let count) = table.partitioning { ranges = count }
+            if case .hash(let count, _) = table.partitioning { ranges = count }
             return TableView(
                 name: table.name, id: table.id.rawValue, partitioning: "\(table.partitioning)",
                 virtualRanges: ranges, engine: "\(table.engine)", replicas: table.replicas,

@@ -36,7 +36,7 @@ extension DataBackupListView {
 extension RestorePlanView {
     public init(_ request: RestoreRequest, seconds: UInt64?) {
         var shards = request.cuts.count + 1
-        if case .hash(let count) = request.source.partitioning { shards = Int(count) }
+        if case .hash(let count, _) = request.source.partitioning { shards = Int(count) }
         self.init(
             table: request.source.name, name: request.name, moment: "\(request.records.moment)",
             // Of several moments the oldest: what is younger may be lost.

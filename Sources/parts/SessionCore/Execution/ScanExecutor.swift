@@ -131,7 +131,7 @@ struct ScanExecutor: SessionComponent {
     /// COUNT says.
     private func pageSizeMin(_ table: Bytes) -> Int {
         guard let table = table.withUnsafeBytes({ router.core.map.table(named: $0) })?.table,
-            table.quorum != nil, case .hash(let ranges) = table.partitioning
+            table.quorum != nil, case .hash(let ranges, _) = table.partitioning
         else { return 0 }
         return 2 * Int(ranges)
     }

@@ -265,7 +265,7 @@ extension ClientSession {
             writer.bulk("partition")
             writer.bulk(table.partitioning.description)
             writer.bulk("vranges")
-            if case .hash(let count) = table.partitioning {
+            if case .hash(let count, _) = table.partitioning {
                 writer.integer(Int64(count))
             } else {
                 writer.null()

@@ -1,4 +1,4 @@
-// The Redis keys that matched a pattern at a recovery point, read from the data backup in key order.
+// The Redis keys that matched a pattern at a recovery point, read from the data backup in storage order.
 
 import AdminAPI
 import BackupCore
@@ -13,6 +13,7 @@ import ValueCore
 /// Calls block. After an error, the next call reloads the catalog and continues at the same record.
 struct ArchivedKeys {
     struct Query: Sendable {
+        var database = DatabaseID.zero
         var pattern: GlobPattern
         var moment: Sequencer
         /// The recovery point was given as a time, not as a record's sequencer.
@@ -43,7 +44,7 @@ struct ArchivedKeys {
     private var catalog: Catalog?
     private var hasBegun = false
     private var keyspace: Scan?
-    /// Matching records of `_keys`.
+    /// Matching records of the database's table.
     private var matches: ArraySlice<RecordChange> = []
     /// Tables to read before the next of `matches`.
     private var tables: [Scan] = []
@@ -87,23 +88,28 @@ struct ArchivedKeys {
         } else if var scan = keyspace.take() {
             var hasEnded = false
             defer { keyspace = hasEnded ? nil : scan }
-            let records = try read(&scan)
+            var records = try read(&scan)
             hasEnded = records.isEmpty
+            for index in records.indices {
+                records[index].key.removeFirst(scan.table.partitioning.prefixByteCount)
+            }
             matches = records.filter { query.pattern.matches($0.key) }[...]
         }
     }
 
     private mutating func begin(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
         let catalog = try loadedCatalog()
-        if let table = catalog.tables.first(where: { $0.name == Table.ofNames }) {
-            keyspace = Scan(table: table, range: Self.range(ofPrefix: Bytes(query.pattern.prefix)))
+        if let table = catalog.tables.first(where: { $0.database == query.database }) {
+            let prefix = table.partitioning == .range ? Bytes(query.pattern.prefix) : []
+            keyspace = Scan(table: table, range: Self.range(ofPrefix: prefix))
             return
         }
         // Until its first string or inline hash, a cluster has only tables, and no claims that list them.
-        let pattern = query.pattern
+        let (pattern, database) = (query.pattern, query.database)
         func isWanted(_ table: Table) -> Bool {
             let key = Bytes(table.name.utf8)
-            return table.name == Table.ofNames || pattern.matches(key) && mayRead(key)
+            if let own = table.database { return own == database }
+            return database.hasTables && pattern.matches(key) && mayRead(key)
         }
         let named = Set(catalog.coverage.archive.tables.map(\.table.id))
         let present = named.intersection(catalog.tables.map(\.id))

@@ -137,14 +137,3 @@ extension ControllerServer {
         return view
     }
 }
-
-extension TableRequest {
-    /// Changes nothing more when it is done twice.
-    var isRepeatable: Bool {
-        switch self {
-        case .create(_, _, _, _, _, let ifMissing, _, _): ifMissing
-        case .drop: false
-        case .confirmMap, .grow, .number: true
-        }
-    }
-}

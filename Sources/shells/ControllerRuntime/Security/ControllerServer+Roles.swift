@@ -21,7 +21,7 @@ extension ControllerServer {
     /// Refuses a restore that would disclose records which its caller may not read.
     func authorize(_ restore: RestoreRequest, by principal: Principal) throws(DatabaseError) {
         func scope(_ name: String) -> RecordScope {
-            name == Table.ofNames ? .keyspace : .table(name)
+            DatabaseID(tableName: name) != nil ? .keyspace : .table(name)
         }
         let (source, state) = (restore.source.name, keyring.state)
         let caller: User? =

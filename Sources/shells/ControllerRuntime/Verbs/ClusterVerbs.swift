@@ -166,13 +166,13 @@ extension ControllerServer {
         let partitioning: Partitioning
         switch (arguments.partitioning ?? "RANGE").uppercased() {
         case "RANGE": partitioning = .range
-        case "HASH":
+        case let kind where kind == "HASH" || kind == "SLOT":
             let count = arguments.virtualRanges ?? Int(Partitioning.virtualRangesDefault)
             guard let ranges = UInt16(exactly: count) else {
                 throw DatabaseError(
                     .invalidRequest, "virtualRanges must be from 2 to 4096, not \(count)")
             }
-            partitioning = .hash(virtualRanges: ranges)
+            partitioning = .hash(virtualRanges: ranges, by: kind == "SLOT" ? .slot : .key)
         case let other:
             throw DatabaseError(.invalidRequest, "partitioning must be RANGE or HASH, not \(other)")
         }

@@ -58,8 +58,8 @@ extension ControllerServer {
             let quorum):
             verb = "table.create"
             var create = API.CreateTable(name: name)
-            if case .hash(let ranges) = partitioning {
-                create.partitioning = "HASH"
+            if case .hash(let ranges, _) = partitioning {
+                create.partitioning = partitioning.description
                 create.virtualRanges = Int(ranges)
             }
             create.engine = engine == .btree ? "BTREE" : nil
@@ -78,6 +78,8 @@ extension ControllerServer {
             arguments = create.auditedArguments
         case .drop(let name): (verb, arguments) = ("table.drop", ["name": .string(name)])
         case .grow(let name): (verb, arguments) = ("table.grow", ["name": .string(name)])
+        case .flush(let database):
+            (verb, arguments) = ("database.flush", ["name": .string(database.tableName)])
         case .confirmMap, .number: return
         }
         _ = audit(verb, arguments, token, of: session, for: origin)

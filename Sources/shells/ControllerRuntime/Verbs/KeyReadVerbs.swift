@@ -17,7 +17,12 @@ extension ControllerServer {
         let permissions = try keyPermissions(of: call.caller)
         let moment = try moment(call.request.at)
         try checkHasCome(moment)
+        guard let database = DatabaseID(call.request.database ?? 0) else {
+            throw DatabaseError(
+                .invalidRequest, "database must be from 0 to \(DatabaseID.count - 1)")
+        }
         let query = ArchivedKeys.Query(
+            database: database,
             pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)), moment: moment,
             isTime: Sequencer(call.request.at) == nil, cluster: controller.cluster,
             liveTables: controller.tables.elements.filter { $0.state == .active })

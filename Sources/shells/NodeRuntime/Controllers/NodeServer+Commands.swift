@@ -60,6 +60,9 @@ extension NodeServer {
             let owned = OwnedShard(shard: shard, partitioning: partitioning)
             propose(.createShard(owned), in: shard.group, waiter)
         case .dropShard(let shard): propose(.dropShard(shard), in: shard.group, waiter)
+        case .shard(let group, .flush(_, _, let term, _)) where replicas[group]?.core.term != term:
+            finishCommand(
+                waiter, error: DatabaseError(.notLeader, "the group's leader has changed"))
         case .shard(let group, let command): propose(.shard(command), in: group, waiter)
         case .holdCopy(let group, let shard):
             holdCopy(of: shard, in: group, waiter)

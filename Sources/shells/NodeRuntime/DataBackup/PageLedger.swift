@@ -63,7 +63,7 @@ final class PageLedger: Sendable {
                 case .created: book.create(event.range, of: event.table)
                 // The keys may come back, with pages of the group that had them meanwhile.
                 case .fenced, .dropped: book.forget(event.range, of: event.table)
-                case .activated, .placed, .adopted: break
+                case .activated, .placed, .adopted, .flushed: break
                 }
             }
             func count(_ change: ChangeList.Change) {

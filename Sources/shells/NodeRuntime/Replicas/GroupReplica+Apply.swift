@@ -161,6 +161,9 @@ extension GroupReplica {
             default: break
             }
         }
+        if let flushed = applied.effect.flushed {
+            disk.reclaim(store.range(of: flushed), of: store.engineKind)
+        }
         if let absorbed = applied.effect.absorbed {
             node.survey.forget(absorbed, through: Epoch(UInt32.max))
         }
@@ -247,6 +250,7 @@ extension GroupReplica {
                     case .importRecord(let record): try store.apply(record)
                     case .command(let command):
                         try store.checkIngested(command)
+                        try store.deleteFlushed(by: command, sequencer)
                         store.apply(command, sequencer, waiter)
                     case .range(let step): try store.apply(step, sequencer, waiter)
                     }

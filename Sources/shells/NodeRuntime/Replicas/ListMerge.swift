@@ -98,7 +98,7 @@ struct ListMerge: Sendable {
     /// In how many places of the engine a page of these shards may have to look.
     static func rangeCount(of parts: [OwnedShard]) -> Int {
         parts.reduce(0) { sum, owned in
-            guard case .hash(let count) = owned.partitioning else { return sum + 1 }
+            guard case .hash(let count, _) = owned.partitioning else { return sum + 1 }
             return sum + virtualRanges(of: owned.shard.range, count: count).count
         }
     }
@@ -273,7 +273,7 @@ struct ListMerge: Sendable {
             if compareBytes(range.start, from) < 0 { range.start = from }
             if let to, range.end.map({ compareBytes(to, $0) < 0 }) ?? true { range.end = to }
             return range.isEmpty ? [] : [(range, 0)]
-        case .hash(let count):
+        case .hash(let count, _):
             var ranges: [(KeyRange, Int)] = []
             for virtual in virtualRanges(of: owned.shard.range, count: count) {
                 let whole = owned.partitioning.routedRange(ofVirtualRange: virtual)

@@ -217,6 +217,35 @@ extension ReplicaStore {
         }
     }
 
+    /// Call before `apply`. If `command` is a valid flush, deletes the shard's records with one range deletion, and writes
+    /// the claims that it keeps again.
+    func deleteFlushed(by command: LogCommand, _ sequencer: Sequencer) throws(DatabaseError) {
+        guard case .shard(.flush(let id, let epoch, _, let names)) = command,
+            let owned = try? changes.contents.state.flushable(id, epoch)
+        else { return }
+        var claims: [(key: Bytes, value: NewValue)] = []
+        for name in names where owned.shard.range.contains(name) {
+            let stored = StorageLayout.key(changes.contents.id, owned.shard.table, name)
+            try stored.withRawBytes { (key) throws(DatabaseError) in
+                try changes.withRecord(of: key, hash: stableHash(key), in: engine) { record in
+                    guard let value = record?.value, value.kind == .table else { return }
+                    claims.append((stored, NewValue(value)))
+                }
+            }
+        }
+        clear(range(of: owned))
+        for claim in claims {
+            claim.key.withUnsafeBytes {
+                changes.put($0, hash: stableHash($0), sequencer, claim.value)
+            }
+        }
+        guard changes.notesChanges else { return }
+        changes.events.append(
+            RangeEvent(
+                index: changes.contents.state.applied.index.next(), sequencer: sequencer,
+                table: owned.shard.table, range: owned.shard.range, kind: .flushed))
+    }
+
     /// A command that is refused changes nothing, here or on any other replica.
     func apply(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
         let shardCount = changes.contents.state.shards.count

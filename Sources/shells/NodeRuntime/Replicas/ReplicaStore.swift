@@ -215,11 +215,6 @@ extension GroupState {
     }
 }
 
-extension Partitioning {
-    /// So many bytes of a routed key stand in front of the user's.
-    var prefixByteCount: Int { self == .range ? 0 : 2 }
-}
-
 extension StorageKey {
     /// Puts the key of a record together; throws when the shard does not hold it.
     func set(

@@ -118,7 +118,7 @@ public final class Operators {
 
     /// Routed keys.
     private func cuts(of table: Table, _ random: inout SeededRandom) -> [Bytes] {
-        guard case .hash(let ranges) = table.partitioning else {
+        guard case .hash(let ranges, _) = table.partitioning else {
             return (0..<8).compactMap { _ in splitPoint(&random) }.filter { $0.table == table.name }
                 .map { Bytes($0.key.utf8) }
         }

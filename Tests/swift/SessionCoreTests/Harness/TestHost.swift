@@ -237,7 +237,7 @@ final class TestHost: RouterHost {
         case .grow(let name): if !tables.contains(name) { convertHash(name) }
         case .drop(let name):
             if dropTable(name) == nil { return DatabaseError(.tableNotFound, "no such table") }
-        case .confirmMap, .number: break
+        case .confirmMap, .number, .flush: break
         }
         return nil
     }

@@ -61,7 +61,9 @@ struct GroupRelief {
         guard let table = cluster.tables[shard.table] else { return nil }
         let pattern = load.pattern(in: table.partitioning)
         if let pattern { obstacles.append(describe(pattern, table.id)) }
-        guard cluster.keyspace.allowsSplit(of: shard) else { return ruleOut(KeyspacePolicy.reason) }
+        guard cluster.keyspace.allowsSplit(of: shard) else {
+            return ruleOut(cluster.keyspace.reason(keeping: shard.table))
+        }
         guard load.operations > rate / 2 else { return nil }
         if let hold = holds.onSplit(of: shard.id) { return ruleOut(hold) }
         let cuts = ShardCuts(shard: shard, table: table)

@@ -1,0 +1,152 @@
+// FLUSHDB: one logged command per shard (docs/internals/databases.md).
+
+import KVBase
+import ShardCore
+
+/// The controller sends flushes because it also sends all claims: a flush names every table that may have claimed its
+/// key, and later claims reach the leader after it. Nothing is stored, and a command whose outcome is unknown is never
+/// repeated, since that could delete newer writes.
+struct DatabaseFlushes: Sendable {
+    /// Whether a shard can be flushed now.
+    enum Readiness {
+        case ready(leader: NodeID, NodeCommand.Action)
+        case moving, leaderless
+        /// It was split, merged or dropped.
+        case replaced
+    }
+
+    private struct Flush {
+        let request: RequestID
+        let table: TableID
+        let deadline: Instant
+        var unsent: [Shard]
+        /// By command. The order does not matter.
+        var sent: [UInt64: Shard] = [:]
+        var hasDeleted = false
+        /// The response if the flush ends without any effect.
+        var obstacle = DatabaseFlushes.unavailable
+
+        var mayHaveDeleted: Bool { hasDeleted || !sent.isEmpty }
+        var failure: DatabaseError { mayHaveDeleted ? DatabaseFlushes.interrupted : obstacle }
+    }
+
+    /// Below the routers' default request timeout, so that they learn when nothing was deleted.
+    private static let timeout = Nanoseconds.seconds(4)
+    private static let countMax = 1_024
+
+    private static let moving = DatabaseError(
+        .refused,
+        "a shard of the database is being moved, split or merged (see kvctl ops list); its keys were not deleted"
+    )
+    private static let unavailable = DatabaseError(
+        .deadlineExceeded, "a group of the database is unavailable; its keys were not deleted")
+    private static let interrupted = DatabaseError(
+        .unknownOutcome, "the flush was interrupted; some or all keys may have been deleted")
+
+    /// In order of arrival. Only the first of each table runs, which bounds the size of a step's commands.
+    private var flushes: [Flush] = []
+    /// Set when `advance` should not wait for the next tick.
+    private(set) var isDue = false
+
+    mutating func begin(
+        _ request: RequestID, of table: TableID, _ shards: [Shard], now: Instant,
+        _ outbox: inout Outbox
+    ) {
+        guard flushes.count < Self.countMax else {
+            return outbox.answer(
+                request, DatabaseError(.overloaded, "too many flushes are in progress"))
+        }
+        flushes.append(
+            Flush(request: request, table: table, deadline: now + Self.timeout, unsent: shards))
+        isDue = true
+    }
+
+    /// The unsent shards of the flushes that run.
+    var waiting: [(request: RequestID, shards: [Shard])] {
+        var tables: Set<TableID> = []
+        return flushes.filter { tables.insert($0.table).inserted }.map { ($0.request, $0.unsent) }
+    }
+
+    /// Sends all of a flush's `waiting` shards or none, so that a known obstacle leaves the database unchanged.
+    mutating func advance(_ request: RequestID, _ shards: [Readiness], _ outbox: inout Outbox) {
+        guard let index = flushes.firstIndex(where: { $0.request == request }) else { return }
+        var commands: [(leader: NodeID, action: NodeCommand.Action)] = []
+        for readiness in shards {
+            switch readiness {
+            case .ready(let leader, let action): commands.append((leader, action))
+            case .moving: return note(Self.moving, of: flushes[index].table)
+            case .leaderless: return note(Self.unavailable, of: flushes[index].table)
+            case .replaced:
+                note(Self.moving, of: flushes[index].table)
+                return end(index, flushes[index].failure, &outbox)
+            }
+        }
+        for (shard, command) in zip(exchange(&flushes[index].unsent, with: []), commands) {
+            flushes[index].sent[outbox.command(command.leader, command.action, .flush)] = shard
+        }
+    }
+
+    mutating func observe(_ outcome: CommandOutcome, _ outbox: inout Outbox) {
+        guard let index = flushes.firstIndex(where: { $0.sent[outcome.id] != nil }),
+            let shard = flushes[index].sent.removeValue(forKey: outcome.id)
+        else { return }
+        switch outcome.error?.code {
+        case nil:
+            flushes[index].hasDeleted = true
+            if flushes[index].sent.isEmpty, flushes[index].unsent.isEmpty {
+                end(index, nil, &outbox)
+            }
+        case .unknownOutcome: end(index, Self.interrupted, &outbox)
+        default: flushes[index].unsent.append(shard)
+        }
+    }
+
+    /// Call before each round of `advance`.
+    mutating func expire(now: Instant, _ outbox: inout Outbox) {
+        while let first = flushes.first, first.deadline <= now { end(0, first.failure, &outbox) }
+        isDue = false
+    }
+
+    /// The controller resigns with `error`.
+    mutating func abandon(_ error: DatabaseError, _ outbox: inout Outbox) {
+        while let first = flushes.first {
+            end(0, first.mayHaveDeleted ? Self.interrupted : error, &outbox)
+        }
+    }
+
+    private mutating func note(_ obstacle: DatabaseError, of table: TableID) {
+        for index in flushes.indices where flushes[index].table == table {
+            flushes[index].obstacle = obstacle
+        }
+    }
+
+    private mutating func end(_ index: Int, _ error: DatabaseError?, _ outbox: inout Outbox) {
+        let flush = flushes.remove(at: index)
+        for command in flush.sent.keys { outbox.forget(command) }
+        outbox.answer(flush.request, error)
+        isDue = !flushes.isEmpty
+    }
+}
+
+extension DatabaseFlushes.Readiness {
+    /// `claims`: see `Tables.claimedNames`.
+    init(of planned: Shard, claims: [Bytes], in cluster: Controller) {
+        guard let shard = cluster.shards[planned.id], shard.range == planned.range,
+            cluster.tables.isActive(shard.table)
+        else {
+            self = .replaced
+            return
+        }
+        if cluster.operations.working(on: shard.id)?.hasBegun == true {
+            self = .moving
+        } else if let leader = cluster.serving(shard.group), let group = cluster.groups[shard.group]
+        {
+            let command = ShardCommand.flush(
+                shard.id, shard.epoch, term: group.leader.term,
+                keeping: claims.filter { shard.range.contains($0) })
+            self = .ready(leader: leader, .shard(shard.group, command))
+        } else {
+            self = .leaderless
+        }
+    }
+}

@@ -1,0 +1,24 @@
+// Redis Cluster's hash slots, which partition sharded databases.
+
+public enum HashSlot {
+    public static let count = 16_384
+
+    /// The CRC-16/XMODEM of the key's hash tag, or of the whole key if it has none. The tag lies between the first `{`
+    /// and the next `}`, and must not be empty.
+    public static func of(_ key: UnsafeRawBufferPointer) -> UInt16 {
+        var hashed = key[...]
+        if let open = key.firstIndex(of: UInt8(ascii: "{")),
+            let close = key[open...].firstIndex(of: UInt8(ascii: "}")), close > open + 1
+        {
+            hashed = key[(open + 1)..<close]
+        }
+        var crc: UInt16 = 0
+        for byte in hashed {
+            // Eight steps of the polynomial x^16 + x^12 + x^5 + 1 at once.
+            var top = (crc >> 8) ^ UInt16(byte)
+            top ^= top >> 4
+            crc = (crc << 8) ^ (top << 12) ^ (top << 5) ^ top
+        }
+        return crc % UInt16(count)
+    }
+}
