@@ -1,10 +1,13 @@
-// What names of clients stand for: tables, and records of one table of the system.
+// What names of clients stand for: tables, and records of a database's system table.
 
 import KVBase
 import ShardCore
 
 extension ClusterMap {
-    public static let namesTable = Bytes(Table.ofNames.utf8)
+    /// Nil until the database is first written or declared.
+    public func table(of database: DatabaseID) -> NamedTable? {
+        database.encodedTableName.withUnsafeBytes { table(named: $0) }
+    }
 
     /// Clients cannot name tables of the system.
     public static func isOfSystem(_ name: UnsafeRawBufferPointer) -> Bool {
@@ -30,15 +33,15 @@ extension ClusterMap {
     /// Where the record of a name lives; nil while there is none of any name.
     /// Inlined, so that the caller need not copy the map.
     @inlinable @inline(__always)
-    public func route(ofName name: UnsafeRawBufferPointer) -> Route? {
-        activeTables.route(ofName: name)
+    public func route(ofName name: UnsafeRawBufferPointer, in database: DatabaseID) -> Route? {
+        activeTables.route(ofName: name, in: database)
     }
 }
 
 extension [ClusterMap.NamedTable] {
     @usableFromInline
-    func route(ofName name: UnsafeRawBufferPointer) -> ClusterMap.Route? {
-        ClusterMap.namesTable.withUnsafeBytes { route(tableNamed: $0, key: name) }
+    func route(ofName name: UnsafeRawBufferPointer, in database: DatabaseID) -> ClusterMap.Route? {
+        database.encodedTableName.withUnsafeBytes { route(tableNamed: $0, key: name) }
     }
 
     /// Where a key lives of the table that clients call so; nil when there is none.

@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 extension ListedRecord {
-    /// Of a list without values over `ClusterMap.namesTable`: the table that claims the name.
+    /// Of a list without values over `_keys`: the table that claims the name.
     fileprivate var claimant: TableID? {
         value.withUnsafeBytes { record in
             guard let flags = record.first else { return nil }
@@ -61,11 +61,14 @@ public struct KeySearch: Sendable {
     public private(set) var query: ListWalk.Query
 
     /// `beginning`: the common prefix of all visible keys.
-    public init(_ pattern: GlobPattern, within beginning: Bytes = [], isCountOnly: Bool = false) {
+    public init(
+        _ pattern: GlobPattern, in database: DatabaseID = .zero, within beginning: Bytes = [],
+        isCountOnly: Bool = false
+    ) {
         self.pattern = pattern
         self.isCountOnly = isCountOnly
         let common = pattern.prefix.count < beginning.count ? beginning[...] : pattern.prefix
-        query = ListWalk.Query(table: ClusterMap.namesTable)
+        query = ListWalk.Query(table: database.encodedTableName)
         query.from = Bytes(common)
         query.to = ScanPage.successor(common)
         query.limit = Limits.listPageMax

@@ -6,11 +6,15 @@ import ShardCore
 /// The user and the tables whose quotas a command, or all commands of a transaction, must pass.
 public struct QuotaScope: Sendable {
     private let user: String
+    private let database: DatabaseID
     private var usesPlainKeys = false
     /// Empty until a command is added.
     public private(set) var subjects: [QuotaSubject] = []
 
-    public init(user: String) { self.user = user }
+    public init(user: String, database: DatabaseID = .zero) {
+        self.user = user
+        self.database = database
+    }
 
     /// Adds a command that reads or writes records. One without `keys`, such as SCAN, reads plain keys.
     public mutating func add(keys: [UnsafeRawBufferPointer], in map: borrowing ClusterMap) {
@@ -18,7 +22,7 @@ public struct QuotaScope: Sendable {
             subjects.reserveCapacity(keys.count + 2)
             subjects.append(QuotaSubject(.user, user))
         }
-        if keys.isEmpty { addPlainKeys() }
+        if keys.isEmpty || !database.hasTables { return addPlainKeys() }
         for key in keys {
             // Also without such a table: a write would recreate a dropped one.
             if Limits.isValidTableName(key) {
@@ -29,7 +33,7 @@ public struct QuotaScope: Sendable {
     }
 
     private mutating func addPlainKeys() {
-        if !usesPlainKeys { subjects.append(QuotaSubject(.table, Table.ofNames)) }
+        if !usesPlainKeys { subjects.append(QuotaSubject(.table, database.tableName)) }
         usesPlainKeys = true
     }
 }

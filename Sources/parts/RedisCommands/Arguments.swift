@@ -2,9 +2,14 @@
 
 import KVBase
 import RESP
+import ShardCore
 import ValueCore
 
 extension DatabaseError {
+    fileprivate static let notAnInteger = DatabaseError(
+        .invalidRequest, "value is not an integer or out of range")
+    public static let sameObject = DatabaseError(
+        .invalidRequest, "source and destination objects are the same")
     public static let syntax = DatabaseError(.invalidRequest, "syntax error")
     public static let noSuchKey = DatabaseError(.invalidRequest, "no such key")
     public static let invalidCursor = DatabaseError(
@@ -16,9 +21,17 @@ extension DatabaseError {
 }
 
 extension ParsedCommand {
+    public func database(_ place: Int) throws(DatabaseError) -> DatabaseID {
+        guard let index = integer(place) else { throw .notAnInteger }
+        guard let database = DatabaseID(Int(index)) else {
+            throw DatabaseError(.invalidRequest, "DB index is out of range")
+        }
+        return database
+    }
+
     func canonicalInteger(_ position: Int) throws(DatabaseError) -> Int64 {
         guard let number = Int64(canonical: self[position]) else {
-            throw DatabaseError(.invalidRequest, "value is not an integer or out of range")
+            throw .notAnInteger
         }
         return number
     }

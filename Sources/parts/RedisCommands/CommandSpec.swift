@@ -11,6 +11,8 @@ public enum CommandAccess: Equatable, Sendable {
     case pair(TablePermissions, TablePermissions)
     /// Scans all keys, and returns those that the user may read.
     case allNames
+    /// These on every possible key.
+    case everywhere(TablePermissions)
     /// Covers the user's own connections, and with this role all connections of the router.
     case clients(OperatorRole)
     case role(OperatorRole)
@@ -85,7 +87,7 @@ public struct CommandSpec: Sendable {
     @inlinable
     public func rights(onName number: Int) -> TablePermissions {
         switch access {
-        case .names(let rights, _): rights
+        case .names(let rights, _), .everywhere(let rights): rights
         case .pair(let first, let second): number == 0 ? first : second
         case .nothing, .allNames, .clients, .role: []
         }

@@ -118,4 +118,6 @@ public struct CopyRequest {
     /// A missing source is then the error `noSuchKey`.
     public var removesSource: Bool
     public var replacesDestination: Bool
+    /// Of the destination, if the command names one. It may be the connection's own.
+    public var database: DatabaseID?
 }

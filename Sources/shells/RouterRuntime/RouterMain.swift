@@ -45,6 +45,10 @@ public enum RouterMain {
                 + " a connection that has yet to authenticate, or is answered with an error and"
                 + " closed."),
         Setting(
+            "tables.implicit", .boolean, default: "true", reloads: true,
+            help: "In database 0, store a new hash as a table if its key has no colon, and convert"
+                + " large hashes to tables. Use the same value on all routers."),
+        Setting(
             "clients.login-timeout", .duration(.seconds(1)...(.seconds(3_600))), default: "10s",
             reloads: true,
             help: "How long a client may take to authenticate, where that is required."),
@@ -175,6 +179,7 @@ extension RouterOptions {
     /// Takes over what a running router follows.
     mutating func follow(_ settings: Settings) {
         core.clientsMax = settings.integer("clients.max")
+        core.createsImplicitTables = settings.boolean("tables.implicit")
         core.loginTimeout = settings.duration("clients.login-timeout")
         core.inputBytesMax = settings.integer("clients.input-max")
         let own = settings.optionalString("auth.password").map { Bytes($0.utf8) }

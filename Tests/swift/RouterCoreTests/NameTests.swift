@@ -45,16 +45,16 @@ import ValueCore
     @Test func clientsDoNotSeeTablesOfTheSystem() {
         let map = map(["_keys", "b", "a"])
         #expect(map.clientTables.map(\.table.name) == ["a", "b"])
-        ClusterMap.namesTable.withUnsafeBytes { name in
+        DatabaseID.zero.encodedTableName.withUnsafeBytes { name in
             #expect(map.clientTable(named: name) == nil)
             #expect(map.activeTables.clientRoute(tableNamed: name, key: name) == nil)
-            #expect(map.route(ofName: name)?.table == TableID(1))
+            #expect(map.route(ofName: name, in: .zero)?.table == TableID(1))
         }
     }
 
     @Test func whileThereIsNoTableOfNamesThoseOfTablesAreListed() {
         let map = map(["a", "b", "c", "d"])
-        var query = ListWalk.Query(table: ClusterMap.namesTable)
+        var query = ListWalk.Query(table: DatabaseID.zero.encodedTableName)
         query.limit = 2
         func list() -> ([String], Bool) {
             let (records, hasMore) = map.listTables(for: query)

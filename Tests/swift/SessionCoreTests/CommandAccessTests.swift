@@ -20,7 +20,7 @@ import Testing
             case .pair(let first, let second):
                 #expect(spec.keyPositions(in: 3).map(Array.init) == [1, 2], "\(spec.name)")
                 #expect(!first.isEmpty && !second.isEmpty, "\(spec.name)")
-            case .nothing, .allNames, .clients, .role:
+            case .nothing, .allNames, .everywhere, .clients, .role:
                 #expect(spec.keyPosition == 0, "\(spec.name) names something")
                 #expect(
                     id.traits.handler != .scan || spec.access == .allNames,

@@ -3,6 +3,7 @@
 import KVBase
 import RESP
 import SecurityCore
+import ShardCore
 import ValueCore
 
 enum KeyCommands {
@@ -59,7 +60,8 @@ enum KeyCommands {
         DataCommand(
             spec(
                 "copy", arity: -3, .pair(.read, .write), last: 2, isBarrier: true,
-                form: "source destination [DB 0] [REPLACE]", summary: "copy a value to another key"),
+                form: "source destination [DB index] [REPLACE]",
+                summary: "copy a value to another key"),
             .copy(parseCopy), reply: .one(Replies.isApplied)),
     ]
 
@@ -138,25 +140,24 @@ enum KeyCommands {
 
     private static func parseCopy(_ command: ParsedCommand) throws(DatabaseError) -> CopyRequest {
         var replaces = false
+        var database: DatabaseID?
         var place = 3
         while place < command.count {
             if command.argument(place, is: "REPLACE") {
                 replaces = true
                 place += 1
             } else if command.argument(place, is: "DB"), place + 1 < command.count {
-                guard command.integer(place + 1) == 0 else {
-                    throw DatabaseError(.invalidRequest, "DB index is out of range")
-                }
+                database = try command.database(place + 1)
                 place += 2
             } else {
                 throw .syntax
             }
         }
-        guard compareBytes(command[1], command[2]) != 0 else {
-            throw DatabaseError(.invalidRequest, "source and destination objects are the same")
+        guard database != nil || compareBytes(command[1], command[2]) != 0 else {
+            throw .sameObject
         }
         try command.checkSizes()
-        return CopyRequest(removesSource: false, replacesDestination: replaces)
+        return CopyRequest(removesSource: false, replacesDestination: replaces, database: database)
     }
 
     private static func spec(

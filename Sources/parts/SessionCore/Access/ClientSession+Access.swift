@@ -232,6 +232,10 @@ extension ClientSession {
     func checkPermissions(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         switch id.definition.spec.access {
         case .nothing, .allNames, .clients: return true
+        case .everywhere(let wanted):
+            let isPermitted = isFree || account?.rights.everywhere.isSuperset(of: wanted) == true
+            if !isPermitted { refuseCommand(id.definition.spec.name) }
+            return isPermitted
         case .role(let role):
             if !has(role) { refuseCommand(id.definition.spec.name) }
             return has(role)

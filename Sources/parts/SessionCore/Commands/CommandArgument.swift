@@ -12,7 +12,8 @@ struct CommandArgument: Equatable {
         fileprivate init(named name: String) {
             self =
                 switch name {
-                case "count", "cursor", "decrement", "first", "id", "increment", "last", "local",
+                case "count", "cursor", "decrement", "first", "id", "increment", "index", "last",
+                    "local",
                     "milliseconds", "n", "offset", "replicas", "seconds":
                     .integer
                 case "decimal": .double

@@ -51,6 +51,7 @@ struct CommandDispatcher: SessionComponent {
                 return session.postpone(command, .waitingForEarlier)
             }
         }
+        guard session.database.hasTables || databases.admitsKeys(of: command, id) else { return }
         guard let id = variant(of: id, command) else { return }
         switch id.definition.body {
         case .session(let run): run(session, command)

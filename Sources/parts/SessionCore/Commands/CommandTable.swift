@@ -33,7 +33,8 @@ enum CommandTable {
 
     private static let listed: [CommandDefinition] = [
         DataCommand.topLevel.map(CommandDefinition.init), tableCommands, transactionCommands,
-        connectionCommands, clientCommands, userCommands, commandCommands, infoCommands,
+        connectionCommands, DatabaseCommands.definitions, clientCommands, userCommands,
+        commandCommands, infoCommands,
         settingsCommands, container("object", .generic, "inspect how a value is stored"),
         ObjectCommands.all.map(CommandDefinition.init), memoryCommands, latencyCommands,
         topologyCommands,

@@ -48,8 +48,8 @@ enum MissingCommand {
             "HyperLogLog is not supported: HSET and HLEN count distinct fields"
         ),
         (
-            "FLUSHALL FLUSHDB SWAPDB",
-            "deleting all keys at once is not supported: use SCAN and DEL"
+            "MOVE SWAPDB",
+            "two databases cannot change atomically: use COPY with DB, then DEL"
         ),
     ]
 

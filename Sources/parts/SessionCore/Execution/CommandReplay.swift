@@ -66,7 +66,7 @@ struct CommandReplay: SessionComponent {
 
     /// For a barrier within EXEC: a scan of a hash that has become a table since it was queued.
     func runAfterTransaction(_ command: ParsedCommand, _ id: CommandID) {
-        guard id.traits.scansHash, let named = router.core.map.clientTable(named: command[1])
+        guard id.traits.scansHash, let named = clientTable(named: command[1])
         else { return session.reply(ClientSession.isRefusedWithin(id.spec)) }
         let slot = open(command, id).slot
         session.replayState.retained.refuse(slot, by: named.table.id)

@@ -56,7 +56,7 @@ struct DroppedTables: SessionComponent {
         guard router.core.map.table(named: name) == nil else {
             return resolve(slot.table, isUnused: false)
         }
-        guard let route = router.core.map.route(ofName: name) else {
+        guard let route = keyRoute(name) else {
             return resolve(slot.table, isUnused: true)
         }
         sender.look(at: name, route, .metadata, destination)
@@ -76,7 +76,7 @@ struct DroppedTables: SessionComponent {
 
     /// Later commands have run meanwhile, and an earlier one must not see their effects.
     private func mayHaveFreedName(after slot: UInt32) -> Bool {
-        let names = ClusterMap.namesTable.withUnsafeBytes { router.core.map.table(named: $0) }
+        let names = router.core.map.table(of: session.database)
         return (Int(slot &- replies.ring.head) + 1..<replies.ring.count).contains { offset in
             let later = replies.ring.head &+ UInt32(offset)
             return replies[later].table == names?.table.id

@@ -37,10 +37,19 @@ struct ExchangeExecutor: SessionComponent {
 
     func reset() { session.exchangeState.running = nil }
 
-    /// A copy reads only the source, so its keys may be in different groups.
+    /// A copy reads only the source, so its keys may be in different groups or databases.
     func copy(_ request: CopyRequest, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
+        let target = request.database ?? session.database
+        if target != session.database {
+            guard try databases.areAvailable(for: command) else { return }
+            guard router.core.map.table(of: target) != nil else {
+                return session.awaitTable(command, target.encodedTableName)
+            }
+        } else if request.database != nil, compareBytes(command[1], command[2]) == 0 {
+            throw .sameObject
+        }
         try begin(.copy(request), reading: request.removesSource ? [1, 2] : [1], command, id)
     }
 
@@ -53,7 +62,7 @@ struct ExchangeExecutor: SessionComponent {
     private func begin(
         _ goal: Exchange.Goal, reading positions: [Int], _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
+        guard keyRoute(command[1]) != nil else { return createNames(command) }
         let format = try id.definition.reply.bound(to: command)
         session.postpone(command, .working)
         let slot = session.openSlot(id)
@@ -94,8 +103,10 @@ struct ExchangeExecutor: SessionComponent {
     }
 
     private func write(_ running: Exchange, _ command: ParsedCommand) {
-        // The table of names exists, unless the map is being repaired.
-        guard let route = router.core.map.route(ofName: command[2]) else {
+        var target = session.database
+        if case .copy(let request) = running.goal { target = request.database ?? target }
+        // The database's table exists, unless it was dropped or the map is being repaired.
+        guard let route = router.core.map.route(ofName: command[2], in: target) else {
             return session.startOver()
         }
         let destination = Destination(session.client, running.slot, Self.writePart)
@@ -137,7 +148,7 @@ struct ExchangeExecutor: SessionComponent {
         var plan = TransactionPlan()
         for name in [command[1], command[2]] {
             plan.add(
-                .look, flags: .withoutValue, route: router.core.map.route(ofName: name)!, key: name,
+                .look, flags: .withoutValue, route: keyRoute(name)!, key: name,
                 value: .noBytes, for: destination)
         }
         // Two groups have no common moment.
@@ -151,14 +162,14 @@ struct ExchangeExecutor: SessionComponent {
         _ destination: Destination
     ) {
         var plan = TransactionPlan()
-        let map = router.core.map
-        for (name, sequencer) in seen { plan.watch(name, at: map.route(ofName: name)!, sequencer) }
+
+        for (name, sequencer) in seen { plan.watch(name, at: keyRoute(name)!, sequencer) }
         for (name, action) in updates {
             var update = ByteWriter()
             RecordUpdate(action).encode(into: &update)
             update.bytes.withUnsafeBytes {
                 plan.add(
-                    .updateName, route: map.route(ofName: name)!, key: name, value: $0,
+                    .updateName, route: keyRoute(name)!, key: name, value: $0,
                     for: destination)
             }
         }

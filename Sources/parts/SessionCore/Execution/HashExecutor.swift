@@ -104,7 +104,7 @@ struct HashExecutor: SessionComponent {
         guard Limits.isValidTableName(command[1]) else { throw .invalidTableName }
         if session.isKnownHash(command) { return session.awaitOwnTable(command) }
         if !session.isMapConfirmed, !session.transaction.isPlanning,
-            router.core.map.route(ofName: command[1]) != nil
+            keyRoute(command[1]) != nil
         {
             return lookUpName(command)
         }
@@ -115,7 +115,7 @@ struct HashExecutor: SessionComponent {
     /// Runs the command again once the type of its name is known. A transaction, which may have many such names, asks a
     /// controller instead of reading their records.
     func lookUpName(_ command: ParsedCommand) {
-        guard !session.transaction.isPlanning, let route = router.core.map.route(ofName: command[1])
+        guard !session.transaction.isPlanning, let route = keyRoute(command[1])
         else { return session.confirmMap(command) }
         router.statistics.unknownTables += 1
         session.postpone(command, .waitingForTable)

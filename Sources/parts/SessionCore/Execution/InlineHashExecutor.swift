@@ -44,7 +44,7 @@ struct InlineHashExecutor: SessionComponent {
     private func read(
         _ positions: Range<Int>?, isQuorum: Bool, _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard let route = router.core.map.route(ofName: command[1]) else {
+        guard let route = keyRoute(command[1]) else {
             guard session.isMapConfirmed else { return session.confirmMap(command) }
             let read = try Read(command, id)
             return session.reply { write(read, command, id, [], .zero, &$0) }
@@ -69,12 +69,12 @@ struct InlineHashExecutor: SessionComponent {
         if createsHash, !router.hasPlainKeys || !startsInline(name) {
             return try hashes.createTable(for: command)
         }
-        guard let route = router.core.map.route(ofName: name) else {
+        guard let route = keyRoute(name) else {
             if createsHash { return createNames(command) }
             guard session.isMapConfirmed else { return session.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields.count)
         }
-        let canBeTable = createsHash && Limits.isValidTableName(name)
+        let canBeTable = createsHash && hasImplicitTables && Limits.isValidTableName(name)
         // An estimate of the encoded size. All updates of a transaction must fit together.
         let byteCount = command.byteCount - name.count + 8 * fields.count
         let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
@@ -86,7 +86,7 @@ struct InlineHashExecutor: SessionComponent {
             if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
                 return session.postpone(command, .waitingForEarlier)
             }
-            if !session.isHashFound,
+            if hasImplicitTables, !session.isHashFound,
                 !router.growth.admits(command.byteCount, to: name, now: router.now)
             {
                 return session.awaitGrowth(command)
@@ -101,7 +101,7 @@ struct InlineHashExecutor: SessionComponent {
         _ change: ValueUpdate.Change, if expected: Sequencer?, acks: WriteAcks? = nil,
         _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard var route = router.core.map.route(ofName: command[1]) else {
+        guard var route = keyRoute(command[1]) else {
             throw ClientSession.lacksTableOfNames
         }
         try checkLength(command)
@@ -117,7 +117,12 @@ struct InlineHashExecutor: SessionComponent {
     /// Whether a new hash of that name is inline. In a transaction it is, since a table would outlive a failed EXEC.
     private func startsInline(_ name: UnsafeRawBufferPointer) -> Bool {
         session.isHashFound || session.transaction.isPlanning || name.contains(UInt8(ascii: ":"))
-            || !Limits.isValidTableName(name)
+            || !hasImplicitTables || !Limits.isValidTableName(name)
+    }
+
+    /// Whether a hash may become a table because of its name or size.
+    private var hasImplicitTables: Bool {
+        session.database.hasTables && router.settings.createsImplicitTables
     }
 
     private func checkLength(_ command: ParsedCommand) throws(DatabaseError) {
@@ -164,7 +169,7 @@ struct InlineHashExecutor: SessionComponent {
                 fields[0].answer.existed
                     ? "the record has sequencer \(answer.sequencer)" : "there is no record")
         }
-        if hash.isLarge, target != .records {
+        if hash.isLarge, target != .records, hasImplicitTables {
             try replay.withCommand(of: slot) { router.noteLarge($0.bytes(1), isNew: !hash.existed) }
         }
         var format = id.definition.reply

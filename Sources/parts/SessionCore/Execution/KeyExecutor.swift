@@ -1,6 +1,6 @@
 // Operations on Redis keys.
 //
-// A key is a record of `ClusterMap.namesTable`, and so is each table's claim on its name. The record therefore tells the
+// A key is a record of its database's table, and so is each table's claim on its name. The record therefore tells the
 // key's type, even if the map is stale.
 
 import KVBase
@@ -18,7 +18,7 @@ struct KeyExecutor: SessionComponent {
     {
         let (positions, projection) = (request.positions, id.traits.projection!)
         let first = command[positions.lowerBound]
-        let route = router.core.map.route(ofName: first)
+        let route = keyRoute(first)
         if let route, positions.count == 1 {
             return sender.look(at: first, route, projection, try collector.open(command, id))
         }
@@ -37,7 +37,7 @@ struct KeyExecutor: SessionComponent {
         throws(DatabaseError)
     {
         try command.checkSizes()
-        guard session.isMapConfirmed || router.core.map.route(ofName: .noBytes) != nil else {
+        guard session.isMapConfirmed || keyRoute(.noBytes) != nil else {
             return session.confirmMap(command)
         }
         try scans.scan(parse(command), table: nil, id)
@@ -45,7 +45,7 @@ struct KeyExecutor: SessionComponent {
 
     func put(_ request: PutRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
-        guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
+        guard keyRoute(command[1]) != nil else { return createNames(command) }
         let count = request.pairs.count / 2
         if count > 1, request.positions.contains(where: { isTable(command[$0]) }) {
             // The table may have been dropped, even by an earlier command of this connection.
@@ -64,7 +64,7 @@ struct KeyExecutor: SessionComponent {
     {
         let key = command[request.arguments.lowerBound]
         if request.skipsTables, isTable(key) { return try collector.replyMissing(command, id) }
-        guard let route = router.core.map.route(ofName: key) else { return createNames(command) }
+        guard let route = keyRoute(key) else { return createNames(command) }
         sender.submit(
             RecordUpdate(.value(request.update)), route, key, try collector.open(command, id))
     }
@@ -81,7 +81,7 @@ struct KeyExecutor: SessionComponent {
         let tableCount = positions.count { isTable(command[$0]) }
         for position in positions where tableCount > 0 {
             let name = command[position]
-            guard let named = router.core.map.clientTable(named: name) else { continue }
+            guard let named = clientTable(named: name) else { continue }
             // A user who could delete the hash can delete the table that it became.
             if named.table.isConvertedHash, session.account?.rights.cover(.drop, on: name) == false
             {
@@ -93,11 +93,13 @@ struct KeyExecutor: SessionComponent {
             }
             guard session.checkPermissions(.drop, on: name) else { return }
         }
-        let route = router.core.map.route(ofName: command[1])
+        let route = keyRoute(command[1])
         guard route != nil || session.isMapConfirmed || tableCount == positions.count else {
             return session.confirmMap(command)
         }
-        let mayBecomeTable = positions.contains { router.core.map.isAppearing(named: command[$0]) }
+        let mayBecomeTable =
+            session.database.hasTables
+            && positions.contains { router.core.map.isAppearing(named: command[$0]) }
         // It was no table when the command was queued, and later commands may rely on its deletion.
         if session.transaction.isPlanning, mayBecomeTable || tableCount > 0 {
             return session.endTransaction(ClientSession.keepsTables)
@@ -138,7 +140,7 @@ struct KeyExecutor: SessionComponent {
     }
 
     private func remove(_ key: UnsafeRawBufferPointer, _ destination: Destination) {
-        guard let route = router.core.map.route(ofName: key) else {
+        guard let route = keyRoute(key) else {
             return responses.receive(destination, .nothing)
         }
         sender.submit(Self.removal, route, key, destination)

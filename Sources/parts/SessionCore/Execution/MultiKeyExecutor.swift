@@ -84,7 +84,7 @@ struct MultiKeyExecutor: SessionComponent {
         var value = ByteWriter()
         let isRead = id.traits.readsManyKeys
         for place in command.keyPlaces(id) {
-            guard let route = router.core.map.route(ofName: command[place]) else { return nil }
+            guard let route = keyRoute(command[place]) else { return nil }
             if !isRead {
                 value.removeAll()
                 RecordUpdate(command.action(id, at: place), gone: droppedTable).encode(into: &value)
@@ -110,7 +110,7 @@ struct MultiKeyExecutor: SessionComponent {
     }
 
     private func retry(_ queued: MultiKeyQueue.Command, _ id: CommandID) {
-        guard router.core.map.route(ofName: .noBytes) != nil else {
+        guard keyRoute(.noBytes) != nil else {
             return fail(queued, ClientSession.lacksTableOfNames)
         }
         var queued = queued
@@ -136,7 +136,7 @@ struct MultiKeyExecutor: SessionComponent {
         for (part, place) in command.keyPlaces(id).enumerated() {
             sender.submit(
                 RecordUpdate(command.action(id, at: place)),
-                router.core.map.route(ofName: command[place])!, command[place],
+                keyRoute(command[place])!, command[place],
                 Destination(session.client, slot, UInt32(part)), flags: flags)
         }
     }

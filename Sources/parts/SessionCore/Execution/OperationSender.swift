@@ -74,10 +74,10 @@ struct OperationSender: SessionComponent {
         at name: UnsafeRawBufferPointer, _ projection: Projection, _ destination: Destination,
         flags: OperationFlags = []
     ) {
-        if let route = router.core.map.route(ofName: name) {
+        if let route = keyRoute(name) {
             return look(at: name, route, projection, destination, flags: flags)
         }
-        guard let named = router.core.map.clientTable(named: name) else {
+        guard let named = clientTable(named: name) else {
             return responses.receive(destination, .nothing)
         }
         var id = ByteWriter()

@@ -51,6 +51,7 @@ struct RecordExecutor: SessionComponent {
     func put(_ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
+        guard session.database.hasTables else { throw .needsDatabaseZero }
         var acks = options.acks
         if acks != nil, !router.knowsRequestLevels {
             guard acks != .all else { throw .needsFormatVersion4 }
@@ -103,6 +104,7 @@ struct RecordExecutor: SessionComponent {
     private func deleteWithoutTable(
         _ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
+        guard session.database.hasTables else { throw .needsDatabaseZero }
         let (expected, isPlanning) = (options.expected, session.transaction.isPlanning)
         if options.context != nil,
             session.isKnownHash(command) || isPlanning && session.isMapConfirmed
@@ -121,7 +123,7 @@ struct RecordExecutor: SessionComponent {
             isPlanning
             ? session.isMapConfirmed
             : expected != nil && session.isHashFound && router.level < .sixth
-        if isInPlace, router.core.map.route(ofName: command[1]) != nil {
+        if isInPlace, keyRoute(command[1]) != nil {
             return try inlineHashes.changeRecord(.remove, if: expected, command, id)
         }
         if session.isMapConfirmed {

@@ -51,7 +51,7 @@ struct ScanExecutor: SessionComponent {
 
     /// `table`: nil to scan the keys that the user may read.
     func scan(_ request: ScanRequest, table: Bytes?, _ id: CommandID) throws(DatabaseError) {
-        let name = table ?? ClusterMap.namesTable
+        let name = table ?? session.database.encodedTableName
         let isRestricted = table == nil && !session.isFree
         let prefix = isRestricted ? session.account?.rights.commonBeginning(of: .read) ?? [] : []
         var query = ListWalk.Query(table: name)
@@ -62,10 +62,12 @@ struct ScanExecutor: SessionComponent {
             query.bytesMax = ReplyLimits.bytesMax
             step = .replyAll
         case .matching(let pattern):
-            let search = KeySearch(pattern, within: prefix)
+            let search = KeySearch(pattern, in: session.database, within: prefix)
             (query, step) = (search.query, .search(search))
         case .count where isRestricted:
-            let search = KeySearch(GlobPattern(Bytes("*".utf8)), within: prefix, isCountOnly: true)
+            let search = KeySearch(
+                GlobPattern(Bytes("*".utf8)), in: session.database, within: prefix,
+                isCountOnly: true)
             (query, step) = (search.query, .search(search))
         case .count: (query, step) = (countQuery(of: name), .replyCount)
         case .page(let cursor, let options):
@@ -78,7 +80,9 @@ struct ScanExecutor: SessionComponent {
             guard case .ask(let first) = page.next(&router.cursors) else {
                 preconditionFailure("internal error: a new scan page has nothing to request")
             }
-            (query, step) = (table == nil ? first.overKeys : first, .page(page, options))
+            (query, step) = (
+                table == nil ? first.overKeys(of: session.database) : first, .page(page, options)
+            )
         case .range(let range):
             (query.from, query.isFromExclusive) = (range.from, range.isFromExclusive)
             (query.to, query.limit, query.isQuorum) = (range.to, range.limit, range.isQuorum)
@@ -258,12 +262,12 @@ struct ScanExecutor: SessionComponent {
     }
 
     private var isOfKeys: Bool {
-        session.scanState.running!.walk.query.table == ClusterMap.namesTable
+        session.scanState.running!.walk.query.table == session.database.encodedTableName
     }
 
     /// The only keys are then the tables of the map.
     private var lacksTableOfNames: Bool {
-        isOfKeys && router.core.map.route(ofName: .noBytes) == nil
+        isOfKeys && session.database.hasTables && keyRoute(.noBytes) == nil
     }
 
     private var found: (records: [ListedRecord], hasMore: Bool) {
@@ -286,7 +290,9 @@ struct ScanExecutor: SessionComponent {
             page.receive(records, hasMore: hasMore)
         }
         switch page.next(&router.cursors) {
-        case .ask(let query): proceed(isOfKeys ? query.overKeys : query, then: .page(page, options))
+        case .ask(let query):
+            proceed(
+                isOfKeys ? query.overKeys(of: session.database) : query, then: .page(page, options))
         case .answer(var records, let cursor):
             if isOfKeys {
                 records.removeAll { isHidden($0) || !options.matchesType(isHash: $0.isHash) }
@@ -414,9 +420,9 @@ struct ScanExecutor: SessionComponent {
 }
 
 extension ListWalk.Query {
-    fileprivate var overKeys: ListWalk.Query {
+    fileprivate func overKeys(of database: DatabaseID) -> ListWalk.Query {
         var query = self
-        query.table = ClusterMap.namesTable
+        query.table = database.encodedTableName
         query.hasValues = false
         return query
     }

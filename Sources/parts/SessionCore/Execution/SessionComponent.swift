@@ -29,6 +29,7 @@ extension SessionComponent {
     var scans: ScanExecutor { ScanExecutor(session: session) }
     var multiKey: MultiKeyExecutor { MultiKeyExecutor(session: session) }
     var exchange: ExchangeExecutor { ExchangeExecutor(session: session) }
+    var databases: DatabaseCommands { DatabaseCommands(session: session) }
     var quorum: QuorumExecutor { QuorumExecutor(session: session) }
     var replay: CommandReplay { CommandReplay(session: session) }
     var droppedTables: DroppedTables { DroppedTables(session: session) }
@@ -41,18 +42,28 @@ extension SessionComponent {
 
     func commandID(_ slot: UInt32) -> CommandID { CommandID(rawValue: replies[slot].kind) }
 
+    /// Where a key of the selected database lives; nil until the map has that database.
+    func keyRoute(_ key: UnsafeRawBufferPointer) -> ClusterMap.Route? {
+        router.core.map.route(ofName: key, in: session.database)
+    }
+
+    func clientTable(named name: UnsafeRawBufferPointer) -> ClusterMap.NamedTable? {
+        session.database.hasTables ? router.core.map.clientTable(named: name) : nil
+    }
+
     func isTable(_ name: UnsafeRawBufferPointer) -> Bool {
-        router.core.map.clientTable(named: name) != nil
+        clientTable(named: name) != nil
     }
 
     /// Nil unless the map has a table with the name in argument 1.
     func tableRoute(_ command: ParsedCommand, key: UnsafeRawBufferPointer) -> ClusterMap.Route? {
-        router.core.map.activeTables.clientRoute(tableNamed: command[1], key: key)
+        guard session.database.hasTables else { return nil }
+        return router.core.map.activeTables.clientRoute(tableNamed: command[1], key: key)
     }
 
-    /// Runs the command again once `ClusterMap.namesTable` exists.
+    /// Runs the command again once the table of the selected database exists.
     func createNames(_ command: ParsedCommand) {
-        session.awaitTable(command, ClusterMap.namesTable)
+        session.awaitTable(command, session.database.encodedTableName)
     }
 }
 

@@ -197,7 +197,7 @@ extension ClientSession {
             ("laddr", localAddress), ("fd", "\(transport.descriptor ?? -1)"),
             ("name", String(decoding: profile.name, as: UTF8.self)), ("age", "\(age)"),
             ("idle", "\((router.now - deadline.arrivedAt).count / 1_000_000_000)"), ("flags", "N"),
-            ("db", "0"), ("sub", "0"), ("psub", "0"), ("ssub", "0"),
+            ("db", "\(database)"), ("sub", "0"), ("psub", "0"), ("ssub", "0"),
             ("multi", "\(transaction.isOpen ? transaction.count : -1)"),
             ("qbuf", "0"), ("qbuf-free", "0"), ("argv-mem", "0"), ("multi-mem", "0"),
             ("obl", "0"), ("oll", "0"), ("omem", "\(unread)"),

@@ -4,6 +4,7 @@ import KVBase
 import RESP
 import RedisCommands
 import SecurityCore
+import ShardCore
 
 extension CommandTable {
     static let connectionCommands: [CommandDefinition] = [
@@ -29,10 +30,6 @@ extension CommandTable {
             isOpen: true,
             form: "[user] password", summary: "authenticate this connection"
         ) { $0.authenticate($1) },
-        .init(
-            name: "select", arity: 2, group: .connection, access: .nothing, form: "0",
-            summary: "select a database; only 0 exists"
-        ) { $0.select($1) },
         .init(
             name: "quit", arity: -1, group: .connection, access: .nothing,
             isBarrier: true, isOpen: true,
@@ -68,17 +65,10 @@ extension ClientSession {
         }
     }
 
-    fileprivate func select(_ command: ParsedCommand) {
-        if command.integer(1) == 0 {
-            reply { $0.ok() }
-        } else {
-            reply { $0.error("ERR", "DB index is out of range; there is database 0 only") }
-        }
-    }
-
     fileprivate func reset() {
         replies.version = .two
         transaction.reset()
+        database = .zero
         rename([])
         setReplies(.on)
         identify()

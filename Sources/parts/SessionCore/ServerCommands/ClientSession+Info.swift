@@ -81,6 +81,11 @@ extension ClientSession {
         let tables = readableTables
         var lines = [("tables", String(tables.count))]
         if !tables.isEmpty { lines.append(("db0", "keys=\(tables.count),expires=0,avg_ttl=0")) }
+        for database in DatabaseID.all.dropFirst() {
+            guard let named = router.core.map.table(of: database) else { continue }
+            let sharded = named.table.partitioning.usesSlots ? 1 : 0
+            lines.append(("database_\(database)", "sharded=\(sharded),shards=\(named.index.count)"))
+        }
         for named in tables.prefix(100) {
             lines.append(
                 (

@@ -88,7 +88,7 @@ extension ClientSession {
             clientName: Bytes(profile.shortName), user: userName)
         let slow = router.core.slowOperation(of: Destination(client, serial, 0))
         let table = map.tables[slow?.table ?? slot.table]?.name ?? ""
-        entry.table = Bytes(table.utf8) == ClusterMap.namesTable ? "" : table
+        entry.table = table == Table.ofNames ? "" : table
         // Behind the two bytes of its virtual range.
         entry.key = Bytes(router.answeredKey.dropFirst(2).prefix(RequestRouter.keyBytesMax))
         if let slow {

@@ -4,6 +4,7 @@ import KVBase
 import RESP
 import RedisCommands
 import RouterCore
+import ShardCore
 
 extension CommandTable {
     static let settingsCommands: [CommandDefinition] =
@@ -69,7 +70,8 @@ extension ClientSession {
         let slow = router.settings.slowRequest
         return [
             // Persistence is always on, whatever a program concludes from these words.
-            ("save", ""), ("appendonly", "yes"), ("appendfsync", "always"), ("databases", "1"),
+            ("save", ""), ("appendonly", "yes"), ("appendfsync", "always"),
+            ("databases", String(router.level >= .sixth ? DatabaseID.count : 1)),
             ("maxmemory", "0"), ("maxmemory-policy", "noeviction"),
             ("maxclients", String(router.settings.clientsMax)),
             ("proto-max-bulk-len", String(Limits.valueBytesMax)),

@@ -51,7 +51,7 @@ extension ClientSession {
 
     fileprivate func listTables(_ command: ParsedCommand) {
         guard isMapConfirmed else { return confirmMap(command) }
-        let tables = readableTables
+        let tables = database.hasTables ? readableTables : []
         reply { writer in
             writer.array(count: tables.count)
             for table in tables { writer.bulk(table.name) }
@@ -61,6 +61,7 @@ extension ClientSession {
     // MARK: Creating
 
     fileprivate func create(_ command: ParsedCommand) {
+        guard database.hasTables else { return reply(.needsDatabaseZero) }
         guard Limits.isValidTableName(command[1]) else { return reply(.invalidTableName) }
         var partition: String?
         var ranges: UInt16?
@@ -204,6 +205,7 @@ extension ClientSession {
     // MARK: Dropping
 
     fileprivate func dropOne(_ command: ParsedCommand) {
+        guard database.hasTables else { return reply(.needsDatabaseZero) }
         guard !ClusterMap.isOfSystem(command[1]) else {
             return reply(DatabaseError(.tableNotFound, "no such table"))
         }
@@ -244,7 +246,7 @@ extension ClientSession {
     // MARK: Looking
 
     fileprivate func describe(_ command: ParsedCommand) {
-        guard let named = router.core.map.clientTable(named: command[1]) else {
+        guard let named = clientTable(named: command[1]) else {
             guard isMapConfirmed else { return confirmMap(command) }
             return reply(DatabaseError(.tableNotFound, "no such table"))
         }

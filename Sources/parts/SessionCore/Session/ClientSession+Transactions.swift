@@ -90,6 +90,8 @@ extension ClientSession {
         case .queue
         where dispatcher.isBarrier(command, id) && (router.knowsLevel || !id.traits.scansHash):
             refuse(Self.isRefusedWithin(id.spec))
+        case .queue where databases.selectsAnother(command, id):
+            refuse(DatabaseCommands.spansDatabases)
         case .queue where id.traits.deletesKeys && command.names.contains { isTable(command[$0]) }:
             refuse(Self.keepsTables)
         // MULTI was taken all the same: a library that sees it refused may go on with what it wants done at once.
@@ -135,10 +137,10 @@ extension ClientSession {
         let names = command.names
         guard transaction.canWatch(command) else { return reply(Self.tooMuchAtOnce) }
         do throws(DatabaseError) { try command.checkSizes() } catch { return reply(error) }
-        guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
+        guard keyRoute(command[1]) != nil else { return createNames(command) }
         beginBarrier()
         let slot = openSlot(.watch, parts: names.count)
-        let start = transaction.beginWatch(command)
+        let start = transaction.beginWatch(command, in: database)
         replies[slot].tally = UInt32(start)
         for (part, place) in names.enumerated() {
             sender.look(
@@ -193,6 +195,7 @@ extension ClientSession {
             router.statistics.count(.other, CommandResult(.conditionFailed))
             return reply { $0.nullArray() }
         }
+        guard databases.admitsTransaction() else { return }
         guard let watches = transaction.watchPlan(in: router.core.map) else {
             // The router has asked for the whole map again.
             return reject(Self.lacksTableOfNames)
@@ -250,7 +253,7 @@ extension ClientSession {
     private func describe(_ place: TransactionPlan.Place) -> String {
         let key = "'\(String(decoding: place.key.prefix(64), as: UTF8.self))'"
         guard let table = router.core.map.tables[place.table]?.name,
-            Bytes(table.utf8) != ClusterMap.namesTable
+            DatabaseID(tableName: table) == nil
         else { return key }
         return "\(key) of table \(table)"
     }

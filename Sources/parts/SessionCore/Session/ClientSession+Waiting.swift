@@ -36,9 +36,9 @@ extension ClientSession {
     /// Waits for a table to be created, then executes the command again. `isHash`: it is made of an
     /// inline hash.
     func awaitTable(_ command: ParsedCommand, _ name: Bytes, isHash: Bool = false) {
-        // What is a hash already only gets more room, and the table of names belongs to nobody.
+        // What is a hash already only gets more room, and a database's table belongs to nobody.
         guard
-            isHash || name == ClusterMap.namesTable
+            isHash || name.withUnsafeBytes(ClusterMap.isOfSystem)
                 || name.withUnsafeBytes({ checkPermissions(.create, on: $0) })
         else { return }
         if let late = lateForControllers { return reply(late) }

@@ -34,6 +34,8 @@ public final class ClientSession {
     @exclusivity(unchecked) var deferred = DeferredCommand()
     @exclusivity(unchecked) var deadline: PipelineDeadline
     @exclusivity(unchecked) var profile = ClientProfile()
+    /// Changes only while no command is in flight, since retries look their keys up again.
+    @exclusivity(unchecked) var database = DatabaseID.zero
     /// Not yet reported to the router.
     @exclusivity(unchecked) var usage = TableUsage()
     @exclusivity(unchecked) var ticket = ClientMeter.Ticket()
@@ -162,7 +164,8 @@ public final class ClientSession {
 
     private func passesQuotas(_ command: ParsedCommand) -> Bool {
         switch quotaGate.admit(
-            command, in: transaction, of: account, hasPendingReplies: !replies.ring.isEmpty,
+            command, in: transaction, of: account, database: database,
+            hasPendingReplies: !replies.ring.isEmpty,
             router: router)
         {
         case .run: return true

@@ -14,10 +14,11 @@ struct QuotaGate {
     /// A transaction is admitted or refused as a whole, at EXEC. After `.delay` the caller defers the command.
     mutating func admit(
         _ command: ParsedCommand, in transaction: TransactionState, of account: Account?,
+        database: DatabaseID,
         hasPendingReplies: Bool, router: Router
     ) -> QuotaLimiter.Admission {
         guard let account else { return .run }
-        var scope = QuotaScope(user: account.name)
+        var scope = QuotaScope(user: account.name, database: database)
         func add(_ command: ParsedCommand) {
             guard let keys = Self.recordKeys(of: command, account) else { return }
             scope.add(keys: keys, in: router.core.map)

@@ -20,7 +20,7 @@ struct TransactionState {
     private(set) var destinations: [Destination] = []
     private var tables = TableRequests()
     private var charges = TransactionCharges()
-    private var watched: [WatchedKey] = []
+    private(set) var watched: [WatchedKey] = []
     private var failedWatches = FailedWatches()
 
     /// What counts against the router's input budget.
@@ -75,9 +75,11 @@ struct TransactionState {
     }
 
     /// Returns the index of the command's first key.
-    mutating func beginWatch(_ command: ParsedCommand) -> Int {
+    mutating func beginWatch(_ command: ParsedCommand, in database: DatabaseID) -> Int {
         invariant(!isOpen)
-        defer { watched += command.names.map { WatchedKey(name: command.bytes($0)) } }
+        defer {
+            watched += command.names.map { WatchedKey(name: command.bytes($0), database: database) }
+        }
         return watched.count
     }
 
@@ -99,7 +101,8 @@ struct TransactionState {
     func watchPlan(in map: ClusterMap) -> TransactionPlan? {
         var plan = TransactionPlan()
         for key in watched {
-            guard let route = key.name.withUnsafeBytes({ map.route(ofName: $0) }) else {
+            guard let route = key.name.withUnsafeBytes({ map.route(ofName: $0, in: key.database) })
+            else {
                 return nil
             }
             key.name.withUnsafeBytes { plan.watch($0, at: route, key.sequencer) }
@@ -191,6 +194,7 @@ struct WatchedKey {
     static let neverMatches = Sequencer(time: .max, counter: 0, node: .none)
 
     var name: Bytes
+    var database: DatabaseID
     /// What the node answered: for a missing key `.zero` or a token.
     var sequencer = Sequencer.zero
 }
