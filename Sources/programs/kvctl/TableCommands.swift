@@ -159,16 +159,22 @@ extension Command {
 
     private static func dropTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
+        return try drop(table: name, describedAs: "table '\(name)'", invocation)
+    }
+
+    static func drop(table name: String, describedAs subject: String, _ invocation: Invocation)
+        throws(Failure) -> ExitCode
+    {
         let cluster = try Cluster(invocation)
         if !invocation.has("yes") {
             let table = try cluster.call(API.DescribeTable(name: name))
             let impact =
-                "dropping table '\(name)' deletes about \(Quantity.count(table.records))"
+                "dropping \(subject) deletes about \(Quantity.count(table.records))"
                 + " records (\(Quantity.bytes(table.bytes)))"
-            try confirm(impact, word: name)
+            try confirm(impact, word: invocation.positionals[0])
         }
         try cluster.call(API.DropTable(name: name))
-        Terminal.say("dropped table '\(name)'")
+        Terminal.say("dropped \(subject)")
         if invocation.wantsJSON { Terminal.data("{}") }
         return .ok
     }

@@ -15,7 +15,8 @@ extension Command {
         whoCommands, heatCommands, shardCommands, operationCommands, storyCommands, whatIfCommands,
         [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,
         auditCommands, securityCommands, certificateCommands, userCommands, loginCommands,
-        tableCommands, recordCommands, fileCommands, keyCommands, playgroundCommands,
+        tableCommands, databaseCommands, recordCommands, fileCommands, keyCommands,
+        playgroundCommands,
         deploymentCommands, debugCommands, toolCommands, [help],
     ].flatMap { (family: [Command]) in family }
 

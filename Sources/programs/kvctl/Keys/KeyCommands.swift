@@ -5,9 +5,14 @@ import FoundationEssentials
 import KVBase
 import OperatorClient
 import RecordFiles
+import ShardCore
 
 extension Command {
+    private static let databaseFlag = Flag.option(
+        "database", "N", "the Redis database, from 0 (default) to 15")
+
     private static let keyLoadFlags: [Flag] = [
+        databaseFlag,
         .toggle("replace", "overwrite existing keys; by default they are kept"),
         .option("prefix", "TEXT", "prepend TEXT to each key"),
         .toggle("dry-run", "run all checks and count the keys, without writing"),
@@ -33,7 +38,7 @@ extension Command {
                 Positional(name: "PATTERN"), Positional(name: "FILE", isRequired: false),
             ],
             flags: keyReadFlags + [
-                .toggle("replace", "overwrite FILE once the export is complete")
+                databaseFlag, .toggle("replace", "overwrite FILE once the export is complete"),
             ],
             examples: [
                 "keys export 'user:*' users.jsonl.gz --dir /tmp/rk",
@@ -63,6 +68,7 @@ extension Command {
             positionals: [Positional(name: "PATTERN")], flags: keyReadFlags + keyLoadFlags,
             examples: [
                 "keys restore 'user:*' --at 10m --dry-run --dir /tmp/rk",
+                "keys restore '*' --database 3 --at 10m --dir /tmp/rk",
                 "keys restore user:1 --at 10m --prefix old: --dir /tmp/rk",
                 "keys restore 'cart:*' --at 2026-03-01T12:00:00Z --replace --dir /tmp/rk",
             ], run: restoreKeys),
@@ -83,7 +89,9 @@ extension Command {
         let source: any KeySource =
             invocation.has("at")
             ? try backedUpKeys(invocation)
-            : LiveKeys(matching: pattern, try KeyspaceConnection(Cluster(invocation)))
+            : LiveKeys(
+                matching: pattern,
+                try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase()))
         if !invocation.has("at") {
             let cluster = try Cluster(invocation)
             if cluster.mayReadAllKeys(at: try cluster.router()) != true {
@@ -109,12 +117,15 @@ extension Command {
 
     private static func backedUpKeys(_ invocation: Invocation) throws(Failure) -> BackedUpKeys {
         BackedUpKeys(
-            matching: invocation.positionals[0], at: try invocation.dataMoment(),
+            matching: invocation.positionals[0], in: try invocation.keyDatabase(),
+            at: try invocation.dataMoment(),
             try Cluster(invocation))
     }
 }
 
 extension Invocation {
+    func keyDatabase() throws(Failure) -> DatabaseID { try database(string("database") ?? "0") }
+
     fileprivate func glob(_ text: String) throws(Failure) -> GlobPattern {
         do throws(DatabaseError) { return try GlobPattern(validating: Bytes(text.utf8)) } catch {
             throw usage(error.message)

@@ -3,6 +3,7 @@
 import KVBase
 import RESP
 import RecordFiles
+import ShardCore
 
 /// Batches keys into transactions. A hash that needs several steps has `KeyWrites.marker` until the last one.
 final class KeyLoader {
@@ -22,6 +23,7 @@ final class KeyLoader {
         var expiredFields: Int
 
         var isTable: Bool { if case .table = entry.content { true } else { false } }
+        var isString: Bool { if case .string = entry.content { true } else { false } }
         var isAtomic: Bool { transactions.count == 1 && !isTable }
     }
 
@@ -47,6 +49,7 @@ final class KeyLoader {
     private let prefix: Bytes
     private let replaces: Bool
     private let isDryRun: Bool
+    private let isSharded: Bool
     /// Unix milliseconds. A key that expires later than this but before it is written is deleted by that write.
     private var now: UInt64
     private var batch: [Write] = []
@@ -64,6 +67,7 @@ final class KeyLoader {
         self.prefix = prefix
         self.replaces = replaces
         self.isDryRun = isDryRun
+        isSharded = try connection.isSharded()
         now = try connection.time()
     }
 
@@ -95,7 +99,7 @@ final class KeyLoader {
 
     func flush() throws(Failure) {
         guard !batch.isEmpty else { return }
-        try apply(batch, attempt: 1)
+        if isSharded, !isDryRun { try applyEach(batch) } else { try apply(batch, attempt: 1) }
         (batch, batchKeys, batchCommands, batchBytes) = ([], [], 0, 0)
         now = try connection.time()
     }
@@ -104,6 +108,11 @@ final class KeyLoader {
         let key = write.entry.key
         guard key.count <= Limits.keyBytesMax else {
             throw Failure(key: key, "with the prefix, it exceeds \(Limits.keyBytesMax) bytes")
+        }
+        guard !write.isTable || connection.database.hasTables else {
+            throw Failure(
+                key: key,
+                "it is a table, and tables exist only in database 0; leave it out with --match")
         }
         guard !write.isTable || key.withUnsafeBytes(Limits.isValidTableName) else {
             throw Failure(
@@ -165,6 +174,31 @@ final class KeyLoader {
             )
         }
         tableCount = count + 1
+    }
+
+    /// In a sharded database, a batch cannot be one transaction. Strings need none, and are pipelined.
+    private func applyEach(_ writes: [Write]) throws(Failure) {
+        let strings = writes.filter(\.isString)
+        let replies = try connection.replies(
+            to: strings.map { $0.transactions[0][0] + redis("NX") })
+        var existing: [Write] = []
+        for (write, reply) in zip(strings, replies) {
+            if case .error(let message) = reply { throw Failure(key: write.entry.key, message) }
+            if reply != .null {
+                count(write, .create)
+            } else if replaces {
+                existing.append(write)
+            } else {
+                count(write, .keep)
+            }
+        }
+        for (write, reply) in zip(
+            existing, try connection.replies(to: existing.map { $0.transactions[0][0] }))
+        {
+            if case .error(let message) = reply { throw Failure(key: write.entry.key, message) }
+            count(write, .replace)
+        }
+        for write in writes where !write.isString { try apply([write], attempt: 1) }
     }
 
     private func apply(_ writes: [Write], attempt: Int) throws(Failure) {

@@ -4,6 +4,7 @@ import AdminAPI
 import KVBase
 import OperatorClient
 import RecordFiles
+import ShardCore
 
 enum KeyItem {
     case entry(KeyEntry)
@@ -58,18 +59,22 @@ final class FileKeys: KeySource {
 final class BackedUpKeys: KeySource {
     private let cluster: Cluster
     private let pattern: String
+    private let database: DatabaseID
     private let at: String
     /// The recovery point as a sequencer. The first read fixes it, since `at` may be relative.
     private(set) var moment: String?
 
-    init(matching pattern: String, at: String, _ cluster: Cluster) {
+    init(matching pattern: String, in database: DatabaseID, at: String, _ cluster: Cluster) {
+        self.database = database
         self.cluster = cluster
         self.pattern = pattern
         self.at = at
     }
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
-        let opened = try cluster.call(API.OpenKeyRead(pattern: pattern, at: moment ?? at)).body
+        var request = API.OpenKeyRead(pattern: pattern, at: moment ?? at)
+        if database != .zero { request.database = Int(database.number) }
+        let opened = try cluster.call(request).body
         if opened.isRestricted, moment == nil {
             Terminal.say(KeyTransfer.restrictionNote)
         }

@@ -61,7 +61,7 @@ struct KeyTransfer {
 
     /// `checksFirst`: a dry run precedes the writes. `moment`: the recovery point, if the source has one.
     func load(checksFirst: Bool, moment: () -> String?) throws(Failure) -> ExitCode {
-        let connection = try KeyspaceConnection(Cluster(invocation))
+        let connection = try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase())
         func run(isDryRun: Bool) throws(Failure) -> (Pass, KeyLoader.Counts) {
             let loader = try KeyLoader(
                 connection, prefix: Bytes((invocation.string("prefix") ?? "").utf8),

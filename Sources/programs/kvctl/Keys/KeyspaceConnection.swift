@@ -4,6 +4,7 @@ import KVBase
 import OperatorClient
 import RESP
 import RecordFiles
+import ShardCore
 
 final class KeyspaceConnection {
     enum KeyKind { case missing, string, inlineHash, table }
@@ -15,6 +16,7 @@ final class KeyspaceConnection {
         case refused(String)
     }
 
+    let database: DatabaseID
     private let cluster: Cluster
     private let session: RouterSession
     private let signals = SignalWatch()
@@ -22,13 +24,14 @@ final class KeyspaceConnection {
     /// of the previous one.
     private var quotaPauseMilliseconds = 0
 
-    init(_ cluster: Cluster) throws(Failure) {
+    init(_ cluster: Cluster, _ database: DatabaseID) throws(Failure) {
+        self.database = database
         self.cluster = cluster
         session = RouterSession(cluster) { () throws(Failure) in
             let router = try cluster.router()
-            // Logs in, which a pipeline does not.
+            // Also logs in, which a pipeline does not.
             _ = try failing { () throws(ClientError) in
-                try router.call(redis("TIME"), deadline: cluster.deadline)
+                try router.call(redis("SELECT", "\(database)"), deadline: cluster.deadline)
             }
             return router
         }
@@ -164,6 +167,13 @@ final class KeyspaceConnection {
         }
         guard parts.count == 2 else { throw Failure(unexpectedReplyTo: "TIME") }
         return parts[0] * 1_000 + parts[1] / 1_000
+    }
+
+    func isSharded() throws(Failure) -> Bool {
+        guard database != .zero else { return false }
+        let lines = try replies(to: [redis("INFO", "keyspace")])[0].text?.split(
+            whereSeparator: \.isNewline)
+        return lines?.contains { $0.hasPrefix("database_\(database):sharded=1") } == true
     }
 
     func kinds(of keys: [Bytes]) throws(Failure) -> [KeyKind] {
