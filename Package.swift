@@ -295,7 +295,7 @@ package.targets += libraries(
         "StorageKit": ["KVBase", "StorageAPI"],
         "SimulatedHosts": ["KVBase", "Threads", "EventLoop", "SimulationKit"],
         "ClusterSimulator": [
-            "ClientModel", "RESP",
+            "ClientModel", "RESP", "BackupCore",
             "KVBase", "SimulatedHosts", "Configuration", "EventLoop", "Metrics", "SystemdSupport",
             "Daemon", "Trust", "ShardCore", "RouterCore", "SessionCore", "RouterRuntime",
             "Threads", "ReplicationCore", "NodeCore", "ReplicatedLog", "StorageAPI",
@@ -414,6 +414,10 @@ package.targets += tests([
         "KVBase", "ReplicationCore", "ReplicatedLog", "NodeRuntime", "SimulatedHosts",
         "ClusterSimulator", "TestKit", "NodeCore", "RESP", "StorageAPI", "ShardCore", "AdminAPI",
         "ControllerCore", "ControllerRuntime", "MetadataCore",
+    ],
+    "DatabaseTests": [
+        "KVBase", "ShardCore", "ControllerCore", "AdminAPI", "RESP", "SimulatedHosts",
+        "ClusterSimulator",
     ],
     "SimulationTests": ["KVBase", "SimulationKit"],
     "ClusterScenarioTests": [

@@ -158,11 +158,19 @@ class Judge:
         self.story = [f"{shortened(words)} -> {shortened(answer)}" for words, answer in zip(commands, answers)]
         self.story.append(f"seed {SEED}; before: {shortened(self.values)}")
         values = dict(self.values)
+        may_be_elsewhere = False
         for words, answer in self.carried_out(commands, answers):
             command = self.table.named(words)
             if is_error(answer):
                 self.check_error(words, answer)
-            foreseen = foresee(words, values)
+            if words[0].upper() == b"SELECT" and not is_error(answer):
+                may_be_elsewhere = words[1:] != [b"0"]
+            if words[0].upper() in (b"FLUSHDB", b"FLUSHALL"):
+                is_flushed = answer == b"OK" and not may_be_elsewhere
+                # A hash stays if it is a table.
+                values = {name: None if value is None or is_flushed and isinstance(value, bytes) else ANY
+                          for name, value in values.items()}
+            foreseen = None if may_be_elsewhere else foresee(words, values)
             is_open = is_error(answer) and str(answer).startswith(PASSING)
             if foreseen and not is_open:
                 expected, changes = foreseen

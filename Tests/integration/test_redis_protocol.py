@@ -263,7 +263,7 @@ def test_bad_table_names_are_refused(client, name):
 
 @pytest.mark.parametrize("command", [
     "HSET t", "HSET t k", "HSET t k v k", "HGET t", "HGET t k v", "HDEL t", "KV.PUT t k",
-    "HELLO 4", "SELECT 1", "CLIENT NONSENSE", "CONFIG SET save x", "KV.PUT t k v IF"])
+    "HELLO 4", "SELECT 16", "CLIENT NONSENSE", "CONFIG SET save x", "KV.PUT t k v IF"])
 def test_wrong_commands_get_errors_and_the_connection_stays(client, command):
     error_of(lambda: client.execute_command(*command.split()))
     assert client.ping()
@@ -278,7 +278,7 @@ def test_auth_without_a_password_answers_as_redis_does(client):
 @pytest.mark.parametrize("command,advice", [
     ("LPUSH a b", "KV.LIST"), ("SADD a b", "HSETNX"), ("ZADD a 1 b", "sorted by key"),
     ("XADD a * b c", "begin with the time"), ("EVAL x 0", "KV.PUT"), ("SUBSCRIBE a", "message broker"),
-    ("FLUSHALL", "SCAN"), ("NONSENSE", "COMMAND LIST")])
+    ("MOVE k 1", "COPY"), ("NONSENSE", "COMMAND LIST")])
 def test_missing_commands_tell_what_to_use_instead(client, command, advice):
     message = error_of(lambda: client.execute_command(*command.split()))
     assert message.startswith(f"unknown command '{command.split()[0]}'") and advice in message
@@ -462,7 +462,7 @@ OBJECT ENCODING T|OBJECT IDLETIME T|OBJECT REFCOUNT T|OBJECT HELP|SLOWLOG GET|SL
 LATENCY HISTOGRAM|LATENCY HISTOGRAM get|LATENCY LATEST|LATENCY HISTORY x|LATENCY RESET|LATENCY DOCTOR|LATENCY HELP
 ROLE|WAIT 1 100|WAITAOF 1 1 100|ACL WHOAMI|ACL USERS|ACL LIST|ACL GETUSER default|ACL CAT|ACL CAT write
 ACL HELP|MODULE LIST|MODULE HELP
-MULTI|EXEC|MULTI|DISCARD|RESET
+FLUSHDB|FLUSHALL SYNC|MULTI|EXEC|MULTI|DISCARD|RESET
 """
 #: Those that are there to be refused.
 REFUSED = """

@@ -127,6 +127,36 @@ private func event(
         #expect(stored.gap(20) == nil)
     }
 
+    @Test func aFlushHidesEarlierPagesAndChanges() throws {
+        var stored = Stored()
+        stored.page(1, 10)
+        stored.run(1, 10, 12, change: [1])
+        stored.run(1, 12, 15, [event(15, .flushed)], change: [2])
+        stored.run(1, 15, 20)
+        #expect(try stored.plan(14).objects == ["p0", "c0"])
+        // A claim is written again with the flush's own sequencer.
+        #expect(try stored.plan(15).objects == ["c1"])
+        #expect(try Coverage(stored.archive).plan(table, at: nil).objects == ["c1"])
+        stored.page(1, 18)
+        #expect(try stored.plan(20).objects == ["p1"])
+    }
+
+    @Test func aFlushCountsAfterASkippedGap() throws {
+        var stored = Stored()
+        stored.page(1, 10)
+        stored.run(1, 12, 20, [event(15, .flushed)])
+        let coverage = Coverage(stored.archive, skipsGaps: true)
+        #expect(try coverage.plan(table, at: at(14)).objects == ["p0"])
+        #expect(try coverage.plan(table, at: at(20)).objects == [])
+    }
+
+    @Test func aFlushOutdatesPages() {
+        var stored = Stored()
+        stored.page(1, 10)
+        stored.run(1, 10, 20, [event(15, .flushed)])
+        #expect(PageRenewal(Coverage(stored.archive), horizon: at(20)).due(of: table).count == 1)
+    }
+
     @Test func noStateLeadsOverAnAdoption() {
         var stored = Stored()
         stored.page(1, 10)

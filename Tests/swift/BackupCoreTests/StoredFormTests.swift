@@ -14,7 +14,8 @@ import Testing
         let range = KeyRange(start: [1], end: [2, 3])
         let kinds: [RangeEvent.Kind] = [
             .created(.hash(virtualRanges: 64)), .fenced(to: GroupID(2), floor: at(5)),
-            .activated(from: .none, floor: .zero), .dropped, .adopted,
+            .activated(from: .none, floor: .zero), .dropped, .adopted, .flushed,
+            .created(.hash(virtualRanges: 8, by: .slot)),
         ]
         let events = kinds.enumerated().map { place, kind in
             RangeEvent(

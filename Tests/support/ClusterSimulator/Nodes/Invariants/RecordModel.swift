@@ -1,5 +1,6 @@
 // The newest record of every key, by the writes that took effect in any group.
 
+import BackupCore
 import KVBase
 import NodeCore
 import ShardCore
@@ -23,11 +24,18 @@ struct RecordModel {
     mutating func takeBatch(of store: ReplicaStore, after known: GroupState, overlaps: Bool)
         throws(Violation)
     {
+        var flushes = store.changes.events.filter {
+            $0.kind == .flushed && (!overlaps || $0.sequencer > known.floor)
+        }[...]
+        defer { for event in flushes { flush(event) } }
         guard !store.changes.noted.isEmpty else { return }
         let writable = (Array(known.shards.elements) + store.state.shards.elements)
             .filter(\.isWritable).map { Self.range(of: $0.shard) }
         for (key, value, sequencer) in Self.writes(in: store.changes)
         where !overlaps || sequencer > known.floor {
+            while let next = flushes.first, next.sequencer <= sequencer {
+                flush(flushes.removeFirst())
+            }
             guard writable.contains(where: { $0.contains(key) }) else {
                 throw Violation(
                     description: "\(Self.name(key)) was written in a fenced or foreign shard")
@@ -43,6 +51,16 @@ struct RecordModel {
                 }
                 value.withUnsafeBytes { records.put(key, $0) }
             }
+        }
+    }
+
+    private mutating func flush(_ event: RangeEvent) {
+        var keys: [Bytes] = []
+        records.forEach(in: StorageLayout.range(StoreID(0), event.table, event.range).withoutStore)
+        { key, _ in keys.append(Bytes(key)) }
+        for key in keys {
+            sequencers[key] = event.sequencer
+            key.withUnsafeBytes { _ = records.remove($0) }
         }
     }
 

@@ -1,0 +1,58 @@
+// Helpers for scripted Redis sessions on a simulated cluster.
+
+import AdminAPI
+import ClusterSimulator
+import ControllerCore
+import KVBase
+import RESP
+import ShardCore
+import Testing
+
+/// Commands are separated by commas, and words by spaces.
+func commands(_ script: String) -> [[String]] {
+    script.split(separator: ",").map { $0.split(separator: " ").map(String.init) }
+}
+
+extension RESPReply {
+    /// Errors are reduced to their code.
+    var brief: String {
+        switch self {
+        case .simple(let text): text
+        case .error(let line): String(line.prefix { $0 != " " })
+        case .integer(let number): "\(number)"
+        case .bulk(let bytes): String(decoding: bytes, as: UTF8.self)
+        case .array(let elements): "[\(elements.map(\.brief).joined(separator: " "))]"
+        case .null: "nil"
+        default: "\(self)"
+        }
+    }
+}
+
+extension SimulatedCluster {
+    /// Sends one pipeline, by default on a new connection, and returns its replies separated by spaces.
+    @discardableResult
+    func say(_ script: String, on connection: RedisConnection? = nil, router: Int = 0) throws
+        -> String
+    {
+        let used = connection ?? connect(router: router)
+        defer { if connection == nil { used.close() } }
+        return try pipeline(commands(script), on: used).map(\.brief).joined(separator: " ")
+    }
+
+    func expect(
+        _ script: String, _ replies: String, on connection: RedisConnection? = nil, router: Int = 0,
+        sourceLocation: SourceLocation = #_sourceLocation
+    ) throws {
+        let found = try say(script, on: connection, router: router)
+        #expect(found == replies, sourceLocation: sourceLocation)
+    }
+
+    func declareSharded(_ number: Int) throws {
+        try admin(API.CreateTable(name: "_db\(number)", partitioning: "SLOT", virtualRanges: 4))
+    }
+
+    func shards(of number: Int) -> [Shard] {
+        guard let core else { return [] }
+        return core.shards.elements.filter { core.tables[$0.table]?.database == DatabaseID(number) }
+    }
+}
