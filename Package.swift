@@ -415,6 +415,7 @@ package.targets += tests([
         "KVBase", "ReplicationCore", "ReplicatedLog", "NodeRuntime", "SimulatedHosts",
         "ClusterSimulator", "TestKit", "NodeCore", "RESP", "StorageAPI", "ShardCore", "AdminAPI",
         "ControllerCore", "ControllerRuntime", "MetadataCore",
+        "Metrics",
     ],
     "DatabaseTests": [
         "KVBase", "ShardCore", "ControllerCore", "AdminAPI", "RESP", "SimulatedHosts",

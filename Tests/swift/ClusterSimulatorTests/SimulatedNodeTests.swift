@@ -1,6 +1,8 @@
 // Disk faults of one node, and the checks that observe it.
 
+import AdminAPI
 import KVBase
+import Metrics
 import NodeCore
 import RESP
 import ShardCore
@@ -60,6 +62,28 @@ import Testing
         let group = try busiestReplica().group
         try #require(cluster.leader(of: group)).failDisk(of: group, byCorruption: true)
         #expect(try cluster.redis("EXISTS", "missing") == .integer(0))
+    }
+
+    @Test func aSmallShardMovesInSeveralSlices() throws {
+        let shard = try #require(busiestReplica().store.state.shards.elements.first).shard
+        try cluster.admin(API.Move(shard: shard.id.rawValue, to: "new"))
+        try cluster.wait("three slices") { cluster.recorder.coverage["node.importSteps"] >= 3 }
+        node.restart()
+        try expectRecovery()
+    }
+
+    @Test func backupUploadsResumeAfterACrash() throws {
+        let settings = ["data-backup.to": cluster.directory.subdirectory("backup")]
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(nodeSettings: settings, controllerSettings: settings))
+        defer { cluster.shutDown() }
+        for value in ["before", "after"] {
+            try cluster.redis("SET", "key", value)
+            try cluster.wait("an upload") {
+                cluster.nodes.contains { $0.server?.metrics.backupObjects.value ?? 0 > 0 }
+            }
+            for node in cluster.nodes { node.restart() }
+        }
     }
 
     @Test func aRolledBackEngineCatchesUp() throws {

@@ -14,9 +14,10 @@ extension NodeLimits {
         limits.tuning.spillSegmentBytes = 8 << 10
         limits.applyBytesMax = 256 << random.below(6)
         limits.backlogBytesMax = 64 << 10
-        limits.grantBytesMax = 128 << random.below(5)
-        limits.sliceBytesMax = 128 << random.below(5)
-        limits.loggedCopyBytesMax = 32 << random.below(5)
+        limits.grantBytesMax = 64 << random.below(6)
+        limits.sliceBytesMax = 64 << random.below(6)
+        // Most simulated shards hold a few hundred bytes.
+        limits.loggedCopyBytesMax = random.below(5) == 0 ? 512 : 0
         limits.laneTurnBytesMin = 1 << random.below(9)
         return limits
     }
