@@ -15,6 +15,8 @@ public final class MetadataInvariants {
     /// Sees every step of every active controller.
     var stepObserver: ((ControllerEvent, [ControllerEffect]) -> Void)?
 
+    /// Once an operator has released the hold on the initial format, no controller may set it again.
+    var wasFormatHeld = false
     private let recorder: Recorder
     private var committed: [Revision: MetadataEvent] = [:]
     private var finished: [OperationID: OperationRecord.Step] = [:]

@@ -189,7 +189,9 @@ public final class SimulatedController {
 
     /// A new cluster passes each version within milliseconds, too fast for a call over the network.
     private func holdInitialFormat(_ server: ControllerServer) {
-        guard let core = server.controller, core.isActing, core.rise.isFounding, !core.isRiseHeld,
+        if server.controller?.isRiseHeld == true { invariants.wasFormatHeld = true }
+        guard let core = server.controller, core.isActing, core.rise.isFounding,
+            !invariants.wasFormatHeld,
             core.level == options.initialFormat
         else { return }
         server.loop.schedule(after: .zero) { [unowned server] in
