@@ -110,6 +110,13 @@ import Testing
         #expect(failure?.rule == .ownership)
     }
 
+    @Test func aReplicaThatStopsWithoutDamageIsNoticed() throws {
+        let replica = try busiestReplica()
+        node.process.perform { replica.stop(because: "a bug") }
+        let failure = #expect(throws: ClusterFailure.self) { try cluster.run(for: .seconds(1)) }
+        #expect(failure?.rule == .replication)
+    }
+
     private func write(_ keys: Range<Int>) throws {
         let connection = cluster.connect()
         defer { connection.close() }

@@ -46,6 +46,8 @@ public final class DaemonHost<Service: LoopService> {
     /// The latest messages of all incarnations, oldest first.
     public var logRecords: [LogRecord] { log.records }
 
+    func observeLog(_ observer: @escaping (LogRecord) -> Void) { log.observer = observer }
+
     /// Does nothing if the process is running. An error fails the run.
     public func start(_ make: (DaemonEnvironment) throws -> Service) {
         guard !process.isRunning, let settings = parseSettings() else { return }
@@ -123,6 +125,7 @@ private final class CapturedLog: @unchecked Sendable {
     private static let recordsMax = 20_000
 
     private(set) var records: [LogRecord] = []
+    var observer: ((LogRecord) -> Void)?
     private let recorder: Recorder
 
     init(recorder: Recorder) { self.recorder = recorder }
@@ -131,5 +134,6 @@ private final class CapturedLog: @unchecked Sendable {
         if records.count == Self.recordsMax { records.removeFirst(Self.recordsMax / 2) }
         records.append(record)
         recorder.trace("\(record.program): \(record.level.name): \(record.words)")
+        observer?(record)
     }
 }

@@ -24,6 +24,8 @@ public final class SimulatedNode {
     private var random: SeededRandom
     /// Of the last incarnation that has ended.
     private var lastView = ClusterView(nil, diskCount: 0)
+    /// Some of its durable data was rolled back or corrupted on purpose.
+    private var wasDamaged = false
 
     /// `directory` holds the small files. With `realEngines` RocksDB and LMDB run there too: a crash
     /// then loses everything since the last checkpoint, and a seed need not repeat exactly.
@@ -57,6 +59,13 @@ public final class SimulatedNode {
             process: process, declarations: NodeMain.settings,
             settings: defaults.merging(settings) { $1 }, recorder: recorder)
         invariants.register(self)
+        host.observeLog { [weak self] in self?.checkReplicaStop($0) }
+    }
+
+    /// Repair replaces a stopped replica, which would hide a lost log or an entry that cannot be applied.
+    private func checkReplicaStop(_ record: LogRecord) {
+        guard record.event?.name == LogEvent.replicaStopped.name, !wasDamaged else { return }
+        recorder.fail(.replication, "\(process.name) has intact disks, but logged: \(record.words)")
     }
 
     // MARK: Lifecycle
@@ -181,7 +190,8 @@ public final class SimulatedNode {
     /// Copies what is durable on all disks. The result restores it, while the node is down.
     public func copyDisk() -> () -> Void {
         let (copies, replicas) = (disks.map { $0.copy() }, replicas)
-        return { [invariants] in
+        return { [self] in
+            wasDamaged = true
             for restore in copies { restore() }
             for replica in replicas { invariants.forgetPromises(of: replica.id, in: replica.group) }
         }
@@ -193,6 +203,7 @@ public final class SimulatedNode {
         guard let replica = server?.replica(group),
             let restore = injected.takeEngineCopy(of: replica)
         else { return false }
+        wasDamaged = true
         crash()
         restore()
         return true
@@ -201,6 +212,7 @@ public final class SimulatedNode {
     /// Stops one replica as a damaged record does, also after each restart.
     public func damage(_ group: GroupID) {
         guard let replica = server?.replica(group) else { return }
+        wasDamaged = true
         process.perform { injected.stop(replica) }
     }
 
@@ -208,6 +220,7 @@ public final class SimulatedNode {
     /// is replaced with an empty one.
     public func failDisk(of group: GroupID, byCorruption: Bool) {
         guard let replica = server?.replica(group) else { return }
+        wasDamaged = true
         injected.failDisk(of: replica, byCorruption: byCorruption)
         recorder.count("node.failedDisks")
     }
