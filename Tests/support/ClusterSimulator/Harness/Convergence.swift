@@ -60,7 +60,7 @@ struct Convergence {
         }.first
     }
 
-    /// No replica stays on a dead node while another node could take it.
+    /// No replica stays on a dead node while another node could take it. A group's hint node cannot.
     var pendingRepair: String? {
         guard let core = cluster.core else { return Self.noController }
         let targets = cluster.nodes.filter {
@@ -69,7 +69,10 @@ struct Convergence {
         for group in core.groups.elements {
             let hosts = hosts(of: group)
             guard let dead = hosts.first(where: { !$0.process.isRunning }),
-                let free = targets.first(where: { target in !hosts.contains { $0 === target } })
+                let free = targets.first(where: { target in
+                    !hosts.contains { $0 === target }
+                        && !target.hasQuorumReplica(of: group.record.id)
+                })
             else { continue }
             return "group \(group.record.id) is still on \(dead.name) instead of \(free.name): "
                 + (core.repairWait?.reason ?? "repair gives no reason")

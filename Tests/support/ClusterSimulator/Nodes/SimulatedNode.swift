@@ -153,6 +153,8 @@ public final class SimulatedNode {
         return monitor.unansweredCount(in: server.sessions) + server.unconfirmed.count
     }
 
+    func hasQuorumReplica(of group: GroupID) -> Bool { server?.replica(group)?.isLed == false }
+
     func leaseHolder(of group: GroupID) -> GroupReplica? {
         guard let replica = server?.replica(group), replica.isLeader, !replica.isFailed else {
             return nil
