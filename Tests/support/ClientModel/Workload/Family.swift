@@ -23,6 +23,8 @@ extension Table {
             ]
             let kind = mix.any(kinds)
             guarantee = kind.0
+            // A put goes to one owner first.
+            if guarantee == .siblings { level = .needsEveryReplica }
             options += ["CONSISTENCY", "QUORUM"] + kind.1
         } else if formatVersion >= 4, mix.oneIn(4) {
             level = .acksLeader

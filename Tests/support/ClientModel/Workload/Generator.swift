@@ -2,6 +2,15 @@ import KVBase
 
 /// Draws pipelines over a changing set of families.
 final class Generator {
+    /// What all clients do during a burst.
+    enum Pattern {
+        case mixed
+        /// Increments and reads of one key. Every reply shows its place in the order.
+        case hotCounter(Key)
+        /// New records at one consistency level. No later write hides a loss.
+        case ingest(Table, acks: String?)
+    }
+
     /// Each becomes a table.
     private static let growingHashesMax = 4
     /// The cost of checking a family can double with each.
@@ -25,7 +34,36 @@ final class Generator {
         active = (0..<mix.any([1, 2, 4, 8])).map { _ in addFamily() }
     }
 
-    func pipeline(for client: Int) -> [Command] {
+    func pattern() -> Pattern {
+        switch mix.number(0...2) {
+        case 0 where formatVersion >= 2:
+            let layouts = [Family.Layout.keys] + tables.filter(\.hasLeader).map { .records($0) }
+            return .hotCounter(addFamily(mix.any(layouts)).keys[0])
+        case 1:
+            let table = mix.any(tables)
+            let hasAcks = table.hasLeader && formatVersion >= 4
+            return .ingest(table, acks: hasAcks ? mix.any([nil, "leader", "all"]) : nil)
+        default: return .mixed
+        }
+    }
+
+    func pipeline(_ pattern: Pattern, for client: Int) -> [Command] {
+        switch pattern {
+        case .hotCounter(let key) where !isTooUncertain(families[key.family]):
+            let read = key.table == nil ? Strings.get(key) : Fields.get(key)
+            return (0..<mix.number(1...8)).map { _ in
+                mix.oneIn(3) ? Strings.increment(key, by: 1) : read
+            }
+        case .ingest(let table, let acks):
+            return addFamily(.records(table)).keys.map { key in
+                if let acks { return Records.put(key, mix.value(), acks: acks) }
+                return Records.put(key, mix.value()).with(\.level, table.level)
+            }
+        case .mixed, .hotCounter: return mixedPipeline(for: client)
+        }
+    }
+
+    private func mixedPipeline(for client: Int) -> [Command] {
         var family = nextFamily()
         var key = mix.any(family.keys)
         let isFocused = mix.choose(["pipelines on one key": true, "mixed pipelines": false])
@@ -45,7 +83,9 @@ final class Generator {
                 commands.append(command(family, key))
             }
         }
-        if mix.oneIn(mix.choose(["few scans": 300, "many scans": 30])) {
+        // The cost of a scan grows with the table.
+        let size = keys[key.table]?.count ?? 0
+        if mix.oneIn(mix.choose(["few scans": 300, "many scans": 30]) + size / 8) {
             commands.append(scan(family, key))
         }
         return commands
@@ -130,13 +170,17 @@ final class Generator {
     }
 
     private func addFamily() -> Family {
-        var layout = Family.Layout.records(mix.choose(tables, name: \.name))
+        var layout = Family.Layout.records(mix.choose(tables) { $0.name })
         if formatVersion >= 2, !mix.oneIn(4) {
             let mayGrow = growingHashes < Self.growingHashesMax && mix.oneIn(4)
             layout = mix.choose([
                 "tables": layout, "Redis keys": .keys, "inline fields": .fields(mayGrow: mayGrow),
             ])
         }
+        return addFamily(layout)
+    }
+
+    private func addFamily(_ layout: Family.Layout) -> Family {
         let family = Family(layout, history, mix)
         if family.mayGrow { growingHashes += 1 }
         families.append(family)

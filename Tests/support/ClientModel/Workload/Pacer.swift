@@ -18,6 +18,8 @@ struct Pacer {
         thinkTimeMax = .milliseconds(mix.any([5, 20, 100]))
     }
 
+    var isInBurst: Bool { remainingCommands > 0 }
+
     func isBurstDue(at now: Instant) -> Bool { now - burstStart >= Self.burstInterval.upperBound }
 
     /// False if the previous one is too recent.
@@ -32,7 +34,7 @@ struct Pacer {
     /// How long a client waits after a pipeline.
     mutating func delay(afterCommands count: Int, at pace: Workload.Pace) -> Nanoseconds {
         remainingCommands -= count
-        guard remainingCommands <= 0 else { return thinkTime() }
+        if isInBurst { return thinkTime() }
         let commandsPerSecond = pace == .busy ? 80 : 20
         return thinkTime()
             + .milliseconds(UInt64(min(1_000, 1_000 * count * clients / commandsPerSecond)))

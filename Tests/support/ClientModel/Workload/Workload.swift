@@ -50,6 +50,7 @@ public final class Workload {
     private let generator: Generator
     private let clients: [Client]
     private var pacer: Pacer
+    private var burstPattern = Generator.Pattern.mixed
     /// Per client, since `resetProgress`.
     private var successes: [Int]
     /// Per client. Only its latest timer starts a pipeline.
@@ -106,7 +107,9 @@ public final class Workload {
 
     /// Raises the load briefly, unless it was just raised. Call it when something is about to happen.
     public func burst() {
-        if pace == .busy, pacer.beginBurst(at: host.now) { wakeClients() }
+        guard pace == .busy, pacer.beginBurst(at: host.now) else { return }
+        burstPattern = generator.pattern()
+        wakeClients()
     }
 
     /// A key in use, at which an operator might split its table.
@@ -198,10 +201,12 @@ public final class Workload {
         guard pace != .paused else { return }
         guard isReady else { return wake(client, after: .milliseconds(50)) }
         let delivery: Client.Delivery = mix.choose([
-            "at once": .atOnce, "fragmented": .fragmented, "staggered": .staggered,
-            "sequential": .sequential,
+            "at once": .atOnce, "fragmented": .fragmented, "sequential": .sequential,
         ])
-        client.send(generator.pipeline(for: client.number), delivery)
+        let commands = generator.pipeline(
+            pacer.isInBurst ? burstPattern : .mixed, for: client.number)
+        // Staggered commands meet the most different states of the cluster while their order still matters.
+        client.send(commands, mix.oneIn(2) ? .staggered : delivery)
         guard mix.oneIn(200) else { return }
         host.schedule(after: mix.duration(upTo: .milliseconds(10))) { [weak self] in
             self?.abandon(client)
