@@ -15,19 +15,65 @@ import Testing
         return coverage
     }
 
-    /// The first seeds, because selected ones would hide that others fail.
+    /// Runs the first seeds, because selected ones would hide that others fail. Changes to the daemons
+    /// alter what each seed does, so it continues until everything in `expected` has happened.
+    @discardableResult
+    private func cover(_ expected: [String], _ options: (UInt64) -> ClusterOptions) -> Coverage {
+        var total = Coverage()
+        for seed: UInt64 in 1...40 where seed <= 4 || expected.contains(where: { total[$0] == 0 }) {
+            total.add(coverage(of: [options(seed)]))
+        }
+        #expect(expected.filter { total[$0] == 0 } == [])
+        return total
+    }
+
+    private func undisturbedRun(where isWanted: (RunPlan) -> Bool) throws -> ClusterOptions {
+        let seed = (1...10_000 as ClosedRange<UInt64>).first {
+            isWanted(RunPlan(seed: $0, revives: false))
+        }
+        return ClusterOptions(seed: try #require(seed), seconds: 1, kinds: [])
+    }
+
     @Test func invariantsHoldUnderDisturbances() {
-        let coverage = coverage(of: (1...16).map { ClusterOptions(seed: $0, seconds: 8) })
         var expected = Disturbance.allCases.map { "\($0.isWork ? "work" : "fault").\($0)" }
         expected += Trial.allCases.map { "trial.\($0)" }
-        #expect(expected.filter { coverage[$0] == 0 } == [])
+        expected += ["split", "merge", "move", "transfer", "replaceReplica", "drain"].map {
+            "operation.\($0)"
+        }
+        expected += [
+            "GET", "SET", "EXEC", "WATCH", "HPEXPIRE", "KV.LIST", "KV.GET.QUORUM", "KV.GET.STALE",
+            "KV.PUT.leader", "KV.PUT.all",
+        ].map { "request.\($0)" }
+        expected += ["snapshots", "importSteps", "laneReads", "expiredRecords"].map { "node.\($0)" }
+        expected += ["clock.jump", "controller.fencedTransaction", "ending.pausedWork"]
+        let coverage = cover(expected) {
+            ClusterOptions(seed: $0, seconds: 6, kinds: $0 % 3 == 1 ? Disturbance.allCases : nil)
+        }
+        #expect(coverage["client.reads"] > 5_000 && coverage["client.writes"] > 5_000)
+        #expect(coverage.total(of: "operation") > 100)
+        #expect(coverage["client.undecidedHistories"] <= 2)
+    }
+
+    /// Repair must take the node from the drain's stuck copy, and the drain must not get it back.
+    @Test func repairGetsTheOnlyFreeNode() throws {
+        let run = try undisturbedRun {
+            $0.trial == .lossBesideCopy && $0.cluster.nodes + $0.cluster.spares == 4
+        }
+        #expect(coverage(of: [run])["trial.lossBesideCopy"] == 1)
+    }
+
+    @Test func anIdleClusterDoesNotRepeatDecisions() throws {
+        let run = try undisturbedRun {
+            $0.ending == .minorityLoss(hasTightDisks: true, leavesWorkPaused: false, idles: true)
+                && $0.cluster.nodes == 4
+        }
+        #expect(coverage(of: [run])["ending.idle"] == 1)
     }
 
     @Test func unsafeRecoveryKeepsWhatSurvived() {
-        let coverage = coverage(
-            of: (1...8).map { ClusterOptions(seed: $0, seconds: 1, kinds: [], revives: true) })
-        #expect(coverage["recovery.complete"] > 0)
-        #expect(coverage["recovery.reportedLoss"] > 0)
+        cover(["recovery.complete", "recovery.reportedLoss"]) {
+            ClusterOptions(seed: $0, seconds: 1, kinds: [], revives: true)
+        }
     }
 
     @Test func aSeedRepeatsExactlyWithAndWithoutTrace() {
