@@ -21,6 +21,7 @@ extension HelpText {
 
         Data:
           table*                   create, list, describe, swap and drop tables
+          database*                list, declare (sharded) and drop Redis databases
           get, put, del, list      read and write records; compare-and-set with --if
           import, export, keys*    load or dump tables (CSV, JSON Lines); dump or restore Redis keys
 
