@@ -5,6 +5,7 @@ import redis
 from conftest import wait_for
 from test_access_cluster import Session, add_user, do
 from test_key_transfer import LATER, REFUSED, backed_up, counts, keys, now, state
+from test_site_restore import ONE_NODE, flush, site
 
 USAGE = 2
 
@@ -44,6 +45,7 @@ def test_kvctl_declares_lists_and_drops_databases(cluster):
     assert cluster.redis().info("keyspace")["database_5"] == {"sharded": 1, "shards": 8}
 
 
+@pytest.mark.extended_cases("plain")
 @pytest.mark.parametrize("number", [0, 1, 2], ids=["zero", "plain", "sharded"])
 def test_a_flush_is_undone_from_the_backup(cluster, number, tmp_path):
     if number == 2:
@@ -82,11 +84,16 @@ def test_a_quota_limits_one_database(cluster):
         pipeline = connect(cluster, number).pipeline(transaction=False)
         for _ in range(50):
             pipeline.set("quota", "v")
-        return any(str(reply).startswith("TRYAGAIN") for reply in pipeline.execute(raise_on_error=False))
+        return any(isinstance(reply, redis.exceptions.TryAgainError) for reply in pipeline.execute(raise_on_error=False))
 
     do(cluster, "quota", "set", "--table", "_db7", "--requests", "5")
     wait_for(lambda: is_limited(7))
     assert not is_limited(8)
+    copies = connect(cluster, 8).pipeline(transaction=False)
+    for _ in range(50):
+        copies.copy("quota", "quota", destination_db=7)
+    with pytest.raises(redis.exceptions.TryAgainError):
+        copies.execute()
 
 
 def test_a_flush_needs_the_drop_permission_on_all_keys(secure_cluster):
@@ -100,3 +107,21 @@ def test_a_flush_needs_the_drop_permission_on_all_keys(secure_cluster):
     assert int(app.say("DBSIZE")) == 1
     owner.say("FLUSHALL")
     assert int(app.say("DBSIZE")) == 0
+
+
+@pytest.mark.extended
+def test_a_cluster_restore_includes_databases_and_flushes(tmp_path):
+    with site(tmp_path / "lost", *ONE_NODE, "--backup-destination", tmp_path / "backup") as lost:
+        do(lost, "database", "create", "2", "--sharded", "--shards", "4")
+        lost.redis().hset("stocks", "A", 1)
+        for number in range(3):
+            fill(connect(lost, number))
+        lost.redis().flushall()
+        for number in range(3):
+            # A key may have the name of a database's table.
+            connect(lost, number).set("_db1", number)
+        flush(lost)
+    with site(tmp_path / "new", *ONE_NODE) as new:
+        do(new, "backup", "restore", "--from", tmp_path / "backup")
+        assert [connect(new, number).get("_db1") for number in range(3)] == [b"0", b"1", b"2"]
+        assert [connect(new, number).dbsize() for number in range(3)] == [2, 1, 1]

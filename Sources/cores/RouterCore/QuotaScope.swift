@@ -32,6 +32,11 @@ public struct QuotaScope: Sendable {
         }
     }
 
+    /// Adds the database that a copy writes to.
+    public mutating func add(destination: DatabaseID) {
+        if destination != database { subjects.append(QuotaSubject(.table, destination.tableName)) }
+    }
+
     private mutating func addPlainKeys() {
         if !usesPlainKeys { subjects.append(QuotaSubject(.table, database.tableName)) }
         usesPlainKeys = true

@@ -60,7 +60,8 @@ public struct NameCheck {
 
     public func verdict(on table: Table, isEmpty: Bool) -> Verdict {
         let remedy = "can be restored as recovered-\(table.id)"
-        if values.contains(table.name) {
+        // A database's table claims no name, so a key may share it.
+        if table.database == nil, values.contains(table.name) {
             let text = "the backup has both a Redis key and a table named \(table.name)"
             return isEmpty ? .unfinished : .nameless(problem: "\(text); the table \(remedy)")
         }

@@ -67,6 +67,17 @@ import Testing
         try cluster.expect("SELECT 1, KEYS *", "OK [new]")
     }
 
+    @Test func aPartialFlushAllIsReportedAsUnknown() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.admin(API.CreateTable(name: "_db1", replicas: 1))
+        try cluster.expect("SET k v, SELECT 1, SET k v", "OK OK OK")
+        cluster.leader(of: cluster.shards(of: 1)[0].group)!.crash()
+        try cluster.run(for: .seconds(3))
+        try cluster.expect("FLUSHALL, GET k", "UNKNOWN nil")
+        try cluster.expect("SELECT 1, FLUSHDB", "OK UNAVAILABLE")
+    }
+
     /// The simulator also compares each replica with the writes and flushes that took effect.
     @Test(arguments: 1...UInt64(3)) func flushesAmidOperationsAndCrashes(seed: UInt64) throws {
         var configuration = ClusterConfiguration(seed: seed, nodes: 4, spares: 1, smallLimits: true)

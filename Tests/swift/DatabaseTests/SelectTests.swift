@@ -23,6 +23,17 @@ import Testing
         }
     }
 
+    @Test func selectDoesNotFailOnARouterWithoutAMap() throws {
+        cluster.controllers[0].crash()
+        cluster.routers[0].restart()
+        try cluster.run(for: .seconds(1))
+        let client = cluster.connect()
+        try cluster.expect("SELECT 3", "OK", on: client)
+        cluster.controllers[0].start()
+        try cluster.waitUntilSettled()
+        try cluster.expect("SET k v, SELECT 0, GET k", "OK OK nil", on: client)
+    }
+
     @Test func readsCreateNoDatabaseAndSeeNoTables() throws {
         try cluster.expect(
             "HSET t f v, SELECT 2, EXISTS t, HGET t f, HGETALL t, DEL t, KEYS *, SCAN 0, DBSIZE, RANDOMKEY, KV.TABLES, FLUSHDB",

@@ -50,12 +50,13 @@ import Testing
     @Test func aStuckClientIsRefusedUntilItReads() {
         let client = connectWithUnread(mebibytes: 129)
         #expect(host.exchange(client, "INCR a") == [])
-        client.send(["INCR a", "MULTI", "INCR a", "EXEC"])
+        client.send(["INCR a", "SELECT 1", "RESET", "MULTI", "INCR a", "EXEC"])
         host.wait(.seconds(4))
         #expect(client.isPaused)
         host.wait(.seconds(2))
         client.isReadingReplies = true
-        #expect(host.exchange(client) == ["1", "-TRYAGAIN", "OK", "QUEUED", "-TRYAGAIN"])
+        #expect(
+            host.exchange(client) == ["1", "-TRYAGAIN", "OK", "RESET", "OK", "QUEUED", "-TRYAGAIN"])
         #expect(host.exchange(client, "INCR a") == ["2"])
     }
 

@@ -63,7 +63,8 @@ struct DatabaseCommands: SessionComponent {
                 guard replies.ring.isEmpty else {
                     return session.postpone(command, .waitingForEarlier)
                 }
-                guard try areAvailable(for: command) else { return }
+                // Waiting for the format version could time out, and leave later commands in the wrong database.
+                if router.knowsLevel, try !areAvailable(for: command) { return }
                 session.database = database
             }
             session.reply { $0.ok() }
@@ -166,7 +167,11 @@ struct DatabaseCommands: SessionComponent {
                 session?.databases.flushFirst(of: remaining, destination)
             }
         }
-        let failure = session.failure(ofRequest: error)
+        var failure = session.failure(ofRequest: error)
+        if remaining.startIndex > 0 {
+            failure = DatabaseError(
+                .unknownOutcome, failure.message + "; lower databases were flushed")
+        }
         session.count(.table, failure.code, slot: destination.slot)
         session.finish(destination.slot) {
             $0.error(

@@ -178,9 +178,13 @@ public final class ClientSession {
     }
 
     /// True after an error reply. A transaction is refused only at EXEC, since its commands must not run without MULTI.
+    /// SELECT and RESET are never refused, since later commands would run in the wrong database.
     private func refusesUnread(_ command: ParsedCommand) -> Bool {
         let isExempt =
-            transaction.isOpen ? !command.argument(0, is: "EXEC") : command.argument(0, is: "MULTI")
+            transaction.isOpen
+            ? !command.argument(0, is: "EXEC")
+            : command.argument(0, is: "MULTI") || command.argument(0, is: "SELECT")
+                || command.argument(0, is: "RESET")
         guard !isExempt, flow.keepsRefusing(unread: transport.pendingWriteBytes) else {
             return false
         }

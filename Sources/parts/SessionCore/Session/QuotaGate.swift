@@ -22,6 +22,12 @@ struct QuotaGate {
         func add(_ command: ParsedCommand) {
             guard let keys = Self.recordKeys(of: command, account) else { return }
             scope.add(keys: keys, in: router.core.map)
+            if keys.count == 2,
+                case .store(.copy(let parse)) = CommandTable.find(command)?.definition.body,
+                let destination = try? parse(command).database
+            {
+                scope.add(destination: destination)
+            }
         }
         if transaction.isOpen {
             guard command.count == 1, command.argument(0, is: "EXEC") else { return .run }
