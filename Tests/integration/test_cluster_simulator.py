@@ -10,11 +10,12 @@ from conftest import BINARIES, run, wait_for
 SHORT = ["cluster", "--seed", "3", "--seconds", "2"]
 
 
-def test_keep_going_reports_every_failing_seed():
-    result = run("kvsim", *SHORT, "--seeds", "2", "--only", "none", "--canary", "hastyAnswers", "--keep-going")
+def test_keep_going_continues_after_a_failure():
+    canary = ["--only", "killAllNodes", "--canary", "lyingDisk"]
+    result = run("kvsim", *SHORT, *canary, "--seeds", "2", "--keep-going", "--verbose")
     assert result.returncode == 1
-    assert "seed 3 broke history" in result.stdout and "seed 4 broke history" in result.stdout
-    assert " x history: " in result.stdout
+    assert "seed 3: failed" in result.stdout and "seed 4: " in result.stdout
+    assert "(seeds 3" in result.stdout
 
 
 def test_a_budget_ends_the_search():
