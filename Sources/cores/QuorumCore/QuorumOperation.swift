@@ -223,7 +223,8 @@ public struct QuorumOperation: Sendable {
             guard let held = mergedAnswers() else {
                 // They differ, and not all have told what they hold.
                 answers.removeAll(where: \.isBare)
-                send(now: now, into: &effects)
+                // An empty hint node could answer first, and complete a quorum with the stale owner.
+                send(asksOwnersOnly: true, now: now, into: &effects)
                 return
             }
             guard let record = held.record else {
@@ -366,7 +367,9 @@ public struct QuorumOperation: Sendable {
         send(now: now, into: &effects)
     }
 
-    private mutating func send(now: Instant, into effects: inout [Effect]) {
+    private mutating func send(
+        asksOwnersOnly: Bool = false, now: Instant, into effects: inout [Effect]
+    ) {
         attempts += 1
         wakeAt = min(now + patience, deadline)
         if phase == .asking {
@@ -378,7 +381,7 @@ public struct QuorumOperation: Sendable {
                 effects.append(.send(.put(value, context: context), to: owner))
                 return
             }
-            for (request, replica) in questions
+            for (request, replica) in questions(toOwnersOnly: asksOwnersOnly)
             where !answers.contains(where: { $0.replica == replica }) {
                 effects.append(.send(request, to: replica))
             }
@@ -411,7 +414,7 @@ public struct QuorumOperation: Sendable {
     }
 
     /// First as many of the nearest owners as it takes, then all.
-    private var questions: [(KeyRequest, ReplicaID)] {
+    private func questions(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
         if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }
         }
@@ -420,7 +423,7 @@ public struct QuorumOperation: Sendable {
         var asked = placement.readers
         if isFirst {
             asked = Array(asked.prefix(terms.reads))
-        } else if terms.isSloppy {
+        } else if terms.isSloppy, !toOwnersOnly {
             asked += placement.substitutes
         }
         return asked.map { replica in

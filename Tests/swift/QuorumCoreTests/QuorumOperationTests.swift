@@ -110,6 +110,19 @@ private struct Bench {
         #expect(bench.held[0] == new)
     }
 
+    /// The stale owner and an empty hint node must not form a quorum while all owners respond.
+    @Test func ownersThatDifferAreNoReasonToAskHintNodes() {
+        var bench = Bench(.read, isSloppy: true)
+        bench.held = [old, new, new, nil]
+        bench.tick()
+        bench.answer(1, 2)
+        #expect(bench.sent.map(\.to) == [2, 3])
+        // Silence still is.
+        bench.answer()
+        bench.tick(after: 100)
+        #expect(bench.sent.map(\.to) == [2, 3, 4])
+    }
+
     @Test func aWriteGoesAboveWhatItFinds() throws {
         var bench = Bench(.write([1]))
         let ahead = QuorumRecord(sequencer(1_000), value: [2])
