@@ -73,7 +73,7 @@ enum Rules {
     static let foundationModules: Set<String> = ["Foundation", "FoundationEssentials"]
     static let foundationUsers: Set<String> = [
         "kvctl", "AdminAPI", "OperatorClient", "ControllerRuntime", "kvbench", Layers.testKit,
-        "EtcdMetadata",
+        "EtcdMetadata", "ClusterSimulator",
     ]
 
     /// These fill in fractional numbers of the admin API. No decision depends on them.
