@@ -59,6 +59,19 @@ import Testing
         #expect(host.exchange(host.connect(), "HSET new a 1", "PING") == ["-UNAVAILABLE", "PONG"])
     }
 
+    @Test(arguments: [["KV.PUT h:1 b 2"], ["MULTI", "KV.PUT h:1 b 2", "EXEC"]], [10, 1_000])
+    func aConversionThatLosesRacesIsRetriedUntilTheDeadline(commands: [String], races: Int) {
+        let client = host.connect()
+        #expect(host.exchange(client, "HSET h:1 a 1") == ["1"])
+        (host.lostConversions, host.inlineHashes) = (races, ["h:1"])
+        client.send(commands)
+        host.wait(.seconds(6))
+        let replies = client.takeReplies()
+        #expect(replies.count == commands.count)
+        #expect(replies.contains { $0.contains("-UNAVAILABLE") } == (races == 1_000), "\(replies)")
+        #expect((host.exchange(client, "HGET h:1 b") == ["2"]) == (races == 10))
+    }
+
     @Test func repliesCanBeTurnedOff() {
         let replies = host.exchange(
             host.connect(), "INCR a", "CLIENT REPLY OFF", "INCR a", "CLIENT REPLY ON", "INCR a")

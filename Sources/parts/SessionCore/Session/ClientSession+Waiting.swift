@@ -62,6 +62,13 @@ extension ClientSession {
             if error.code == .tableNotFound {
                 // The hash was deleted meanwhile, of which this client or another wanted a table.
                 deferred.learn(isHash: false)
+                // A busy key can lose this race repeatedly, so the deadline limits it instead of a count.
+                if isHash, let since = deferred.waitingSince,
+                    router.now - since < router.core.tuning.requestDeadline
+                {
+                    deferred.resetAttempts()
+                    transaction.resetTableRequests(for: name)
+                }
                 return proceed()
             }
             // Whatever became of the table, the record was not written.

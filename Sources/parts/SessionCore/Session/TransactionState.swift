@@ -152,6 +152,7 @@ struct TransactionState {
     func isHash(_ name: Bytes) -> Bool { tables.isHash(name) }
     /// False after too many requests for that name.
     mutating func beginTableRequest(for name: Bytes) -> Bool { tables.beginRequest(for: name) }
+    mutating func resetTableRequests(for name: Bytes) { tables.resetAttempts(for: name) }
     mutating func cancelTableRequest() { tables.cancelRequest() }
     mutating func tryConversion(of name: Bytes) -> Bool { tables.tryConversion(of: name) }
 }
@@ -178,6 +179,8 @@ private struct TableRequests {
     mutating func cancelRequest() {
         if let name = pending.take() { attempts[name]! -= 1 }
     }
+
+    mutating func resetAttempts(for name: Bytes) { attempts[name]? = 0 }
 
     mutating func endRequest(foundHash: Bool) {
         guard let name = pending.take() else { return }

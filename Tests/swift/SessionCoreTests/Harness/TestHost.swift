@@ -28,6 +28,10 @@ final class TestHost: RouterHost {
     var willApply: (ClientOperation) -> Void = { _ in }
     /// The table that the controller reports as still being created.
     var creatingTable: String? { didSet { revision += 1 } }
+    /// So many conversions fail as if other clients had deleted the hash and created it again.
+    var lostConversions = 0
+    /// Names for which the controller refuses to create an empty table.
+    var inlineHashes: Set<String> = []
     /// How long the controller takes to drop a table.
     var dropDelay: Nanoseconds?
     private(set) var sentFrames: [Bytes] = []
@@ -222,7 +226,12 @@ final class TestHost: RouterHost {
     ) {
         tableRequests.append(request)
         let respond = { [unowned self] in completion(controllerError ?? execute(request)) }
-        if case .drop = request, let dropDelay {
+        if case .grow = request, lostConversions > 0 {
+            lostConversions -= 1
+            schedule(after: .milliseconds(100)) {
+                completion(DatabaseError(.tableNotFound, "deleted"))
+            }
+        } else if case .drop = request, let dropDelay {
             schedule(after: dropDelay, respond)
         } else {
             completions.append(respond)
@@ -233,6 +242,7 @@ final class TestHost: RouterHost {
         defer { publishMap() }
         switch request {
         case .create(let name, _, _, _, _, _, _, _):
+            if inlineHashes.contains(name) { return DatabaseError(.tableExists, "a hash") }
             if !tables.contains(name) { tables.append(name) }
         case .grow(let name): if !tables.contains(name) { convertHash(name) }
         case .drop(let name):
