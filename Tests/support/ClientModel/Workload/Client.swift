@@ -36,6 +36,8 @@ final class Client {
     private let mix: Mix
     private var connection: Int
     private var serial = 0
+    /// Of the latest write, at most 40 ms.
+    private var writeLatency = Nanoseconds.milliseconds(1)
     private var parser = ReplyParser()
     private var delivery = Delivery.atOnce
     private var output: ArraySlice<UInt8> = []
@@ -81,7 +83,9 @@ final class Client {
         host.send(Array(output[..<end]), from: number)
         output = output[end...]
         guard delivery != .sequential, !unsent.isEmpty else { return }
-        host.schedule(after: mix.duration(upTo: .milliseconds(10))) { [weak self, connection] in
+        // Pauses scale with the cluster's speed, so that commands meet earlier ones at every stage.
+        let pause = Nanoseconds(UInt64(mix.number(0...Int(writeLatency.count / 2))))
+        host.schedule(after: pause) { [weak self, connection] in
             if self?.connection == connection { self?.sendMore() }
         }
     }
@@ -102,6 +106,9 @@ final class Client {
             sent[answered].end = lastActivity
             sent[answered].reply = reply
             try finishPreamble(of: &sent[answered])
+            if sent[answered].command.isWrite {
+                writeLatency = min(lastActivity - sent[answered].start, .milliseconds(40))
+            }
             answered += 1
             if delivery == .sequential { sendMore() }
         }

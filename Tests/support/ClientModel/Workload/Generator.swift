@@ -51,7 +51,7 @@ final class Generator {
         switch pattern {
         case .hotCounter(let key) where !isTooUncertain(families[key.family]):
             let read = key.table == nil ? Strings.get(key) : Fields.get(key)
-            return (0..<mix.number(1...8)).map { _ in
+            return (0..<mix.number(2...12)).map { _ in
                 mix.oneIn(3) ? Strings.increment(key, by: 1) : read
             }
         case .ingest(let table, let acks):

@@ -112,8 +112,11 @@ public final class Workload {
         wakeClients()
     }
 
-    /// A key in use, at which an operator might split its table.
+    /// A key in use, for an operator to work on: the hot one, if there is one.
     public func splitPoint(_ random: inout SeededRandom) -> (table: String, key: String)? {
+        if case .hotCounter(let key) = burstPattern, pacer.isInBurst {
+            return (key.table ?? "_keys", key.name)
+        }
         let family = generator.families.randomElement(using: &random)
         guard let key = family?.keys.randomElement(using: &random) else { return nil }
         guard let table = key.table, family?.staysInline == false else {

@@ -80,7 +80,7 @@ public final class Operators {
     )? {
         switch kind {
         case .split: split(core, &random)
-        case .move: Self.move(core, &random)
+        case .move: move(core, &random)
         case .merge:
             random.any(of: core.shards.elements.filter { $0.range.end != nil })
                 .map { API.Merge(shard: $0.id.rawValue) }
@@ -89,7 +89,9 @@ public final class Operators {
                 API.Replace(node: $0.node, group: random.chance(1, in: 8) ? nil : $0.group)
             }
         case .transfer:
-            Self.replica(core, &random).map { API.TransferLeader(group: $0.group, node: $0.node) }
+            Self.replica(core, of: busyShard(core, &random)?.group, &random).map {
+                API.TransferLeader(group: $0.group, node: $0.node)
+            }
         case .drain: Self.replica(core, &random).map { API.Drain(node: $0.node) }
         case .cancel: Self.cancellation(core, &random)
         case .pause:
@@ -116,6 +118,16 @@ public final class Operators {
         return request
     }
 
+    /// Usually the shard of a key in use, because work on idle shards races with no request.
+    private func busyShard(_ core: Controller, _ random: inout SeededRandom) -> Shard? {
+        guard random.chance(3, in: 4), let (name, key) = splitPoint(&random) else { return nil }
+        return core.shards.elements.first { shard in
+            guard let table = core.tables[shard.table], table.name == name else { return false }
+            return shard.range.contains(
+                Bytes(key.utf8).withUnsafeBytes { table.partitioning.routedKey($0) })
+        }
+    }
+
     /// Routed keys.
     private func cuts(of table: Table, _ random: inout SeededRandom) -> [Bytes] {
         guard case .hash(let ranges, _) = table.partitioning else {
@@ -128,16 +140,15 @@ public final class Operators {
         }
     }
 
-    private static func move(_ core: Controller, _ random: inout SeededRandom) -> (any APIRequest)?
-    {
+    private func move(_ core: Controller, _ random: inout SeededRandom) -> (any APIRequest)? {
         if random.chance(1, in: 16) { return API.Rebalance() }
-        guard let shard = random.any(of: Array(core.shards.elements)),
+        guard let shard = busyShard(core, &random) ?? random.any(of: Array(core.shards.elements)),
             let source = core.groups[shard.group]?.record
         else { return nil }
         var targets = core.groups.elements.map(\.record).filter {
             $0.id != source.id && $0.engine == source.engine && $0.isLed == source.isLed
         }.map(\.id.description)
-        if core.groups.count < groupsMax, random.chance(1, in: 8) { targets.append("new") }
+        if core.groups.count < Self.groupsMax, random.chance(1, in: 8) { targets.append("new") }
         return API.Move(shard: shard.id.rawValue, to: random.any(of: targets))
     }
 
@@ -151,10 +162,13 @@ public final class Operators {
         return API.CancelOperation(operation: record.id.rawValue)
     }
 
-    private static func replica(_ core: Controller, _ random: inout SeededRandom) -> (
+    private static func replica(
+        _ core: Controller, of id: GroupID? = nil, _ random: inout SeededRandom
+    ) -> (
         group: UInt32, node: String
     )? {
-        guard let group = random.any(of: core.groups.elements.map(\.record)),
+        let groups = core.groups.elements.map(\.record).filter { id == nil || $0.id == id }
+        guard let group = random.any(of: groups),
             let placement = random.any(of: group.placements), let node = core.nodes[placement.node]
         else { return nil }
         return (group.id.rawValue, node.record.name)

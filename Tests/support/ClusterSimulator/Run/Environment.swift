@@ -42,7 +42,7 @@ struct Environment {
         for disk in cluster.nodes.flatMap(\.disks) { disk.readLatency = readLatency }
     }
 
-    /// Slows the network, and each disk by a different amount. The result undoes it.
+    /// Slows the network, and each disk and node by a different amount. The result undoes it.
     func degrade(_ cluster: SimulatedCluster, _ random: inout SeededRandom) -> () -> Void {
         let devices = cluster.devices
         let (conditions, latencies) = (cluster.world.network.conditions, devices.map(\.latencyMax))
@@ -50,7 +50,12 @@ struct Environment {
         for device in devices {
             device.latencyMax = Nanoseconds(diskLatencyMax.count >> random.below(4))
         }
+        let turnDelayMax = random.pick([0, 6_000, 12_000] as [UInt64])
+        for node in cluster.nodes {
+            node.process.turnDelayMax = .microseconds(turnDelayMax >> random.below(3))
+        }
         return {
+            for node in cluster.nodes { node.process.turnDelayMax = .zero }
             cluster.world.network.conditions = conditions
             for (device, latency) in zip(devices, latencies) { device.latencyMax = latency }
         }

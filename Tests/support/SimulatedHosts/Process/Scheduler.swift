@@ -146,7 +146,9 @@ final class Scheduler {
         (needsTurn, isOnLoop) = (false, true)
         endTurn?()
         busyUntil = process.clock.trueTime
-        if process.random.chance(1, in: Self.busyOdds) {
+        if process.turnDelayMax > .zero {
+            busyUntil = busyUntil + process.random.duration(upTo: process.turnDelayMax)
+        } else if process.random.chance(1, in: Self.busyOdds) {
             busyUntil = busyUntil + process.random.duration(upTo: Self.busyMax)
         }
         if needsTurn { runLater() }

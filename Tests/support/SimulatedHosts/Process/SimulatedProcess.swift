@@ -21,6 +21,8 @@ public final class SimulatedProcess {
     public private(set) var incarnation = 0
     /// A job of a worker thread takes up to this long.
     public var workerDelayMax = Nanoseconds.milliseconds(2)
+    /// Models a contended CPU: the loop waits up to this long after every turn, so most turns have many events.
+    public var turnDelayMax = Nanoseconds.zero
     let index: Int
     var random: SeededRandom
     private var current: (scheduler: Scheduler, loop: EventLoop)?
