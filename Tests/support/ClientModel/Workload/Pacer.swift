@@ -15,10 +15,11 @@ struct Pacer {
 
     init(clients: Int, _ mix: Mix) {
         (self.clients, self.mix) = (clients, mix)
-        thinkTimeMax = .milliseconds(mix.any([5, 20, 100]))
+        thinkTimeMax = .milliseconds(mix.any([2, 10, 30]))
     }
 
     var isInBurst: Bool { remainingCommands > 0 }
+    var isRampingUp: Bool { remainingCommands > Self.burstCommands * 4 / 5 }
 
     func isBurstDue(at now: Instant) -> Bool { now - burstStart >= Self.burstInterval.upperBound }
 

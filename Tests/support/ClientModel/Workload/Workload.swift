@@ -112,6 +112,9 @@ public final class Workload {
         wakeClients()
     }
 
+    /// A burst has begun, but has not filled the cluster's queues yet.
+    public var isRampingUp: Bool { pacer.isRampingUp }
+
     /// A key in use, for an operator to work on: the hot one, if there is one.
     public func splitPoint(_ random: inout SeededRandom) -> (table: String, key: String)? {
         if case .hotCounter(let key) = burstPattern, pacer.isInBurst {
@@ -209,7 +212,7 @@ public final class Workload {
         let commands = generator.pipeline(
             pacer.isInBurst ? burstPattern : .mixed, for: client.number)
         // Staggered commands meet the most different states of the cluster while their order still matters.
-        client.send(commands, mix.oneIn(2) ? .staggered : delivery)
+        client.send(commands, pacer.isInBurst && !mix.oneIn(4) ? .staggered : delivery)
         guard mix.oneIn(200) else { return }
         host.schedule(after: mix.duration(upTo: .milliseconds(10))) { [weak self] in
             self?.abandon(client)

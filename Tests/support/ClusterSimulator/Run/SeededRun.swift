@@ -136,6 +136,7 @@ public final class SeededRun {
             }
             disturbances += 1
             workload.burst()
+            _ = try cluster.run(timeout: .milliseconds(100)) { !workload.isRampingUp }
             if kind.isWork {
                 if operators.request(kind, &details) { recorder.count("work.\(kind)") }
             } else if let target = faults.inject(kind, &details) {
