@@ -41,6 +41,20 @@ import Testing
         #expect(host.exchange(client, "GET b") == ["1"])
     }
 
+    @Test(arguments: ["KV.PUT new k v", "KV.DEL new k"])
+    func aControllerTimeoutFailsTheWholeTransaction(command: String) {
+        let client = host.connect()
+        #expect(host.exchange(client, "SET b old") == ["OK"])
+        host.controllersSilentSince = host.now
+        host.isHolding = true
+        client.send(["GET a", "MULTI", "SET b new", command, "EXEC"])
+        host.run()
+        host.wait(.seconds(6))
+        host.isHolding = false
+        #expect(host.exchange(client).last == "-UNAVAILABLE")
+        #expect(host.exchange(client, "GET b") == ["old"])
+    }
+
     @Test func clientsShareTheCreationOfATable() {
         host.isHolding = true
         let clients = ["a", "b"].map { key in

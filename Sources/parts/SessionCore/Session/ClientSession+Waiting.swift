@@ -33,6 +33,11 @@ extension ClientSession {
         proceed()
     }
 
+    /// Within EXEC the whole transaction fails, since an outage must not commit only a part of it.
+    private func failWithoutWaiting(_ error: DatabaseError) {
+        if transaction.isPlanning { endTransaction(error) } else { reply(error) }
+    }
+
     /// Waits for a table to be created, then executes the command again. `isHash`: it is made of an
     /// inline hash.
     func awaitTable(_ command: ParsedCommand, _ name: Bytes, isHash: Bool = false) {
@@ -41,9 +46,9 @@ extension ClientSession {
             isHash || name.withUnsafeBytes(ClusterMap.isOfSystem)
                 || name.withUnsafeBytes({ checkPermissions(.create, on: $0) })
         else { return }
-        if let late = lateForControllers { return reply(late) }
+        if let late = lateForControllers { return failWithoutWaiting(late) }
         guard deferred.attemptCreation(of: name) else {
-            return reply(
+            return failWithoutWaiting(
                 DatabaseError(
                     .unavailable,
                     "the table was created, but this router does not see it yet; nothing applied, try again"
@@ -99,7 +104,7 @@ extension ClientSession {
         } catch {
             return reply(error)
         }
-        if let late = lateForControllers { return reply(late) }
+        if let late = lateForControllers { return failWithoutWaiting(late) }
         router.statistics.unknownTables += 1
         postpone(command, .waitingForTable)
         confirmMap()
