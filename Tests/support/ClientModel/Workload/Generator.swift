@@ -50,9 +50,10 @@ final class Generator {
     func pipeline(_ pattern: Pattern, for client: Int) -> [Command] {
         switch pattern {
         case .hotCounter(let key) where !isTooUncertain(families[key.family]):
-            let read = key.table == nil ? Strings.get(key) : Fields.get(key)
+            let quorum = Records.get(key).with(\.words, ["KV.GET"] + key.words + ["QUORUM"])
+            let reads = key.table == nil ? [Strings.get(key)] : [Fields.get(key), quorum]
             return (0..<mix.number(2...12)).map { _ in
-                mix.oneIn(3) ? Strings.increment(key, by: 1) : read
+                mix.oneIn(3) ? Strings.increment(key, by: 1) : mix.any(reads)
             }
         case .ingest(let table, let acks):
             return addFamily(.records(table)).keys.map { key in
