@@ -26,7 +26,7 @@ import Testing
             var reader = ByteReader($0)
             let operation = try ClientOperation(from: &reader)
             let key = StorageKey(keyBytesMax: 1)
-            if let owned { try key.set(StoreID(1), owned, operation.key) }
+            key.set(StoreID(1), shard.table, .range, key: operation.key)
             let decision = ReadAdmission(role: role, hasFetches: hasFetches).decide(
                 operation, key: key, locate: { owned }, hasPendingWrite: hasPendingWrite,
                 hasUnconfirmedRead: hasUnconfirmedRead)
