@@ -411,7 +411,7 @@ package.targets += tests([
         "ControllerRuntime", "NodeRuntime", "RouterRuntime",
     ],
     "ClusterSimulatorTests": [
-        "Threads", "EventLoop",
+        "Threads", "EventLoop", "QuorumCore", "RPC", "RouterRuntime",
         "KVBase", "ReplicationCore", "ReplicatedLog", "NodeRuntime", "SimulatedHosts",
         "ClusterSimulator", "TestKit", "NodeCore", "RESP", "StorageAPI", "ShardCore", "AdminAPI",
         "ControllerCore", "ControllerRuntime", "MetadataCore",

@@ -15,7 +15,7 @@ final class NodeClient: RPCConnectionDelegate {
     let address: String
     private unowned let host: RouterLoop
     private let router: Router
-    private var client: RPCClient?
+    private(set) var client: RPCClient?
     private var isClosed = false
     /// When the node last answered.
     private var heardAt = Instant.origin
@@ -52,7 +52,8 @@ final class NodeClient: RPCConnectionDelegate {
 
     func send(_ requests: [QuorumRequest]) {
         var next = 0
-        while next < requests.count, let connection = client?.connection {
+        // A connection that closed in this turn is still there, but would never advance `next`.
+        while next < requests.count, let connection = client?.connection, connection.isOpen {
             connection.send(.quorumRequests) { writer in
                 let start = writer.count
                 while next < requests.count,
