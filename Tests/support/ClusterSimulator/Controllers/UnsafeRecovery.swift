@@ -25,6 +25,8 @@ public final class UnsafeRecovery {
     private var inquiries: [Term: [UInt64: GroupID]] = [:]
     /// What each group held when a reconciliation first asked.
     private var survivingShards: [GroupID: [ShardHolding]] = [:]
+    /// Limited, because a new controller refuses recoveries until it knows which nodes are down.
+    private var controllerCrashesLeft = 5
 
     public init(_ cluster: SimulatedCluster, _ operators: Operators) {
         self.cluster = cluster
@@ -85,10 +87,12 @@ public final class UnsafeRecovery {
     }
 
     private func crashControllerAtTimes(_ random: inout SeededRandom) {
-        guard let active = cluster.activeController, isRunning(.reconcile),
+        guard controllerCrashesLeft > 0, let active = cluster.activeController,
+            isRunning(.reconcile),
             cluster.controllers.allSatisfy(\.process.isRunning), random.chance(1, in: 20)
         else { return }
         cluster.recorder.count("recovery.controllerCrash")
+        controllerCrashesLeft -= 1
         active.crash()
         cluster.world.schedule(after: .seconds(5)) { active.start() }
     }
