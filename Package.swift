@@ -126,6 +126,7 @@ package.targets += libraries(
         "QuorumCore": ["KVBase"],
         "ShardCore": ["KVBase", "QuorumCore"],
         "ValueCore": ["KVBase"],
+        "CollectionCore": ["KVBase", "ShardCore", "ValueCore"],
         "SecurityCore": ["KVBase"],
         "NodeCore": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
@@ -165,6 +166,10 @@ package.targets += libraries(
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
         "RedisCommands": ["KVBase", "SecurityCore", "ShardCore", "ValueCore", "RESP"],
+        "LeaderCommands": [
+            "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
+            "RedisCommands",
+        ],
         "SessionCore": [
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
             "WireProtocol", "RedisCommands",

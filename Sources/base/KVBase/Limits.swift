@@ -16,6 +16,11 @@ public enum Limits {
     /// Most bytes and operations of what takes effect at once.
     public static let atomicBytesMax = 4 << 20
     public static let atomicOperationsMax = 4_096
+    /// Most bytes of the commands that a leader evaluates at once, and of their replies.
+    public static let programBytesMax = 8 << 20
+    /// Most bytes of records and pages that one evaluated command, transaction or script changes, and reads.
+    public static let programWriteBytesMax = 6 << 20
+    public static let programReadBytesMax = 32 << 20
     /// Bytes of an inline hash above which it is to become a table.
     public static let smallHashBytes = 32 << 10
     /// Records in one page of a sorted list unless the client asks otherwise, and the most it may.

@@ -46,8 +46,8 @@ extension ClientOperation {
     public var dependsOnPrevious: Bool {
         switch code {
         case .put, .delete: !flags.isDisjoint(with: [.conditional, .wantsPrevious])
-        case .get, .look, .lookMany, .update, .updateName, .transact: true
-        case .list: false
+        case .get, .look, .lookMany, .update, .updateName, .transact, .execute, .query: true
+        case .list, .store, .result: false
         }
     }
 
@@ -83,10 +83,10 @@ extension ClientOperation {
             }
         case .get: demand.answersValue = !flags.contains(.withoutValue)
         case .look: demand.answersValue = try fieldNames() != nil
-        case .put:
+        case .put, .store:
             demand.needsRoom = true
             demand.written = value.count
-        case .delete, .list, .transact, .lookMany: break
+        case .delete, .list, .transact, .lookMany, .execute, .query, .result: break
         }
         return demand
     }

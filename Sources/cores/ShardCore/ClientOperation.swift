@@ -21,19 +21,37 @@ public enum OperationCode: UInt8, Sendable {
     case transact = 8
     /// Several looks at one position of the log, encoded and answered like a `Transaction`. Never logged.
     case lookMany = 9
+    /// Redis commands that the leader evaluates; the value is an encoded `Program`. Its effects are logged, not itself.
+    case execute = 10
+    /// The same for commands that change nothing, so it is safe to repeat.
+    case query = 11
+    /// Only in a log: writes a record that a program produced. The value is the flags byte and what follows it.
+    case store = 12
+    /// Only in a log, in the entry that has a program's effects: its request number, and its response as the value.
+    case result = 13
     // From 16 on: what only a group's log holds (`LogCommand` and `ImportedRecord` in NodeCore).
 
     /// Goes through the log.
     @inlinable
-    public var isWrite: Bool { self != .get && self != .list && self != .look && self != .lookMany }
+    public var isWrite: Bool {
+        self != .get && self != .list && self != .look && self != .lookMany && self != .query
+    }
+
+    @inlinable
+    public var isProgram: Bool { self == .execute || self == .query }
+
+    /// Leaders log it, and routers must not send it.
+    @inlinable
+    public var isEffect: Bool { self == .store || self == .result }
 
     /// Most bytes of the value.
     var valueBytesMax: Int {
         switch self {
         case .list: Limits.listRequestBytesMax
         // With what an update says besides the new value.
-        case .update, .updateName: Limits.valueBytesMax + (64 << 10)
+        case .update, .updateName, .store: Limits.valueBytesMax + (64 << 10)
         case .transact, .lookMany: Limits.atomicBytesMax
+        case .execute, .query, .result: Limits.programBytesMax
         case .get, .put, .delete, .look: Limits.valueBytesMax
         }
     }

@@ -6,6 +6,7 @@ public enum HashSlot {
     /// The CRC-16/XMODEM of the key's hash tag, or of the whole key if it has none. The tag lies between the first `{`
     /// and the next `}`, and must not be empty.
     public static func of(_ key: UnsafeRawBufferPointer) -> UInt16 {
+        if let slot = ReservedKey.slot(of: key) { return slot }
         var hashed = key[...]
         if let open = key.firstIndex(of: UInt8(ascii: "{")),
             let close = key[open...].firstIndex(of: UInt8(ascii: "}")), close > open + 1

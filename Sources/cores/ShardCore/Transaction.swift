@@ -42,6 +42,7 @@ public struct Transaction {
             (reader) throws(DatabaseError) in
             let operation = try ClientOperation(from: &reader)
             guard operation.code != .list, operation.code != .transact, operation.code != .lookMany,
+                !operation.code.isProgram, !operation.code.isEffect,
                 !operation.flags.contains(.previousImported)
             else {
                 throw DatabaseError(

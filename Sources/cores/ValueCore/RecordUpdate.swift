@@ -98,10 +98,18 @@ public struct RecordUpdate {
     private func apply(
         _ update: ValueUpdate, to present: StoredValue?, _ time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
-        guard let present, present.kind == .hash else {
+        guard let present, present.kind != .string else {
             return try update.apply(to: present, at: time, isField: false)
         }
         guard !update.readsValue else { throw .wrongKind }
+        guard present.kind == .hash else {
+            var outcome = try update.apply(to: present, at: time, isField: false)
+            if case .keep = update.change, case .put(var value) = outcome.effect {
+                value.kind = present.kind
+                outcome.effect = .put(value)
+            }
+            return outcome
+        }
         let hash = try InlineHash(present)
         // Its deadline is the hash's own, and nobody looks at its bytes.
         let whole = StoredValue(

@@ -12,13 +12,38 @@ public enum ValueKind: UInt8, Sendable {
     case hash = 1
     /// The name is that of a table, whose records are elsewhere.
     case table = 2
+    // From format version 6. CollectionCore defines their content, which begins with `StoredValue.pageOwner`.
+    case list = 3
+    case set = 4
+    case sortedSet = 5
+    case stream = 6
+    /// A hash that has outgrown `hash`.
+    case pagedHash = 7
+    /// Not a key: a page of a collection, or a stored script (`ReservedKey`).
+    case page = 8
+
+    /// Its content is the root of a collection.
+    public var isCollection: Bool { rawValue >= Self.list.rawValue && self != .page }
+
+    /// As TYPE reports it.
+    public var typeName: StaticString {
+        switch self {
+        case .string: "string"
+        case .hash, .table, .pagedHash: "hash"
+        case .list: "list"
+        case .set: "set"
+        case .sortedSet: "zset"
+        case .stream: "stream"
+        case .page: "none"
+        }
+    }
 }
 
 /// A value where it lies. Valid as long as those bytes.
 public struct StoredValue {
     /// Bits of the flags byte; the lowest one is `StorageLayout.tombstoneFlag`.
     public static let deadlineFlag: UInt8 = 2
-    public static let kindBits: UInt8 = 12
+    public static let kindBits: UInt8 = 60
     /// Most bytes beyond `Limits.valueBytesMax`: the deadlines of a hash.
     public static let overheadMax = 16
 
@@ -37,7 +62,7 @@ public struct StoredValue {
 
     /// Reads what stands behind a flags byte.
     public init(flags: UInt8, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
-        guard flags < 16, let kind = ValueKind(rawValue: (flags & Self.kindBits) >> 2)
+        guard flags < 64, let kind = ValueKind(rawValue: (flags & Self.kindBits) >> 2)
         else { throw DatabaseError(.malformed, "corrupt record: invalid value flags \(flags)") }
         var reader = ByteReader(bytes)
         let hasDeadline = flags & Self.deadlineFlag != 0
@@ -78,6 +103,12 @@ public struct StoredValue {
         let table = try reader.readTable()
         try reader.expectEnd()
         return table
+    }
+
+    /// The ID under which a collection stores its pages; 0 if the whole value is in this record.
+    public var pageOwner: UInt64 {
+        guard kind.isCollection, content.count >= 8 else { return 0 }
+        return UInt64(littleEndian: content.loadUnaligned(as: UInt64.self))
     }
 
     /// Throws `.wrongKind` unless it is a `kind`.

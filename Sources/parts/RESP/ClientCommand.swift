@@ -59,6 +59,13 @@ public struct ParsedCommand {
     public func bytes(_ index: Int) -> Bytes { Bytes(self[index]) }
 }
 
+extension ParsedCommand {
+    /// The same command without its first `count` arguments. Precondition: at least one is left.
+    public func dropFirst(_ count: Int) -> ParsedCommand {
+        ParsedCommand(base: base, arguments: UnsafeBufferPointer(rebasing: arguments[count...]))
+    }
+}
+
 /// A command with an argument, or arguments together, beyond the limits.
 public struct OversizedCommand: Hashable, Sendable {
     /// The argument that went over the limit; 0 is the command's name.

@@ -1,5 +1,6 @@
 // What every command declares: its name, arity, keys, permissions and help.
 
+import RESP
 import SecurityCore
 
 /// The permissions that a command requires.
@@ -21,6 +22,8 @@ public enum CommandAccess: Equatable, Sendable {
 /// The groups of `redis-cli help @GROUP`.
 public enum CommandGroup: String, Sendable {
     case string, hash, generic, connection, server, cluster, transactions
+    case list, set, stream, scripting, pubsub
+    case sortedSet = "sorted-set"
     /// Commands that Redis does not have.
     case rangekeeper
 }
@@ -37,6 +40,8 @@ public struct CommandSpec: Sendable {
     /// Counted from the end when negative; nil for a single key.
     public var lastKeyPosition: Int?
     public var keyStep: Int
+    /// For a command whose arguments determine where its keys are. Must accept any arguments that the arity allows.
+    public var findKeys: (@Sendable (ParsedCommand) -> [Int])?
     /// Requires cluster format version 2.
     public var isOfSecondLevel: Bool
     /// Waits for all earlier commands of its connection, and blocks later ones.
@@ -81,6 +86,11 @@ public struct CommandSpec: Sendable {
         guard keyPosition > 0 else { return nil }
         let last = lastKeyPosition ?? keyPosition
         return stride(from: keyPosition, through: last < 0 ? count + last : last, by: keyStep)
+    }
+
+    /// The same for any command, including one with `findKeys`.
+    public func keyPositions(of command: ParsedCommand) -> [Int] {
+        findKeys?(command) ?? keyPositions(in: command.count).map(Array.init) ?? []
     }
 
     /// The permissions required on a key, numbered from 0.

@@ -16,7 +16,9 @@ struct Layers {
     static let testKit = "TestKit"
 
     /// Cores that are in `parts` because they use these codecs. All other rules for cores apply to them.
-    static let protocolCores = ["RedisCommands", "SessionCore", "ClusterReports"]
+    static let protocolCores = [
+        "RedisCommands", "LeaderCommands", "Programs", "SessionCore", "ClusterReports",
+    ]
     static let codecs = ["RESP", "WireProtocol", "AdminAPI"]
 
     func isCore(_ target: String) -> Bool {

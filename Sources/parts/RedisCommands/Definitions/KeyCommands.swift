@@ -17,12 +17,10 @@ enum KeyCommands {
         DataCommand(
             spec(
                 "type", arity: 2, .names(.read), isOfSecondLevel: false,
-                summary: "return the type of a key: string, hash or none"),
+                summary: "return the type of a key, or none"),
             .get(.metadata, GetRequest.keys),
             reply: .one { result, writer in
-                let type: StaticString =
-                    !result.exists ? "none" : result.kind == .string ? "string" : "hash"
-                writer.simple(type)
+                writer.simple(result.exists ? result.kind.typeName : "none")
             }),
         expire("expire", .seconds, summary: "set a key's TTL"),
         expire("pexpire", .milliseconds, summary: "set a key's TTL"),

@@ -44,8 +44,12 @@ public enum ObjectCommands {
     /// The encoding that Redis would use.
     private static func encoding(of value: StoredValue) -> String {
         switch value.kind {
-        case .table: "hashtable"
+        case .table, .pagedHash, .page: "hashtable"
         case .hash: "listpack"
+        case .list: value.pageOwner == 0 ? "listpack" : "quicklist"
+        case .set: value.pageOwner == 0 ? "listpack" : "hashtable"
+        case .sortedSet: value.pageOwner == 0 ? "listpack" : "skiplist"
+        case .stream: "stream"
         case .string where Int64(canonical: value.content) != nil: "int"
         case .string: value.content.count <= 44 ? "embstr" : "raw"
         }

@@ -143,6 +143,9 @@ extension GroupReplica {
         case .update, .updateName: return try takeUpdate(operation, waiter)
         case .get, .look, .list, .transact, .lookMany:
             return try takeRead(operation, owned, waiter, isOrdered: true)
+        case .execute, .query, .store, .result:
+            throw DatabaseError(
+                .invalidRequest, "protocol error: \(operation.code) is not an operation on a record")
         }
     }
 

@@ -1,0 +1,45 @@
+// The records of one database, as a command that runs on the leader sees them.
+
+import KVBase
+import ValueCore
+
+/// Reads see earlier writes. If a command throws, the store discards that command's writes.
+///
+/// Any call may throw because a limit is reached or a record is not available yet. Callers pass such errors on.
+public protocol RecordStore: AnyObject {
+    /// Constant during a command, transaction or script.
+    var now: Timestamp { get }
+    /// If false, every collection must fit into the record of its key.
+    var allowsPages: Bool { get }
+
+    /// Nil if the key is missing or has expired. Throws `.isTable` for the name of a table.
+    func value(of key: Bytes) throws(DatabaseError) -> NewValue?
+    /// Nil deletes. The content has at most `Limits.valueBytesMax` bytes. The pages of a collection that is replaced
+    /// or deleted may be left behind: a sweep removes them.
+    func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError)
+
+    /// `key`: the collection's, which determines the shard.
+    func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes?
+    /// Nil deletes. The content has at most `Limits.valueBytesMax` bytes.
+    func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError)
+
+    /// Counts work that reads and writes do not reflect, in bytes processed. Throws at the limit.
+    func charge(_ byteCount: Int) throws(DatabaseError)
+    /// From a seeded generator.
+    func nextRandom() -> UInt64
+}
+
+public struct PageID: Hashable, Sendable {
+    /// The content of this page is the collection's current key. A collection is live only while the value of that key
+    /// has its ID as `StoredValue.pageOwner`.
+    public static let keyPageNumber: UInt32 = 0
+
+    /// The collection's ID: random, and never 0.
+    public var owner: UInt64
+    public var number: UInt32
+
+    public init(owner: UInt64, number: UInt32) {
+        self.owner = owner
+        self.number = number
+    }
+}

@@ -1,0 +1,57 @@
+// A Redis command as the leader of a group evaluates it: synchronously, on a `RecordStore`.
+
+import CollectionCore
+import KVBase
+import RESP
+import RedisCommands
+
+public struct LeaderCommand: Sendable {
+    /// Called only with a number of arguments that the arity accepts. After a throw, the caller discards the command's
+    /// writes and its partial reply.
+    public typealias Body = @Sendable (ParsedCommand, Evaluation) throws(DatabaseError) -> Void
+    /// How long the client may be blocked: nil if these arguments do not block, zero for no limit.
+    public typealias Timeout = @Sendable (ParsedCommand) throws(DatabaseError) -> Nanoseconds?
+
+    public let spec: CommandSpec
+    /// Nil unless the command can block.
+    public let timeout: Timeout?
+    public let run: Body
+
+    public init(_ spec: CommandSpec, timeout: Timeout? = nil, run: @escaping Body) {
+        self.spec = spec
+        self.timeout = timeout
+        self.run = run
+    }
+}
+
+/// What a command reads from and writes to.
+public final class Evaluation {
+    public let store: any RecordStore
+    /// Hashes must stay readable as `InlineHash`, and so within one record.
+    public let keepsHashesInline: Bool
+    public var reply: RESPWriter
+    /// Set by a blocking command that found nothing. It also writes the reply that it would give after its timeout.
+    public var wait: Wait?
+
+    public init(store: any RecordStore, version: RESPVersion, keepsHashesInline: Bool) {
+        self.store = store
+        self.keepsHashesInline = keepsHashesInline
+        reply = RESPWriter(version: version)
+    }
+}
+
+/// What a blocked command waits for.
+public struct Wait: Sendable {
+    /// A write to any of them may unblock the command.
+    public var keys: [Bytes]
+    /// It removes what it finds, so a write needs to wake only one such waiter.
+    public var consumes: Bool
+    /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID.
+    public var retry: [Bytes]?
+
+    public init(keys: [Bytes], consumes: Bool, retry: [Bytes]? = nil) {
+        self.keys = keys
+        self.consumes = consumes
+        self.retry = retry
+    }
+}
