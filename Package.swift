@@ -170,9 +170,13 @@ package.targets += libraries(
             "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
             "RedisCommands",
         ],
+        "Programs": [
+            "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
+            "RedisCommands", "LeaderCommands",
+        ],
         "SessionCore": [
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
-            "WireProtocol", "RedisCommands",
+            "WireProtocol", "RedisCommands", "LeaderCommands", "Programs",
         ],
         "AdminAPI": ["KVBase", "SecurityCore"],
         "ClusterReports": [
@@ -230,6 +234,7 @@ package.targets += libraries(
             "NodeCore", "StorageAPI", "ReplicatedLog", "LSMEngine", "BTreeEngine", "WireProtocol",
             "EventLoop", "RPC", "Metrics", "Daemon", "AdminHTTP", "Configuration", "SystemdSupport",
             "SecurityCore", "Trust", "BackupCore", "ObjectStore", "DataBackup", "TelemetryCore",
+            "CollectionCore", "LeaderCommands", "Programs", "LuaScripts", "Cryptography", "RESP",
         ],
         "RouterRuntime": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "Trust", "QuorumCore",

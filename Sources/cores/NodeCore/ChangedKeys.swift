@@ -76,7 +76,7 @@ public struct ChangedKeys: Sendable {
             }
             return
         }
-        guard let named = shard(operation.shard) else { return }
+        guard operation.code != .result, let named = shard(operation.shard) else { return }
         let key = named.partitioning.routedKey(operation.key)
         // A split may have given it to another one.
         let holder =

@@ -233,6 +233,20 @@ public struct RequestQueue: Sendable {
         return true
     }
 
+    /// Starts an entry for operations that must be committed together, and returns its index. `last`: of the log.
+    public mutating func beginEntry(after last: LogIndex) -> LogIndex {
+        batches.append(Batch())
+        batches[batches.count - 1].begin()
+        return LogIndex(last.rawValue + UInt64(unlogged.count))
+    }
+
+    /// Adds an operation to that entry, whatever its size. No read waits for it.
+    public mutating func extendEntry(_ operation: UnsafeRawBufferPointer, _ waiter: Waiter) {
+        batches[batches.count - 1].append(operation, waiter)
+        batches[batches.count - 1].recordCount += 1
+        unloggedBytes += operation.count
+    }
+
     /// Sees to it that there is an entry to be logged, an empty one if nobody writes: whatever is written later has a
     /// higher sequencer.
     public mutating func mark(_ waiter: Waiter? = nil) {
@@ -348,7 +362,8 @@ public struct RequestQueue: Sendable {
         return place >= head && place < batches.count ? place : nil
     }
 
-    private static func slot(_ keyHash: UInt64) -> Int { Int(keyHash % UInt64(slotCount)) }
+    /// Writes are tracked by slot, not by key.
+    public static func slot(_ keyHash: UInt64) -> Int { Int(keyHash % UInt64(slotCount)) }
 
     // MARK: Logging
 

@@ -254,6 +254,9 @@ public struct StoredRecord {
         }
     }
 
+    /// Lists and counts skip it.
+    public var isUnlisted: Bool { isTombstone || value.kind == .page }
+
     /// Whether operations find it at that time.
     public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isOver(at: time) }
 

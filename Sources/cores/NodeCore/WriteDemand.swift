@@ -46,8 +46,8 @@ extension ClientOperation {
     public var dependsOnPrevious: Bool {
         switch code {
         case .put, .delete: !flags.isDisjoint(with: [.conditional, .wantsPrevious])
-        case .get, .look, .lookMany, .update, .updateName, .transact, .execute, .query: true
-        case .list, .store, .result: false
+        case .get, .look, .lookMany, .update, .updateName, .transact: true
+        case .list, .execute, .query, .wait, .store, .result: false
         }
     }
 
@@ -86,7 +86,7 @@ extension ClientOperation {
         case .put, .store:
             demand.needsRoom = true
             demand.written = value.count
-        case .delete, .list, .transact, .lookMany, .execute, .query, .result: break
+        case .delete, .list, .transact, .lookMany, .execute, .query, .wait, .result: break
         }
         return demand
     }

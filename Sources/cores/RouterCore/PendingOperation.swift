@@ -21,7 +21,7 @@ extension OperationCode {
     var isRead: Bool { self == .get || self == .look || self == .lookMany }
     /// Names several keys, with their shards. So it is bound to its group: when
     /// shards moved on, its owner plans it again.
-    var isPlanned: Bool { self == .list || self == .transact || self == .lookMany }
+    var isPlanned: Bool { self == .list || self == .transact || self == .lookMany || isProgram }
 }
 
 /// One operation. Its place in the slab is its token on the wire.

@@ -66,7 +66,7 @@ extension RequestRouter {
 
     /// Notes the way of an operation that ends now, if it is slow. It has its bytes still.
     mutating func noteEnd(of index: UInt32) {
-        guard tuning.slowAfter > .zero,
+        guard tuning.slowAfter > .zero, operations[Int(index)].code != .wait,
             stepTime - operations[Int(index)].submitted > tuning.slowAfter
         else { return }
         let operation = operations[Int(index)]

@@ -29,16 +29,21 @@ public enum OperationCode: UInt8, Sendable {
     case store = 12
     /// Only in a log, in the entry that has a program's effects: its request number, and its response as the value.
     case result = 13
+    /// A blocking command that is only tried. If it would find nothing, the response waits for a write to its keys.
+    case wait = 14
     // From 16 on: what only a group's log holds (`LogCommand` and `ImportedRecord` in NodeCore).
 
     /// Goes through the log.
     @inlinable
     public var isWrite: Bool {
-        self != .get && self != .list && self != .look && self != .lookMany && self != .query
+        switch self {
+        case .get, .list, .look, .lookMany, .query, .wait: false
+        case .put, .delete, .update, .updateName, .transact, .execute, .store, .result: true
+        }
     }
 
     @inlinable
-    public var isProgram: Bool { self == .execute || self == .query }
+    public var isProgram: Bool { self == .execute || self == .query || self == .wait }
 
     /// Leaders log it, and routers must not send it.
     @inlinable
@@ -51,7 +56,8 @@ public enum OperationCode: UInt8, Sendable {
         // With what an update says besides the new value.
         case .update, .updateName, .store: Limits.valueBytesMax + (64 << 10)
         case .transact, .lookMany: Limits.atomicBytesMax
-        case .execute, .query, .result: Limits.programBytesMax
+        // A pipeline ends after the command that takes it beyond 256 KiB.
+        case .execute, .query, .wait, .result: Limits.programBytesMax + (512 << 10)
         case .get, .put, .delete, .look: Limits.valueBytesMax
         }
     }

@@ -10,7 +10,7 @@ struct RangeTally: Sendable {
 
     /// Keys, values and record overhead, tombstones included.
     var bytes: UInt64 = 0
-    /// Without tombstones; expired records count until they are removed.
+    /// Without tombstones and pages; expired records count until they are removed.
     var records: UInt64 = 0
     /// The earliest of any record or field.
     var deadline = Timestamp.never

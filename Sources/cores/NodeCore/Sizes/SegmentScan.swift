@@ -50,7 +50,7 @@ public struct SegmentScan: Sendable {
         bytesRead += bytes
         open.tally.bytes += UInt64(bytes)
         middle.add(routedKey, bytes: UInt64(bytes))
-        if record?.isTombstone != true { open.tally.records += 1 }
+        if record?.isTombstone != true, record?.value.kind != .page { open.tally.records += 1 }
         if let deadline = try? record?.value.firstDeadline() {
             open.tally.deadline = min(open.tally.deadline, deadline)
         } else {

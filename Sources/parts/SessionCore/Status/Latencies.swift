@@ -24,10 +24,11 @@ public struct LatencySamples: Sendable {
     }
 
     mutating func add(upstream code: OperationCode, took duration: Nanoseconds) {
+        guard code != .wait else { return }
         let operation: OperationClass =
             switch code {
-            case .get: .get
-            case .put: .put
+            case .get, .query: .get
+            case .put, .execute: .put
             case .delete: .delete
             default: .list
             }

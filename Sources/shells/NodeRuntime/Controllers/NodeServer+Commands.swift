@@ -206,6 +206,9 @@ extension NodeServer {
                     ? DatabaseError(.unavailable, "other commands are in progress; try again")
                     : objection
             }
+            if case .shard(.split(let shard, _, _, _)) = command {
+                try replica.checkSplit(of: shard)
+            }
             let bytes = try command.encoded(for: group, at: level)
             try bytes.withRawBytes { (bytes) throws(DatabaseError) in
                 try replica.enqueue(bytes, keyHash: nil, waiter: waiter)

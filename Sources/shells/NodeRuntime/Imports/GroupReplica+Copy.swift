@@ -100,7 +100,7 @@ extension GroupReplica {
         } else if let place = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil })
         {
             receivePart(answer, place)
-        } else {
+        } else if !programs.receive(answer) {
             receiveForTransaction(answer)
         }
     }

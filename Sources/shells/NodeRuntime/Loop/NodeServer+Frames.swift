@@ -81,6 +81,10 @@ extension NodeServer {
                     .malformed, "protocol error: a router may not send records of a shard migration"
                 )
             }
+            guard !operation.code.isEffect else {
+                throw DatabaseError(
+                    .malformed, "protocol error: a router may not send the effects of a program")
+            }
             count += 1
             let waiter = Waiter(
                 slot: session.slot, generation: session.generation, token: UInt64(token),

@@ -20,4 +20,5 @@ struct TurnShares {
     /// For transactions on shards that are being copied here.
     var importing = Share()
     var shardReads = Share()
+    var programs = Share()
 }

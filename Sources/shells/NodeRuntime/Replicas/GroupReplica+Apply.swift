@@ -139,6 +139,7 @@ extension GroupReplica {
             }
         }
         repeatLists()
+        programs.didApply()
         return true
     }
 

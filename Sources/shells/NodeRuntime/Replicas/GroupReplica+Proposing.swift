@@ -32,6 +32,9 @@ extension GroupReplica {
 
     /// Gives the turn's batches to the core. Their sequencers are issued here, in log order.
     func propose() {
+        guard requests.hasUnlogged || programs.hasWaiting else { return }
+        let wallClock = node.versionTime
+        if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
         guard requests.hasUnlogged else { return }
         guard core.canPropose else {
             refusePending()
@@ -45,7 +48,7 @@ extension GroupReplica {
                 node.metrics.proposeWait.observe(oldest.age(at: now))
             }
             // An empty one is a mark, which has a sequencer too.
-            let base = clock.issue(max(1, count), wallClock: node.versionTime)
+            let base = clock.issue(max(1, count), wallClock: wallClock)
             invariant(base > store.state.floor, "new sequencers are above all applied ones")
             payloads.append(requests.takePayload(of: place, base: base))
             node.metrics.proposedOperations.increment(by: UInt64(count))
@@ -59,6 +62,7 @@ extension GroupReplica {
     func refusePending() {
         for batch in requests.removeUnlogged() { refuse(batch) }
         abandonTransactions()
+        programs.abandon()
     }
 
     /// The batch is applied nowhere.

@@ -25,6 +25,7 @@ extension GroupReplica {
                 ))
             return true
         }
+        if operation.code.isProgram { return takeProgram(operation, waiter) }
         guard operation.code.isWrite, !operation.flags.contains(.stale) else {
             return admitRead(operation, waiter)
         }
@@ -37,6 +38,17 @@ extension GroupReplica {
             return true
         }
         return takeInOrder(operation, waiter)
+    }
+
+    private func takeProgram(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+        if !isLeader || !(operation.number?.isFor(core.term) ?? true) {
+            node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+        } else {
+            do throws(DatabaseError) { try programs.take(operation, waiter) } catch {
+                refuse(waiter, error)
+            }
+        }
+        return true
     }
 
     /// For any thread, while the loop changes nothing.
@@ -143,7 +155,7 @@ extension GroupReplica {
         case .update, .updateName: return try takeUpdate(operation, waiter)
         case .get, .look, .list, .transact, .lookMany:
             return try takeRead(operation, owned, waiter, isOrdered: true)
-        case .execute, .query, .store, .result:
+        case .execute, .query, .wait, .store, .result:
             throw DatabaseError(
                 .invalidRequest, "protocol error: \(operation.code) is not an operation on a record")
         }

@@ -9,7 +9,7 @@ import StorageAPI
 import ValueCore
 
 extension GroupReplica {
-    /// Gives an update its place. False: enough answers are on their way, and it has to come again.
+    /// Gives an update its place. False: enough answers are on their way or a program waits for the key, and it has to come again.
     /// Precondition: `store.key` holds its key.
     func takeUpdate(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
         try checkLevel()
@@ -100,6 +100,9 @@ extension GroupReplica {
         recordCount: Int = 1
     ) throws(DatabaseError) -> Bool {
         if let lack = disk.lackOfRoom, subjects.contains(where: \.demand.needsRoom) { throw lack }
+        if waiter.slot >= 0, subjects.contains(where: { programs.isReserved($0.keyHash) }) {
+            return false
+        }
         let answerBytes = subjects.reduce(0) {
             $0 + ($1.demand.answersValue ? $1.presentBytes : 0)
         }

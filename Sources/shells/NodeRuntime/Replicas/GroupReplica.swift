@@ -77,6 +77,7 @@ final class GroupReplica {
     /// Shards that this leader is taking over from other groups.
     @exclusivity(unchecked) var copies: ShardCopies
     private(set) lazy var shardTransfers = ShardTransfers(self)
+    private(set) lazy var programs = ProgramQueue(self)
     private(set) lazy var fills = ReplicaFills(self)
     /// Requests of routers that were taken in here, ever since this object began.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0

@@ -192,7 +192,7 @@ struct ListMerge: Sendable {
         var obstacle: Outcome?
         /// False: the scan ends here.
         func add(_ routedKey: UnsafeRawBufferPointer, _ record: StoredRecord) -> Bool {
-            switch record.isTombstone ? .over : time.standing(of: record.value) {
+            switch record.isUnlisted ? .over : time.standing(of: record.value) {
             case .there:
                 let value = record.answer(
                     to: withoutValue ? .look : .get, withoutValue: withoutValue)

@@ -21,9 +21,21 @@ extension ReplicaStore {
         if operation.code == .transact {
             return try applyTogether(operation, sequencer, waiter, inherited: inherited)
         }
+        if operation.code == .result {
+            return applyResult(operation, sequencer, waiter, inherited: inherited)
+        }
         guard let owned = try? locateInBatch(operation.shard, operation.epoch, operation.key)
         else { return end(waiter, Self.movedOn(operation.shard), .zero) }
         let hash = stableHash(key.bytes)
+        if operation.code == .store {
+            guard StoredRecord(sequencer, body: operation.value)?.isTombstone == false else {
+                throw DatabaseError(.malformed, "corrupt log entry: invalid record of a program")
+            }
+            absenceWatches.didCreate(hash)
+            return changes.put(
+                key.bytes, hash: hash, sequencer,
+                UnsafeRawBufferPointer(rebasing: operation.value[1...]), flags: operation.value[0])
+        }
         // A shard that is being copied may have it in its former group.
         let previous =
             inherited != nil && owned.phase == .owned
@@ -42,6 +54,18 @@ extension ReplicaStore {
             waiter, decision.error, decision.error == nil ? decision.sequencer : decision.previous,
             found: decision.previous != .zero, answer: decision.answer, inherited: inherited,
             previous: previous)
+    }
+
+    /// The program's effects name the same shard and epoch in the same entry, so they took effect unless this fails.
+    private func applyResult(
+        _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
+        inherited: RequestNumber?
+    ) {
+        guard (try? changes.contents.state.shards.owned(operation.shard, operation.epoch)) != nil
+        else { return end(waiter, Self.movedOn(operation.shard), .zero) }
+        settle(operation, nil)
+        guard waiter != nil || inherited != nil else { return }
+        end(waiter, nil, sequencer, answer: Bytes(operation.value), inherited: inherited)
     }
 
     /// Nobody waits for it.

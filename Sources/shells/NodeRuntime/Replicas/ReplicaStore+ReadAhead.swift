@@ -16,7 +16,7 @@ extension ReplicaStore {
         case .get, .look, .update, .updateName: addKey(of: operation, to: &wanted)
         case .transact, .lookMany:
             for one in Self.small(operation)?.operations ?? [] { addKey(of: one, to: &wanted) }
-        case .put, .delete, .list, .execute, .query, .store, .result: break
+        case .put, .delete, .list, .execute, .query, .wait, .store, .result: break
         }
     }
 

@@ -1,0 +1,96 @@
+// Redis commands that a router sends to the leader of a shard for evaluation. Format version 6.
+
+import KVBase
+import RESP
+import SecurityCore
+
+public struct Program: Sendable {
+    public struct WatchedKey: Sendable {
+        public var key: Bytes
+        /// What WATCH found: for a missing key, `.zero` or a token.
+        public var sequencer: Sequencer
+
+        public init(key: Bytes, sequencer: Sequencer) {
+            self.key = key
+            self.sequencer = sequencer
+        }
+    }
+
+    /// How a blocked command waits at the leader.
+    public struct Blocking: Sendable {
+        /// When the client was blocked, in nanoseconds since 1970. The oldest waiter is woken first.
+        public var since: UInt64
+        /// The leader responds after this time in any case.
+        public var duration: Nanoseconds
+
+        public init(since: UInt64, duration: Nanoseconds) {
+            self.since = since
+            self.duration = duration
+        }
+    }
+
+    public var version: RESPVersion
+    /// All commands take effect, or none. Otherwise each is atomic alone, and the leader may stop after any of them.
+    public var isTransaction = false
+    public var keepsHashesInline = false
+    /// A table whose claim on a key is to be ignored.
+    public var droppedTable = TableID.none
+    /// The user's permissions, for the calls of scripts; nil if the user has all. Routers check the commands themselves.
+    public var rules: [AccessRule]?
+    public var watched: [WatchedKey] = []
+    public var blocking: Blocking?
+    /// In RESP.
+    public var commands: Bytes = []
+
+    public init(version: RESPVersion) { self.version = version }
+
+    public func encode() -> Bytes {
+        var writer = ByteWriter(reserving: commands.count + 32)
+        writer.write(version.rawValue)
+        writer.write(isTransaction)
+        writer.write(keepsHashesInline)
+        writer.write(droppedTable)
+        writer.write(rules != nil)
+        if let rules {
+            writer.write(list: rules) { writer, rule in
+                writer.write(rule.pattern.bytes)
+                writer.write(rule.rights.rawValue)
+            }
+        }
+        writer.write(list: watched) { writer, watched in
+            writer.write(watched.key)
+            writer.write(watched.sequencer)
+        }
+        writer.write(blocking != nil)
+        if let blocking {
+            writer.write(blocking.since)
+            writer.write(blocking.duration.count)
+        }
+        writer.write(commands)
+        return writer.take()
+    }
+
+    public init(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
+        var reader = ByteReader(bytes)
+        version = try reader.readEnum()
+        isTransaction = try reader.readBool()
+        keepsHashesInline = try reader.readBool()
+        droppedTable = try reader.read()
+        if try reader.readBool() {
+            rules = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in
+                AccessRule(
+                    GlobPattern(try reader.readBytes()),
+                    TablePermissions(rawValue: try reader.readUInt8()))
+            }
+        }
+        watched = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
+            WatchedKey(key: try reader.readBytes(), sequencer: try reader.readSequencer())
+        }
+        if try reader.readBool() {
+            blocking = Blocking(
+                since: try reader.readUInt64(), duration: Nanoseconds(try reader.readUInt64()))
+        }
+        commands = try reader.readBytes()
+        try reader.expectEnd()
+    }
+}

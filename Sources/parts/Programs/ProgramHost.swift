@@ -1,0 +1,49 @@
+// What a program needs from the replica that evaluates it.
+
+import KVBase
+import RESP
+import ShardCore
+import ValueCore
+
+/// One shard of a database. Keys are those of the table, without a virtual range.
+public protocol ProgramHost: AnyObject {
+    var now: Timestamp { get }
+    var partitioning: Partitioning { get }
+    /// The shard has every key of each hash slot that it serves, and so all pages.
+    var allowsPages: Bool { get }
+    /// Set while writes must not add data.
+    var lackOfRoom: DatabaseError? { get }
+    /// What was read so far may be outdated. The current command is discarded, and run again later.
+    var isObstructed: Bool { get }
+    /// Time since the evaluation of this program began.
+    var elapsed: Nanoseconds { get }
+
+    func holds(_ key: Bytes) -> Bool
+    /// Includes expired values.
+    func value(of key: HashedBytes) throws(DatabaseError) -> NewValue?
+    /// Whether the key is still as WATCH found it.
+    func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool
+    func nextRandom() -> UInt64
+}
+
+public protocol ScriptEngine: AnyObject {
+    /// In 20 bytes.
+    func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
+    /// The compile error, if any.
+    func check(_ source: UnsafeRawBufferPointer) -> String?
+    func declaresNoWrites(_ source: UnsafeRawBufferPointer) -> Bool
+    /// `call` gets a command and returns its reply, both in RESP, or nil to abort the script.
+    func run(
+        _ source: UnsafeRawBufferPointer, keys: [UnsafeRawBufferPointer],
+        arguments: [UnsafeRawBufferPointer], version: RESPVersion, seed: UInt64,
+        call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
+    ) -> ScriptOutcome
+}
+
+public enum ScriptOutcome {
+    /// In RESP. An error of the script is a reply too.
+    case reply(Bytes)
+    /// Names the limit.
+    case exceeded(String)
+    case aborted
+}

@@ -1,0 +1,82 @@
+// The response to a `Program`. It is logged with the effects, so that the next leader can give it too.
+
+import KVBase
+
+public struct ProgramResult: Sendable {
+    /// Why no further command was run. That command has had no effect, and neither has a transaction.
+    public enum Ending: Equatable, Sendable {
+        /// All were run, or the leader has done enough for one request.
+        case finished
+        /// A watched key has changed.
+        case conflict
+        /// The next command uses a key that this table claims.
+        case claimed(TableID)
+        /// The transaction exceeds a limit.
+        case failed(DatabaseError)
+        /// The last reply is that of a blocking command that found nothing. `retry`: its new arguments, if any.
+        case blocked(retry: [Bytes])
+    }
+
+    /// A message that a script has published. The router sends it after the commit.
+    public struct Message: Sendable {
+        public var channel: Bytes
+        public var payload: Bytes
+        public var isSharded: Bool
+    }
+
+    public var ending = Ending.finished
+    /// In RESP, one for each command that was run.
+    public var replies: [Bytes] = []
+    public var messages: [Message] = []
+
+    public init() {}
+
+    public func encode() -> Bytes {
+        var writer = ByteWriter(reserving: replies.reduce(16) { $0 + $1.count + 4 })
+        switch ending {
+        case .finished: writer.write(UInt8(0))
+        case .conflict: writer.write(UInt8(1))
+        case .claimed(let table):
+            writer.write(UInt8(2))
+            writer.write(table)
+        case .failed(let error):
+            writer.write(UInt8(3))
+            writer.write(error)
+        case .blocked(let retry):
+            writer.write(UInt8(4))
+            writer.write(list: retry) { $0.write($1) }
+        }
+        writer.write(list: replies) { $0.write($1) }
+        writer.write(list: messages) { writer, message in
+            writer.write(message.channel)
+            writer.write(message.payload)
+            writer.write(message.isSharded)
+        }
+        return writer.take()
+    }
+
+    public init(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
+        func strings(_ reader: inout ByteReader) throws(DatabaseError) -> [Bytes] {
+            try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+                try reader.readBytes()
+            }
+        }
+        let unknown = DatabaseError(.malformed, "protocol error: invalid result of a program")
+        var reader = ByteReader(bytes)
+        switch try reader.readUInt8() {
+        case 0: ending = .finished
+        case 1: ending = .conflict
+        case 2: ending = .claimed(try reader.read())
+        case 3: ending = .failed(try reader.readError() ?? unknown)
+        case 4: ending = .blocked(retry: try strings(&reader))
+        default: throw unknown
+        }
+        replies = try strings(&reader)
+        messages = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
+            Message(
+                channel: try reader.readBytes(), payload: try reader.readBytes(),
+                isSharded: try reader.readBool())
+        }
+        try reader.expectEnd()
+    }
+}

@@ -1,0 +1,194 @@
+// Evaluates a program on a host's records. Changes nothing: the host logs the effects.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+
+public struct ProgramRunner {
+    public struct Output {
+        public var result = ProgramResult()
+        public var effects: [ProgramEffect] = []
+        /// The first key of each command that was run, for load accounting.
+        public var keys: [Bytes] = []
+        /// Set if the result is `blocked`.
+        public var wait: Wait?
+    }
+
+    /// A pipeline ends early once its replies or effects have this size, or it has taken this long.
+    private static let pipelineBytesMax = 256 << 10
+    private static let pipelineTimeMax = Nanoseconds.milliseconds(10)
+
+    private static let repliesTooLarge = DatabaseError(
+        .tooLarge,
+        "reply too large: at most \(Limits.programBytesMax >> 20) MiB are returned at once;"
+            + " nothing was applied")
+
+    private let program: Program
+    private let host: any ProgramHost
+    private let workspace: Workspace
+    private let evaluation: Evaluation
+    private let scripts: ScriptRunner
+    private var output = Output()
+    private var replyBytes = 0
+    /// The engine has failed.
+    private var fault: DatabaseError?
+
+    /// Nil if the host was obstructed before any command was complete. Throws errors of the engine.
+    public static func run(
+        _ program: Program, on host: any ProgramHost, scripts engine: any ScriptEngine
+    ) throws(DatabaseError) -> Output? {
+        var runner = ProgramRunner(program, host, engine)
+        if program.isTransaction { try runner.runTransaction() } else { try runner.runPipeline() }
+        if let fault = runner.fault { throw fault }
+        if host.isObstructed, runner.output.result.replies.isEmpty { return nil }
+        runner.output.effects = runner.workspace.changes
+        return runner.output
+    }
+
+    private init(_ program: Program, _ host: any ProgramHost, _ engine: any ScriptEngine) {
+        self.program = program
+        self.host = host
+        workspace = Workspace(host, droppedTable: program.droppedTable)
+        evaluation = Evaluation(
+            store: workspace, version: program.version,
+            keepsHashesInline: program.keepsHashesInline)
+        scripts = ScriptRunner(engine, program, host, workspace)
+    }
+
+    private mutating func runPipeline() throws(DatabaseError) {
+        try CommandReader.forEach(in: program.commands) { command in
+            let start = workspace.beginUnit()
+            var reply = evaluate(command)
+            checkLimits(replyBytes: reply.count)
+            if workspace.failure != nil || host.isObstructed {
+                workspace.rollBack(to: start)
+                scripts.discardMessages()
+                guard let error = workspace.failure, !stops(after: error) else { return false }
+                reply = RESPWriter.encode(error)
+            } else if let wait = evaluation.wait {
+                output.result.ending = .blocked(retry: wait.retry ?? [])
+                output.wait = wait
+            }
+            replyBytes += scripts.messageBytes
+            output.result.messages += scripts.takeMessages()
+            append(reply, to: command)
+            return output.wait == nil && replyBytes < Self.pipelineBytesMax
+                && workspace.changedBytes < Self.pipelineBytesMax
+                && host.elapsed < Self.pipelineTimeMax
+        }
+    }
+
+    private mutating func runTransaction() throws(DatabaseError) {
+        let start = workspace.beginUnit()
+        var isUnchanged = true
+        for watched in program.watched {
+            // Checks that the shard holds the key.
+            _ = try? workspace.value(of: watched.key)
+            if workspace.failure != nil { break }
+            if try !host.isUnchanged(watched) { isUnchanged = false }
+        }
+        if workspace.failure == nil {
+            guard isUnchanged else { return output.result.ending = .conflict }
+            try CommandReader.forEach(in: program.commands) { command in
+                append(evaluate(command), to: command)
+                if replyBytes > Limits.programBytesMax { workspace.fail(Self.repliesTooLarge) }
+                return workspace.failure == nil
+            }
+        }
+        checkLimits(replyBytes: replyBytes)
+        guard workspace.failure != nil || host.isObstructed else {
+            return output.result.messages = scripts.takeMessages()
+        }
+        workspace.rollBack(to: start)
+        output = Output()
+        if let error = workspace.failure, !stops(after: error) {
+            output.result.ending = .failed(error)
+        }
+    }
+
+    private func checkLimits(replyBytes: Int) {
+        if replyBytes + scripts.messageBytes > Limits.programBytesMax {
+            workspace.fail(Self.repliesTooLarge)
+        }
+        if workspace.hasGrown, let lack = host.lackOfRoom {
+            workspace.fail(DatabaseError(lack.code, lack.message))
+        }
+    }
+
+    /// True unless the client is to get the error.
+    private mutating func stops(after error: DatabaseError) -> Bool {
+        if error.fault != nil { fault = error }
+        if host.isObstructed || fault != nil { return true }
+        guard let table = error.table else { return false }
+        output.result.ending = .claimed(table)
+        return true
+    }
+
+    private mutating func append(_ reply: Bytes, to command: ParsedCommand) {
+        replyBytes += reply.count + 4
+        output.result.replies.append(reply)
+        if command.count > 1 { output.keys.append(command.bytes(1)) }
+    }
+
+    private func evaluate(_ command: ParsedCommand) -> Bytes {
+        evaluation.wait = nil
+        if let definition = LeaderCommands.find(command) {
+            return evaluation.run(definition, command, in: workspace)
+        }
+        return scripts.evaluate(command)
+    }
+}
+
+extension Evaluation {
+    /// Returns the reply. A command that fails changes nothing.
+    func run(_ definition: LeaderCommand, _ command: ParsedCommand, in workspace: Workspace)
+        -> Bytes
+    {
+        let start = workspace.savepoint
+        do throws(DatabaseError) {
+            guard definition.spec.accepts(command.count) else {
+                throw .wrongArity(definition.spec.name)
+            }
+            try definition.run(command, self)
+            return reply.take()
+        } catch {
+            workspace.rollBack(to: start)
+            _ = reply.take()
+            wait = nil
+            return RESPWriter.encode(error)
+        }
+    }
+}
+
+extension RESPWriter {
+    static func encode(_ error: DatabaseError) -> Bytes { encode { $0.error(error) } }
+
+    static func encode(_ version: RESPVersion = .two, _ body: (inout RESPWriter) -> Void) -> Bytes {
+        var writer = RESPWriter(version: version)
+        body(&writer)
+        return writer.take()
+    }
+}
+
+extension CommandReader {
+    /// Calls `body` with each command while it returns true.
+    fileprivate static func forEach(in commands: Bytes, _ body: (ParsedCommand) -> Bool)
+        throws(DatabaseError)
+    {
+        var reader = CommandReader()
+        var isValid = true
+        try commands.withRawBytes { (bytes) throws(DatabaseError) in
+            try reader.receive(bytes) { command in
+                if case .command(let command) = command { return body(command) }
+                isValid = false
+                return false
+            }
+        }
+        guard isValid else {
+            throw DatabaseError(.malformed, "protocol error: a program has an oversized command")
+        }
+    }
+}

@@ -1,0 +1,75 @@
+// The commands of scripts, as routers and leaders both know them.
+
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+
+public enum ScriptCommands {
+    /// Routers replace the digest of EVALSHA with the source, so leaders get only EVAL and EVAL_RO.
+    public static let evaluations: [CommandSpec] = [
+        evaluation("eval", "script", [.read, .write], summary: "run a Lua script atomically"),
+        evaluation("eval_ro", "script", .read, summary: "run a Lua script that does not write"),
+        evaluation("evalsha", "sha1", [.read, .write], summary: "run a Lua script by its digest"),
+        evaluation(
+            "evalsha_ro", "sha1", .read, summary: "run a read-only Lua script by its digest"),
+    ]
+
+    public static let load = subcommand(
+        "load", arity: 3, .nothing, form: "script",
+        summary: "store a script in the selected database; returns its digest")
+    public static let exists = subcommand(
+        "exists", arity: -3, .nothing, form: "sha1 [sha1 ...]",
+        summary: "return 1 for each script that SCRIPT LOAD has stored, otherwise 0")
+    public static let flush = subcommand(
+        "flush", arity: -2, .everywhere(.write), form: "[ASYNC|SYNC]",
+        summary: "delete the stored scripts of the selected database")
+
+    /// Routers ask for the source of a stored script with this command. Clients cannot.
+    public static func lookup(_ digest: Bytes) -> [Bytes] {
+        [Bytes("SCRIPT".utf8), Bytes("SOURCE".utf8), digest]
+    }
+
+    /// The positions of the declared keys.
+    public static func keys(of command: ParsedCommand) throws(DatabaseError) -> Range<Int> {
+        guard let count = command.integer(2) else {
+            throw DatabaseError(.invalidRequest, "value is not an integer or out of range")
+        }
+        guard count >= 0 else {
+            throw DatabaseError(.invalidRequest, "Number of keys can't be negative")
+        }
+        guard count <= command.count - 3 else {
+            throw DatabaseError(
+                .invalidRequest, "Number of keys can't be greater than number of args")
+        }
+        return 3..<3 + Int(count)
+    }
+
+    /// In lower case, as `text(ofDigest:)` writes it; nil if the argument is not a digest.
+    public static func digest(_ argument: UnsafeRawBufferPointer) -> Bytes? {
+        argument.count == 40 ? argument.map { 65...70 ~= $0 ? $0 + 32 : $0 } : nil
+    }
+
+    public static func text(ofDigest digest: Bytes) -> Bytes {
+        let digits = Bytes("0123456789abcdef".utf8)
+        return digest.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
+    }
+
+    private static func evaluation(
+        _ name: String, _ first: String, _ rights: TablePermissions, summary: String
+    ) -> CommandSpec {
+        var spec = CommandSpec(
+            name: name, arity: -3, group: .scripting, access: .names(rights),
+            form: "\(first) numkeys [key ...] [arg ...]", summary: summary)
+        spec.findKeys = { (try? keys(of: $0)).map(Array.init) ?? [] }
+        return spec
+    }
+
+    private static func subcommand(
+        _ name: String, arity: Int, _ access: CommandAccess, form: String, summary: String
+    ) -> CommandSpec {
+        CommandSpec(
+            name: "script|\(name)", arity: arity, group: .scripting, access: access, form: form,
+            summary: summary)
+    }
+}

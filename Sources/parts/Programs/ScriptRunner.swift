@@ -1,0 +1,188 @@
+// Runs the scripts of one program, and checks each command that they call.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import SecurityCore
+import ShardCore
+
+final class ScriptRunner {
+    /// What holds for all calls of one script.
+    private struct Scope {
+        var isReadOnly: Bool
+        /// That of the first declared key.
+        var slot: UInt16?
+    }
+
+    /// Each script has its own limit. This one keeps a transaction of many from holding the event loop.
+    private static let transactionTimeMax = Nanoseconds.milliseconds(100)
+
+    private let engine: any ScriptEngine
+    private let program: Program
+    private let host: any ProgramHost
+    private let workspace: Workspace
+    private lazy var permissions = program.rules.map(CompiledPermissions.init)
+    private lazy var evaluation = Evaluation(
+        store: workspace, version: .two, keepsHashesInline: program.keepsHashesInline)
+    private var messages: [ProgramResult.Message] = []
+    /// Of the messages that were not taken yet.
+    private(set) var messageBytes = 0
+
+    init(
+        _ engine: any ScriptEngine, _ program: Program, _ host: any ProgramHost,
+        _ workspace: Workspace
+    ) {
+        self.engine = engine
+        self.program = program
+        self.host = host
+        self.workspace = workspace
+    }
+
+    func takeMessages() -> [ProgramResult.Message] {
+        defer { discardMessages() }
+        return messages
+    }
+
+    func discardMessages() { (messages, messageBytes) = ([], 0) }
+
+    /// Returns the reply to EVAL, EVAL_RO or SCRIPT.
+    func evaluate(_ command: ParsedCommand) -> Bytes {
+        do throws(DatabaseError) {
+            if program.isTransaction, host.elapsed > Self.transactionTimeMax {
+                throw exceeded("the scripts of the transaction ran for too long")
+            }
+            let isReadOnly = command.argument(0, is: "EVAL_RO")
+            if isReadOnly || command.argument(0, is: "EVAL"), command.count >= 3 {
+                return try run(command, isReadOnly: isReadOnly)
+            }
+            guard command.argument(0, is: "SCRIPT"), command.count >= 2 else {
+                throw DatabaseError(
+                    .invalidRequest,
+                    "the node does not know the command '\(command.text(0).prefix(64))'")
+            }
+            var reply = RESPWriter(version: program.version)
+            try ScriptStore(workspace: workspace, engine: engine).run(command, into: &reply)
+            return reply.take()
+        } catch {
+            return RESPWriter.encode(error)
+        }
+    }
+
+    private func run(_ command: ParsedCommand, isReadOnly: Bool) throws(DatabaseError) -> Bytes {
+        let keys = try ScriptCommands.keys(of: command)
+        let scope = Scope(
+            isReadOnly: isReadOnly || engine.declaresNoWrites(command[1]),
+            slot: keys.first.map { HashSlot.of(command[$0]) })
+        let outcome = engine.run(
+            command[1], keys: keys.map { command[$0] },
+            arguments: (keys.upperBound..<command.count).map { command[$0] },
+            version: program.version, seed: host.nextRandom()
+        ) { encoded, version in
+            let reply = call(encoded, version, scope)
+            return workspace.failure == nil ? reply : nil
+        }
+        switch outcome {
+        case .reply(let reply): return reply
+        case .exceeded(let limit): throw exceeded(limit)
+        case .aborted: throw exceeded("the script was aborted")
+        }
+    }
+
+    private func exceeded(_ limit: String) -> DatabaseError {
+        workspace.fail(DatabaseError(.refused, "\(limit); nothing was applied"))
+    }
+
+    // MARK: Calls
+
+    private func call(_ encoded: UnsafeRawBufferPointer, _ version: RESPVersion, _ scope: Scope)
+        -> Bytes
+    {
+        var reply: Bytes?
+        var reader = CommandReader()
+        try? reader.receive(encoded) { command in
+            if case .command(let command) = command { reply = call(command, version, scope) }
+            return true
+        }
+        return reply
+            ?? RESPWriter.encode(
+                DatabaseError(.tooLarge, "the script calls a command that exceeds a size limit"))
+    }
+
+    private func call(_ command: ParsedCommand, _ version: RESPVersion, _ scope: Scope) -> Bytes {
+        guard let definition = LeaderCommands.find(command) else {
+            return callKeyless(command, version, scope)
+        }
+        if definition.spec.accepts(command.count),
+            let refusal = refusal(of: command, definition.spec, scope)
+        {
+            return refusal
+        }
+        evaluation.reply.version = version
+        return evaluation.run(definition, command, in: workspace)
+    }
+
+    private func refusal(of command: ParsedCommand, _ spec: CommandSpec, _ scope: Scope) -> Bytes? {
+        if scope.isReadOnly, spec.isWrite { return Self.isReadOnly }
+        let usesSlots = host.partitioning.usesSlots
+        guard usesSlots || permissions != nil else { return nil }
+        for (number, position) in spec.keyPositions(of: command).enumerated() {
+            if usesSlots, HashSlot.of(command[position]) != scope.slot {
+                return RESPWriter.encode {
+                    $0.error(
+                        "CROSSSLOT",
+                        "in a sharded database, a script can use only keys with the hash tag of"
+                            + " its declared keys")
+                }
+            }
+            if let refusal = refusal(spec.rights(onName: number, of: command), command[position]) {
+                return refusal
+            }
+        }
+        return nil
+    }
+
+    private func refusal(_ rights: TablePermissions, _ key: UnsafeRawBufferPointer) -> Bytes? {
+        guard permissions?.cover(rights, on: key) == false else { return nil }
+        return RESPWriter.encode { $0.missingPermissions(rights, on: key) }
+    }
+
+    private static let isReadOnly = RESPWriter.encode(
+        DatabaseError(.refused, "Write commands are not allowed from read-only scripts."))
+
+    private func callKeyless(_ command: ParsedCommand, _ version: RESPVersion, _ scope: Scope)
+        -> Bytes
+    {
+        let isSharded = command.argument(0, is: "SPUBLISH")
+        if isSharded || command.argument(0, is: "PUBLISH"), command.count == 3 {
+            if scope.isReadOnly { return Self.isReadOnly }
+            if let refusal = refusal(.write, command[1]) { return refusal }
+            messages.append(
+                ProgramResult.Message(
+                    channel: command.bytes(1), payload: command.bytes(2), isSharded: isSharded))
+            messageBytes += command.byteCount + 16
+            // Fails the workspace before the messages take much memory.
+            try? workspace.charge(2 * command.byteCount)
+            // The receivers are not known until the commit.
+            return RESPWriter.encode { $0.integer(0) }
+        }
+        return RESPWriter.encode(version) { reply in
+            if command.argument(0, is: "TIME"), command.count == 1 {
+                reply.array(count: 2)
+                reply.bulk("\(workspace.now.milliseconds / 1_000)")
+                reply.bulk("\(workspace.now.milliseconds % 1_000 * 1_000)")
+            } else if command.argument(0, is: "PING"), command.count == 1 {
+                reply.simple("PONG")
+            } else if command.argument(0, is: "PING") || command.argument(0, is: "ECHO"),
+                command.count == 2
+            {
+                reply.bulk(command[1])
+            } else {
+                reply.error(
+                    "ERR",
+                    "Unknown Redis command called from script: '\(command.text(0).prefix(64))';"
+                        + " scripts can call commands on keys, PUBLISH, TIME, PING and ECHO")
+            }
+        }
+    }
+}

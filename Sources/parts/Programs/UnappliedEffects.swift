@@ -1,0 +1,88 @@
+// The effects that a leader has evaluated and not yet applied. Later programs read them in place of the engine's records.
+
+import KVBase
+import ValueCore
+
+public struct UnappliedEffects {
+    public struct Key: Hashable, Sendable {
+        public let table: TableID
+        public let key: HashedBytes
+
+        public init(_ table: TableID, _ key: HashedBytes) {
+            self.table = table
+            self.key = key
+        }
+    }
+
+    /// The latest version of a record, for the next log entry.
+    public struct Staged {
+        public let shard: ShardID
+        public let epoch: Epoch
+        public let key: Bytes
+        public let value: NewValue?
+    }
+
+    private struct Version {
+        var value: NewValue?
+        /// Nil while it is staged.
+        var entry: LogIndex?
+    }
+
+    private var versions: [Key: Version] = [:]
+    private var staged: [(key: Key, shard: ShardID, epoch: Epoch)] = []
+    /// In log order.
+    private var logged: [(entry: LogIndex, keys: [Key])] = []
+    /// An upper bound of their size in the log.
+    public private(set) var stagedBytes = 0
+
+    public init() {}
+
+    /// Nil if the engine has the latest version. An inner nil is a deletion.
+    public subscript(key: Key) -> NewValue?? { versions.isEmpty ? nil : versions[key]?.value }
+
+    public func hasPages(of table: TableID) -> Bool {
+        versions.contains { $0.key.table == table && $0.value.value?.kind == .page }
+    }
+
+    public mutating func stage(
+        _ effect: ProgramEffect, of table: TableID, in shard: ShardID, _ epoch: Epoch
+    ) {
+        let key = Key(table, effect.key)
+        let former = versions.updateValue(Version(value: effect.value), forKey: key)
+        let size = effect.value?.content.count ?? 0
+        if let former, former.entry == nil {
+            stagedBytes += max(0, size - (former.value?.content.count ?? 0))
+        } else {
+            staged.append((key, shard, epoch))
+            stagedBytes += effect.key.bytes.count + size + 48
+        }
+    }
+
+    /// The caller must log them all in `entry`.
+    public mutating func takeStaged(for entry: LogIndex) -> [Staged] {
+        defer { (staged, stagedBytes) = ([], 0) }
+        if !staged.isEmpty { logged.append((entry, staged.map(\.key))) }
+        return staged.map { key, shard, epoch in
+            let index = versions.index(forKey: key)!
+            versions.values[index].entry = entry
+            return Staged(
+                shard: shard, epoch: epoch, key: key.key.bytes, value: versions.values[index].value)
+        }
+    }
+
+    public mutating func didApply(through applied: LogIndex) {
+        let count = logged.prefix { $0.entry <= applied }.count
+        guard count < logged.count || !staged.isEmpty else {
+            logged = []
+            return versions.removeAll(keepingCapacity: versions.count < 4_096)
+        }
+        for (entry, keys) in logged[..<count] {
+            for key in keys {
+                if let index = versions.index(forKey: key), versions.values[index].entry == entry {
+                    versions.remove(at: index)
+                }
+            }
+        }
+        logged.removeFirst(count)
+    }
+}

@@ -1,0 +1,212 @@
+// The records as a program has left them so far, with rollback and limits.
+
+import CollectionCore
+import KVBase
+import ShardCore
+import ValueCore
+
+/// A *unit* is what takes effect atomically: a command, a script or a transaction. Limits apply to each unit.
+final class Workspace: RecordStore {
+    struct Savepoint {
+        fileprivate let undoCount: Int
+        fileprivate let usage: Usage
+    }
+
+    fileprivate struct Usage {
+        var readBytes = 0
+        /// The size of all records that the unit has changed, in their latest version.
+        var changedBytes = 0
+        /// Bytes added minus bytes removed.
+        var growth = 0
+    }
+
+    private struct Entry {
+        var value: NewValue?
+        /// The last unit that changed it; 0 for none.
+        var unit = 0
+    }
+
+    /// What a lookup in the engine costs beside its bytes, and what a repeated one costs.
+    private static let lookupBytes = 1_024
+    private static let repeatBytes = 96
+    /// Of a record in the log, beside its key and content.
+    private static let overheadBytes = 48
+
+    private static let readsTooMuch = DatabaseError(
+        .tooLarge,
+        "too much work for one command, script or transaction: it reads more than"
+            + " \(Limits.programReadBytesMax >> 20) MiB; nothing was applied")
+    private static let writesTooMuch = DatabaseError(
+        .tooLarge,
+        "too much work for one command, script or transaction: it changes more than"
+            + " \(Limits.programWriteBytesMax >> 20) MiB of records and pages; nothing was applied")
+    private static let otherShard = DatabaseError(
+        .refused,
+        "the keys are in different shards, because the table _keys was split: merge it with"
+            + " kvctl merge, or use another database; nothing was applied")
+
+    let now: Timestamp
+    let allowsPages: Bool
+    /// Once set, the whole unit must be discarded, even if a script catches the error.
+    private(set) var failure: DatabaseError?
+
+    private let host: any ProgramHost
+    private let usesSlots: Bool
+    private let droppedTable: TableID
+    private var entries: [HashedBytes: Entry] = [:]
+    /// Each write, with the entry that it replaced.
+    private var undo: [(key: HashedBytes, entry: Entry?)] = []
+    private var unit = 0
+    private var usage = Usage()
+    /// Of the units before this one.
+    private var earlierChangedBytes = 0
+
+    init(_ host: any ProgramHost, droppedTable: TableID) {
+        self.host = host
+        self.droppedTable = droppedTable
+        now = host.now
+        allowsPages = host.allowsPages
+        usesSlots = host.partitioning.usesSlots
+    }
+
+    // MARK: Units
+
+    var changedBytes: Int { earlierChangedBytes + usage.changedBytes }
+    var hasGrown: Bool { usage.growth > 0 }
+
+    /// Each changed record once, in the order of their first changes.
+    var changes: [ProgramEffect] {
+        undo.compactMap { key, replaced in
+            replaced?.unit ?? 0 == 0 ? ProgramEffect(key: key, value: entries[key]!.value) : nil
+        }
+    }
+
+    func beginUnit() -> Savepoint {
+        unit += 1
+        earlierChangedBytes += usage.changedBytes
+        usage = Usage()
+        failure = nil
+        return savepoint
+    }
+
+    var savepoint: Savepoint { Savepoint(undoCount: undo.count, usage: usage) }
+
+    /// Reads stay charged.
+    func rollBack(to savepoint: Savepoint) {
+        while undo.count > savepoint.undoCount, let (key, entry) = undo.popLast() {
+            entries[key] = entry
+        }
+        usage.changedBytes = savepoint.usage.changedBytes
+        usage.growth = savepoint.usage.growth
+    }
+
+    /// Ends the unit. Returns the error, to be thrown.
+    @discardableResult
+    func fail(_ error: DatabaseError) -> DatabaseError {
+        failure = failure ?? error
+        return error
+    }
+
+    // MARK: RecordStore
+
+    func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
+        guard let value = try record(name(key)), now <= value.deadline else { return nil }
+        guard value.kind == .table else { return value }
+        let table = try value.withStored { (claim) throws(DatabaseError) in try claim.table() }
+        if table == droppedTable { return nil }
+        throw fail(.isTable(table ?? .none))
+    }
+
+    func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError) {
+        // Checks for a claim, and tells the host that the program depends on the key.
+        _ = try self.value(of: key)
+        try write(value, to: HashedBytes(key))
+    }
+
+    func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes? {
+        try record(pageKey(page, of: key))?.content
+    }
+
+    func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError) {
+        try write(content.map { NewValue(kind: .page, content: $0) }, to: pageKey(page, of: key))
+    }
+
+    func charge(_ byteCount: Int) throws(DatabaseError) {
+        usage.readBytes += min(max(byteCount, 0), Limits.programReadBytesMax + 1)
+        guard usage.readBytes <= Limits.programReadBytesMax else { throw fail(Self.readsTooMuch) }
+    }
+
+    func nextRandom() -> UInt64 { host.nextRandom() }
+
+    // MARK: Stored scripts
+
+    func script(_ digest: Bytes) throws(DatabaseError) -> Bytes? {
+        try record(held(ReservedKey.script(digest)))?.content
+    }
+
+    func setScript(_ digest: Bytes, to source: Bytes?) throws(DatabaseError) {
+        try write(
+            source.map { NewValue(kind: .page, content: $0) }, to: held(ReservedKey.script(digest)))
+    }
+
+    // MARK: Records
+
+    private func name(_ key: Bytes) throws(DatabaseError) -> HashedBytes {
+        guard !key.withUnsafeBytes(ReservedKey.isReserved) else { throw .reservedKey }
+        guard key.count <= Limits.keyBytesMax else {
+            throw DatabaseError(
+                .tooLarge,
+                "key too large: \(key.count) bytes; at most \(Limits.keyBytesMax) are allowed")
+        }
+        return try held(key)
+    }
+
+    private func held(_ key: Bytes) throws(DatabaseError) -> HashedBytes {
+        guard host.holds(key) else { throw fail(Self.otherShard) }
+        return HashedBytes(key)
+    }
+
+    private func pageKey(_ page: PageID, of key: Bytes) throws(DatabaseError) -> HashedBytes {
+        let slot = usesSlots ? key.withUnsafeBytes(HashSlot.of) : 0
+        return try held(ReservedKey.page(page.number, of: page.owner, slot: slot))
+    }
+
+    private func record(_ key: HashedBytes) throws(DatabaseError) -> NewValue? {
+        if let entry = entries[key] {
+            // A page is searched in place, but a value may be copied.
+            let count = entry.value?.content.count ?? 0
+            try charge(Self.repeatBytes + (key.bytes.count + count) / 8)
+            return entry.value
+        }
+        let value: NewValue?
+        do { value = try host.value(of: key) } catch { throw fail(error) }
+        entries[key] = Entry(value: value)
+        try charge(Self.lookupBytes + key.bytes.count + (value?.content.count ?? 0))
+        return value
+    }
+
+    private func write(_ value: NewValue?, to key: HashedBytes) throws(DatabaseError) {
+        let size = value?.content.count ?? 0
+        guard size <= Limits.valueBytesMax + StoredValue.overheadMax else {
+            throw DatabaseError(
+                .tooLarge, "value too large: at most \(Limits.valueBytesMax) bytes are allowed")
+        }
+        let replaced = entries.updateValue(Entry(value: value, unit: unit), forKey: key)
+        undo.append((key, replaced))
+        let before = replaced?.value?.content.count ?? 0
+        usage.growth += size - before + (replaced?.value == nil && value != nil ? 1 : 0)
+        usage.changedBytes +=
+            replaced?.unit == unit ? size - before : Self.overheadBytes + key.bytes.count + size
+        guard usage.changedBytes <= Limits.programWriteBytesMax else {
+            throw fail(Self.writesTooMuch)
+        }
+        // Bounds the versions in `undo`.
+        try charge(Self.repeatBytes + size / 4)
+    }
+}
+
+/// A record that a program has written, or deleted.
+public struct ProgramEffect: Sendable {
+    public let key: HashedBytes
+    public let value: NewValue?
+}

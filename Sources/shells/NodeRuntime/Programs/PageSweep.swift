@@ -1,0 +1,194 @@
+// Deletes the pages of collections that were deleted, overwritten or have expired.
+//
+// Those commands change only the record of the key. The leader visits each collection's first page, which names its key,
+// and logs the deletion of the pages if that key no longer refers to them. Nothing can refer to them again.
+
+import CollectionCore
+import EventLoop
+import KVBase
+import NodeCore
+import ShardCore
+import StorageAPI
+import ValueCore
+
+/// Owned by the loop. The shards of databases that this node leads take turns.
+final class PageSweep {
+    /// Limits of one step, which runs on the loop.
+    private static let seeksMax = 256
+    private static let deletionsMax = 1_024
+    private static let timeMax = Nanoseconds.milliseconds(3)
+    /// Between steps that delete pages. Otherwise there is one per second.
+    private static let busyInterval = Nanoseconds.milliseconds(50)
+
+    private unowned let node: NodeServer
+    /// The shard and the routed key at which the next step begins.
+    private var position = (shard: ShardID.none, from: Bytes())
+    private var isScheduled = false
+    private var seeks = 0
+    private var deletions = 0
+    private var end = Instant.origin
+
+    init(_ node: NodeServer) { self.node = node }
+
+    func step() {
+        guard !isScheduled, node.level >= .sixth else { return }
+        (seeks, deletions, end) = (0, 0, node.now + Self.timeMax)
+        for (replica, owned) in shards() where owned.shard.id >= position.shard {
+            if owned.shard.id > position.shard { position = (owned.shard.id, []) }
+            do throws(DatabaseError) {
+                guard try sweep(owned, of: replica) else { return scheduleIfBusy() }
+            } catch {
+                if error.fault != nil { replica.disk.report(error) }
+            }
+        }
+        position = (.none, [])
+        scheduleIfBusy()
+    }
+
+    private func scheduleIfBusy() {
+        guard deletions > 0 else { return }
+        isScheduled = true
+        node.loop.schedule(after: Self.busyInterval) { [weak self] in
+            self?.isScheduled = false
+            self?.step()
+        }
+    }
+
+    private var isUsedUp: Bool {
+        seeks >= Self.seeksMax || deletions >= Self.deletionsMax || seeks > 0 && node.now > end
+    }
+
+    private func shards() -> [(GroupReplica, OwnedShard)] {
+        let map = node.cluster.map
+        let tables = DatabaseID.all.compactMap { database in
+            database.encodedTableName.withUnsafeBytes { map.table(named: $0)?.table.id }
+        }
+        guard !tables.isEmpty else { return [] }
+        return node.replicas.elements
+            .filter { $0.isLed && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot }
+            .flatMap { replica in
+                replica.store.state.shards.elements
+                    .filter { tables.contains($0.shard.table) && $0.phase == .owned }
+                    .map { (replica, $0) }
+            }
+            .sorted { $0.1.shard.id < $1.1.shard.id }
+    }
+
+    /// False if the step has ended before the shard.
+    private func sweep(_ owned: OwnedShard, of replica: GroupReplica) throws(DatabaseError) -> Bool
+    {
+        for var range in owned.reservedRanges {
+            if compareBytes(range.start, position.from) < 0 { range.start = position.from }
+            while !range.isEmpty {
+                guard !isUsedUp else { return false }
+                range.start = try visitFirst(in: range, owned, replica) ?? range.end!
+                position.from = range.start
+            }
+        }
+        return true
+    }
+
+    /// Checks the first collection in the range. Returns the routed key to continue at; nil if there is none.
+    private func visitFirst(in range: KeyRange, _ owned: OwnedShard, _ replica: GroupReplica)
+        throws(DatabaseError) -> Bytes?
+    {
+        let (first, next) = try replica.store.records(in: range, of: owned, countMax: 1)
+        seeks += 1
+        guard let routedKey = first.first else { return next }
+        let prefixCount = owned.partitioning.prefixByteCount
+        guard let page = routedKey[prefixCount...].withUnsafeBytes(ReservedKey.parsePage) else {
+            return routedKey + [0]
+        }
+        let pages = KeyRange(
+            start: routedKey, end: routedKey.dropLast(4) + [0xFF, 0xFF, 0xFF, 0xFF, 0])
+        let keyPage = ReservedKey.page(PageID.keyPageNumber, of: page.owner, slot: page.slot)
+        if let key = try replica.store.value(of: keyPage, in: owned)?.content,
+            try replica.store.value(of: key, in: owned)?.withStored({ $0.pageOwner }) == page.owner
+        {
+            return pages.end
+        }
+        let (dead, rest) = try replica.store.records(
+            in: pages, of: owned, countMax: Self.deletionsMax - deletions)
+        for routedKey in dead {
+            var writer = ByteWriter()
+            routedKey[prefixCount...].withUnsafeBytes {
+                writer.writeOperation(
+                    group: replica.group, shard: owned.shard.id, epoch: owned.shard.epoch,
+                    code: .delete, key: $0, value: UnsafeRawBufferPointer(start: nil, count: 0))
+            }
+            try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
+                try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
+            }
+            deletions += 1
+        }
+        return rest ?? pages.end
+    }
+}
+
+extension OwnedShard {
+    /// The routed keys at which it may have pages, in order. Each range has an end.
+    fileprivate var reservedRanges: [KeyRange] {
+        let request = ListRequest(
+            parts: [], from: ReservedKey.range.start, isFromExclusive: false,
+            to: ReservedKey.range.end, limit: 1)
+        return ListMerge.ranges(of: self, request)
+    }
+}
+
+extension ReplicaStore {
+    /// The routed keys of the first pages and scripts in the range, and where to continue if there may be more.
+    fileprivate func records(in range: KeyRange, of owned: OwnedShard, countMax: Int)
+        throws(DatabaseError) -> (keys: [Bytes], next: Bytes?)
+    {
+        var keys: [Bytes] = []
+        var last: Bytes?
+        var visited = 0
+        let stored = StorageLayout.range(id, owned.shard.table, range)
+        let stop = try engine.scan(stored, passing: ListMerge.deletedMax) { key, value in
+            if StoredRecord(value)?.value.kind == .page {
+                keys.append(Bytes(key[StorageLayout.keyPrefixByteCount...]))
+            }
+            visited += 1
+            if keys.count >= countMax || visited >= ListMerge.deletedMax { last = Bytes(key) }
+            return last == nil
+        }
+        return (keys, (last ?? stop).map { $0[StorageLayout.keyPrefixByteCount...] + [0] })
+    }
+
+    fileprivate func value(of name: Bytes, in owned: OwnedShard) throws(DatabaseError) -> NewValue?
+    {
+        let stored = StorageLayout.key(
+            id, owned.shard.table, name.withUnsafeBytes(owned.partitioning.routedKey))
+        guard let bytes = try engine.value(of: stored) else { return nil }
+        return try bytes.withRawBytes { (bytes) throws(DatabaseError) in
+            guard let record = StoredRecord(bytes) else {
+                throw DatabaseError(.malformed, "a record is damaged")
+            }
+            return record.isTombstone ? nil : NewValue(record.value)
+        }
+    }
+}
+
+extension GroupReplica {
+    /// Pages must stay in the shard of their key. Sharded databases ensure that by their slots, but `_keys` can be split
+    /// anywhere. Programs wait behind a split, so none can add pages after this check.
+    func checkSplit(of shard: ShardID) throws(DatabaseError) {
+        guard let owned = store.state.shards[shard], owned.partitioning == .range,
+            owned.shard.range == .all
+        else { return }
+        let unknown = DatabaseError(.unavailable, "other commands are in progress; try again")
+        var hasPages = programs.unapplied.hasPages(of: owned.shard.table)
+        if !hasPages {
+            var range = ReservedKey.range
+            range.start = ReservedKey.page(0, of: ReservedKey.scriptOwner + 1, slot: 0)
+            let (keys, next) = try store.records(in: range, of: owned, countMax: 1)
+            guard next == nil || !keys.isEmpty, programs.knowsUnapplied else { throw unknown }
+            hasPages = !keys.isEmpty
+        }
+        guard hasPages else { return }
+        throw DatabaseError(
+            .refused,
+            "the table holds large lists, sets, sorted sets or streams, which must stay in one"
+                + " shard with their keys: move it whole, or use a sharded database")
+    }
+}

@@ -1,0 +1,337 @@
+// Programs on their way through a leader: evaluated at the end of a turn, and logged as their effects.
+
+import EventLoop
+import KVBase
+import Metrics
+import NodeCore
+import Programs
+import ReplicationCore
+import ShardCore
+import ValueCore
+
+/// A program must see the state that its place in the log gives it. The effects of earlier programs are known
+/// (`unapplied`). The results of ordinary writes and of shard commands are not, so a program waits until those are applied.
+///
+/// A router has at most one program of a connection in flight, and nothing else, so they may be evaluated in any order.
+final class ProgramQueue {
+    private struct Job {
+        let code: OperationCode
+        let shard: ShardID
+        let epoch: Epoch
+        let number: RequestNumber?
+        let program: Program
+        let waiter: Waiter
+        let seed: UInt64
+        let deadline: Instant
+        /// Slots of `RequestQueue` that admit no ordinary write until this job is done, so that it cannot starve.
+        var reserved: Set<Int> = []
+        /// What the last attempt ran into.
+        var keyHashes: [UInt64] = []
+        var misses: [Bytes] = []
+
+        var byteCount: Int { program.commands.count + 256 }
+    }
+
+    private static let bytesMax = 64 << 20
+    private static let pollInterval = Nanoseconds.milliseconds(10)
+    private static let blockingMax = Nanoseconds.seconds(1)
+
+    @exclusivity(unchecked) private(set) var unapplied = UnappliedEffects()
+    @exclusivity(unchecked) private(set) var former = FormerRecords()
+
+    private unowned let replica: GroupReplica
+    private var jobs: [Job] = []
+    private var jobBytes = 0
+    private var reserved: Set<Int> = []
+    private var blocked = BlockedClients()
+    /// The encoded `result` operations that belong to the staged effects.
+    private var results: [(operation: Bytes, waiter: Waiter)] = []
+    private var resultBytes = 0
+    /// `unapplied` was discarded, so nothing is evaluated in this term until this entry is applied.
+    private var unknownThrough = LogPosition()
+    private var isPolling = false
+
+    init(_ replica: GroupReplica) { self.replica = replica }
+
+    private var node: NodeServer { replica.node }
+
+    var hasWaiting: Bool { !jobs.isEmpty }
+
+    var knowsUnapplied: Bool {
+        unknownThrough.term != replica.core.term
+            || replica.store.state.applied.index >= unknownThrough.index
+    }
+
+    func isReserved(_ keyHash: UInt64) -> Bool {
+        !reserved.isEmpty && reserved.contains(RequestQueue.slot(keyHash))
+    }
+
+    // MARK: Events
+
+    func take(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) {
+        guard node.level >= .sixth else {
+            throw DatabaseError(
+                .unavailable,
+                "this command requires cluster format version 6: see kvctl upgrade status")
+        }
+        guard jobBytes <= Self.bytesMax else { throw replica.queueIsFull() }
+        var waiter = waiter
+        waiter.acks = .majority
+        let job = Job(
+            code: operation.code, shard: operation.shard, epoch: operation.epoch,
+            number: operation.number, program: try Program(operation.value), waiter: waiter,
+            seed: node.random.next(), deadline: node.now + ShardCopies.operationWait)
+        jobs.append(job)
+        jobBytes += job.byteCount
+        replica.markDirty()
+    }
+
+    func didApply() {
+        unapplied.didApply(through: replica.store.state.applied.index)
+        if replica.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
+        if hasWaiting { replica.markDirty() }
+    }
+
+    /// False if the response is not for a program.
+    func receive(_ answer: ShardRecords) -> Bool {
+        guard let asked = former.asked(answer.token) else { return false }
+        guard replica.isSound(answer, asked: asked) else {
+            // Usually the replica has yet to apply the fence. The next poll asks again.
+            former.finish(answer.token, with: nil)
+            return true
+        }
+        former.finish(answer.token, with: answer.records)
+        replica.markDirty()
+        return true
+    }
+
+    /// The leadership has ended, or what was proposed was refused. Nothing that waits here has taken effect.
+    func abandon() {
+        let waiters = jobs.map(\.waiter) + blocked.removeAll().map(restarted)
+        (jobs, jobBytes, reserved) = ([], 0, [])
+        (unapplied, former) = (UnappliedEffects(), FormerRecords())
+        unknownThrough = LogPosition(index: replica.core.lastPosition.index, term: replica.core.term)
+        for waiter in waiters { replica.answerNotLeader(waiter) }
+    }
+
+    // MARK: Evaluating
+
+    /// Must be followed by the proposal, with the same `wallClock`: then no entry before the effects has a later time
+    /// than the programs saw, and nothing that a reader found expired comes back.
+    func evaluate(wallClock: UInt64) {
+        let time = Timestamp(milliseconds: max(replica.clock.floor.time, wallClock) / 1_000_000)
+        let isStateKnown = knowsUnapplied && !replica.requests.hasCommands
+        let end = node.shares.programs.end(from: node.now)
+        var isOutOfTime = false
+        var waiting: [Job] = []
+        for var job in exchange(&jobs, with: []) {
+            isOutOfTime = isOutOfTime || node.now > end
+            if isOutOfTime || !attempt(&job, at: time, isStateKnown: isStateKnown) {
+                waiting.append(job)
+            } else {
+                jobBytes -= job.byteCount
+            }
+            if unapplied.stagedBytes + resultBytes >= RequestQueue.entryBytes
+                || results.count >= RequestQueue.entryOperationsMax
+            {
+                logStaged()
+            }
+        }
+        logStaged()
+        jobs = waiting
+        reserved = waiting.reduce(into: []) { $0.formUnion($1.reserved) }
+        if isOutOfTime { node.postpone(replica) }
+        if hasWaiting { pollSoon() }
+    }
+
+    /// False if the job must wait.
+    private func attempt(_ job: inout Job, at time: Timestamp, isStateKnown: Bool) -> Bool {
+        guard let session = node.sessions[job.waiter] else { return true }
+        do throws(DatabaseError) {
+            let owned = try replica.store.state.owned(job.shard, job.epoch)
+            guard node.now < job.deadline else {
+                throw DatabaseError(
+                    .unavailable, "the command waited too long for earlier writes or a moving shard")
+            }
+            guard !session.isCongested,
+                !job.misses.contains(where: { former.isFetching($0, of: owned) }),
+                !job.keyHashes.contains(where: replica.requests.isWritten)
+            else { return false }
+            if job.code == .query, replica.core.canServeReads(at: node.now) {
+                let view = ShardView(owned, .applied, of: replica, at: time, seed: job.seed)
+                guard let output = try run(&job, on: view, owned) else { return false }
+                if !view.hasUnloggedExpiry, output.effects.isEmpty {
+                    count(output, of: job, in: owned)
+                    respond(to: job.waiter, with: output.result)
+                    return true
+                }
+            }
+            guard replica.core.canPropose else {
+                replica.answerNotLeader(job.waiter)
+                return true
+            }
+            guard isStateKnown, !isLogFull else { return false }
+            let view = ShardView(owned, .logged, of: replica, at: time, seed: job.seed)
+            guard let output = try run(&job, on: view, owned) else { return false }
+            if job.code == .wait {
+                block(job, output, in: owned)
+            } else {
+                try stage(output, of: job, in: owned)
+            }
+        } catch {
+            replica.refuse(job.waiter, error)
+        }
+        return true
+    }
+
+    private var isLogFull: Bool {
+        replica.requests.unloggedBytes >= RequestQueue.unloggedBytesMax / 2
+            || !replica.requests.isEmpty
+                && replica.disk.allowance.isUsedUp(
+                    unstaged: replica.requests.unloggedBytes, at: node.now)
+    }
+
+    /// Nil if the job must wait for what it ran into.
+    private func run(_ job: inout Job, on view: ShardView, _ owned: OwnedShard)
+        throws(DatabaseError) -> ProgramRunner.Output?
+    {
+        let output = try ProgramRunner.run(job.program, on: view, scripts: node.scripts)
+        for routedKey in view.misses {
+            let request = former.request(
+                routedKey, of: owned, for: replica.group, token: node.random.next(), now: node.now)
+            if let request { replica.ask(request) }
+        }
+        guard output == nil else { return output }
+        job.misses = view.misses
+        job.keyHashes = view.hasPendingWrite ? view.keyHashes : []
+        job.reserved.formUnion(job.keyHashes.map(RequestQueue.slot))
+        return nil
+    }
+
+    private func pollSoon() {
+        guard !isPolling else { return }
+        isPolling = true
+        node.loop.schedule(after: Self.pollInterval) { [weak replica] in
+            guard let replica, !replica.isFailed else { return }
+            replica.programs.poll()
+        }
+    }
+
+    private func poll() {
+        isPolling = false
+        let now = node.now
+        if let asked = former.expireSilent(at: now) {
+            replica.copies.passOverReplica(asked: asked, now: now)
+        }
+        if hasWaiting { replica.markDirty() }
+    }
+
+    private func count(_ output: ProgramRunner.Output, of job: Job, in owned: OwnedShard) {
+        let (result, share) = (output.result, max(1, output.result.replies.count))
+        let sent = result.replies.reduce(0) { $0 + $1.count }
+        for key in output.keys {
+            key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
+                replica.count(
+                    owned, routedKey: routedKey, isWrite: job.code.isWrite,
+                    bytes: job.program.commands.count / share)
+            }
+        }
+        node.tableLoads.add(to: owned.shard.table, sent: sent)
+        node.load.add(bytes: sent, to: owned, group: replica.group)
+    }
+
+    private func respond(to waiter: Waiter, with result: ProgramResult) {
+        result.encode().withUnsafeBytes {
+            node.answer(waiter, flags: [], sequencer: .zero, payload: $0)
+        }
+    }
+
+    // MARK: Logging
+
+    /// The result is logged even without effects: it may depend on unapplied ones, or on the time.
+    private func stage(_ output: ProgramRunner.Output, of job: Job, in owned: OwnedShard)
+        throws(DatabaseError)
+    {
+        guard job.code.isWrite || output.effects.isEmpty else {
+            throw DatabaseError(.invalidRequest, "protocol error: a query must not write")
+        }
+        let (table, store) = (owned.shard.table, replica.store)
+        for effect in output.effects {
+            unapplied.stage(effect, of: table, in: job.shard, job.epoch)
+            guard !blocked.isEmpty || !store.absenceWatches.isEmpty,
+                !effect.key.bytes.withUnsafeBytes(ReservedKey.isReserved)
+            else { continue }
+            effect.key.bytes.withUnsafeBytes {
+                store.key.set(store.id, table, owned.partitioning, key: $0)
+            }
+            store.absenceWatches.didCreate(stableHash(store.key.bytes))
+            guard effect.value != nil else { continue }
+            for waiter in blocked.wake(.init(table, effect.key)) {
+                respond(to: restarted(waiter), with: ProgramResult())
+            }
+        }
+        var writer = ByteWriter()
+        output.result.encode().withUnsafeBytes {
+            writer.writeOperation(
+                group: replica.group, shard: job.shard, epoch: job.epoch, code: .result,
+                number: job.number, key: UnsafeRawBufferPointer(start: nil, count: 0), value: $0)
+        }
+        resultBytes += writer.count
+        results.append((writer.take(), job.waiter))
+        count(output, of: job, in: owned)
+    }
+
+    /// Effects and results share one entry, so a successor has both or neither.
+    private func logStaged() {
+        guard !results.isEmpty else { return }
+        let entry = replica.requests.beginEntry(after: replica.core.lastPosition.index)
+        var (writer, body) = (ByteWriter(), ByteWriter())
+        for record in unapplied.takeStaged(for: entry) {
+            writer.removeAll()
+            body.removeAll()
+            if let value = record.value {
+                value.content.withUnsafeBytes {
+                    let stored = StoredValue(kind: value.kind, deadline: value.deadline, content: $0)
+                    body.write(stored.flags)
+                    stored.write(into: &body)
+                }
+            }
+            record.key.withUnsafeBytes { key in
+                body.bytes.withUnsafeBytes {
+                    writer.writeOperation(
+                        group: replica.group, shard: record.shard, epoch: record.epoch,
+                        code: record.value == nil ? .delete : .store, key: key, value: $0)
+                }
+            }
+            writer.bytes.withUnsafeBytes { replica.requests.extendEntry($0, .noOne) }
+        }
+        for (operation, waiter) in exchange(&results, with: []) {
+            operation.withUnsafeBytes { replica.requests.extendEntry($0, waiter) }
+        }
+        resultBytes = 0
+    }
+
+    // MARK: Blocking
+
+    /// The command was only tried. If it would still find nothing, the response waits for a write.
+    private func block(_ job: Job, _ output: ProgramRunner.Output, in owned: OwnedShard) {
+        guard let wait = output.wait, let blocking = job.program.blocking else {
+            return respond(to: job.waiter, with: ProgramResult())
+        }
+        let id = blocked.add(job.waiter, wait, in: owned.shard.table, since: blocking.since)
+        node.loop.schedule(after: min(blocking.duration, Self.blockingMax)) { [weak replica] in
+            guard let programs = replica?.programs, let waiter = programs.blocked.remove(id)
+            else { return }
+            var result = ProgramResult()
+            result.ending = .blocked(retry: [])
+            programs.respond(to: programs.restarted(waiter), with: result)
+        }
+    }
+
+    /// Time spent blocked is not latency.
+    private func restarted(_ waiter: Waiter) -> Waiter {
+        var waiter = waiter
+        waiter.received = node.now.microseconds
+        return waiter
+    }
+}

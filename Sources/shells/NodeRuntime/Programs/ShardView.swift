@@ -1,0 +1,138 @@
+// One shard of a database, as a program on the leader reads it.
+
+import CollectionCore
+import KVBase
+import NodeCore
+import Programs
+import ShardCore
+import StorageAPI
+import ValueCore
+
+/// Lives for one evaluation, during which the replica does not change.
+final class ShardView: ProgramHost {
+    enum Basis {
+        /// The engine alone: for reads under the lease.
+        case applied
+        /// The end of the log: the engine and the effects of earlier programs.
+        case logged
+    }
+
+    /// A script that continues on missing records asks for no more than this many at once.
+    private static let missesMax = 256
+
+    let now: Timestamp
+    /// The hashes of the storage keys that were read. Pages are left out: only programs write them.
+    private(set) var keyHashes: [UInt64] = []
+    /// An ordinary write to one of them is not applied yet, so its result is unknown.
+    private(set) var hasPendingWrite = false
+    /// Routed keys that the shard's former owner must be asked about.
+    private(set) var misses: [Bytes] = []
+    /// Something has expired by this leader's clock but not by the log's time, so a successor might revive it.
+    private(set) var hasUnloggedExpiry = false
+
+    private let replica: GroupReplica
+    private let programs: ProgramQueue
+    private let owned: OwnedShard
+    private let basis: Basis
+    private let began: Instant
+    private var generator: SeededRandom
+
+    /// `seed` must be the same for each attempt, or a repeat would miss other records.
+    init(
+        _ owned: OwnedShard, _ basis: Basis, of replica: GroupReplica, at now: Timestamp,
+        seed: UInt64
+    ) {
+        self.replica = replica
+        self.owned = owned
+        self.basis = basis
+        self.now = now
+        programs = replica.programs
+        began = replica.node.now
+        generator = SeededRandom(seed: seed)
+    }
+
+    var partitioning: Partitioning { owned.partitioning }
+    var allowsPages: Bool { owned.partitioning.usesSlots || owned.shard.range == .all }
+    var lackOfRoom: DatabaseError? { replica.disk.lackOfRoom }
+    var isObstructed: Bool { hasPendingWrite || !misses.isEmpty }
+    var elapsed: Nanoseconds { replica.node.now - began }
+
+    func nextRandom() -> UInt64 { generator.next() }
+
+    func holds(_ key: Bytes) -> Bool {
+        if case .range = owned.partitioning { return owned.shard.range.contains(key) }
+        return (try? locate(key)) != nil
+    }
+
+    func value(of key: HashedBytes) throws(DatabaseError) -> NewValue? {
+        try locate(key.bytes)
+        if basis == .logged {
+            if !key.bytes.withUnsafeBytes(ReservedKey.isReserved) {
+                let hash = stableHash(replica.store.key.bytes)
+                keyHashes.append(hash)
+                if replica.requests.isWritten(hash) { hasPendingWrite = true }
+            }
+            if let value = programs.unapplied[.init(owned.shard.table, key)] { return value }
+        }
+        guard let value = try stored()?.value else { return nil }
+        if basis == .applied, !hasUnloggedExpiry, value.kind != .page {
+            hasUnloggedExpiry = try isExpiring(value)
+        }
+        return value
+    }
+
+    func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool {
+        let key = UnappliedEffects.Key(owned.shard.table, HashedBytes(watched.key))
+        guard programs.unapplied[key] == nil else { return false }
+        try locate(watched.key)
+        let hash = stableHash(replica.store.key.bytes)
+        if let found = try stored(), now <= found.value.deadline {
+            return found.sequencer == watched.sequencer
+        }
+        return watched.sequencer == .zero
+            || replica.store.absenceWatches.isValid(watched.sequencer, for: hash, in: owned) { _ in
+                false
+            }
+    }
+
+    private func locate(_ key: Bytes) throws(DatabaseError) {
+        try key.withRawBytes { (key) throws(DatabaseError) in
+            try replica.store.key.set(replica.store.id, owned, key)
+        }
+    }
+
+    private func isExpiring(_ value: NewValue) throws(DatabaseError) -> Bool {
+        guard value.deadline >= Timestamp(replica.store.state.floor) else { return false }
+        return try value.withStored { (value) throws(DatabaseError) in
+            try value.firstDeadline() < now || PagedHash.hasExpiringFields(value)
+        }
+    }
+
+    /// The record under `store.key`: the newer of this group's and, during a move, the former owner's.
+    private func stored() throws(DatabaseError) -> (value: NewValue, sequencer: Sequencer)? {
+        let key = replica.store.key
+        var version: RecordVersion?
+        var value: NewValue?
+        let isValid = try replica.store.engine.get(key.bytes) { bytes in
+            guard let bytes else { return true }
+            guard let record = StoredRecord(bytes) else { return false }
+            (version, value) = (record.version, record.isTombstone ? nil : NewValue(record.value))
+            return true
+        }
+        guard isValid else { throw DatabaseError(.malformed, "a record is damaged") }
+        if owned.isImporting, !owned.isNewest(version, key.routedKey) {
+            let routedKey = Bytes(key.routedKey)
+            switch programs.former.record(routedKey, of: owned) {
+            case nil:
+                if misses.count < Self.missesMax { misses.append(routedKey) }
+                return nil
+            case let record?? where record.sequencer > version?.sequencer ?? .zero:
+                return record.withStored {
+                    $0.isTombstone ? nil : (NewValue($0.value), $0.sequencer)
+                }
+            default: break
+            }
+        }
+        return value.map { ($0, version!.sequencer) }
+    }
+}
