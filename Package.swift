@@ -128,6 +128,7 @@ package.targets += libraries(
         "ValueCore": ["KVBase"],
         "CollectionCore": ["KVBase", "ShardCore", "ValueCore"],
         "SecurityCore": ["KVBase"],
+        "PubSubCore": ["KVBase"],
         "NodeCore": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
         ],
@@ -171,6 +172,7 @@ package.targets += libraries(
             "RedisCommands",
         ],
         "SessionCore": [
+            "PubSubCore",
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
             "WireProtocol", "RedisCommands",
         ],
@@ -224,7 +226,7 @@ package.targets += libraries(
             "WireProtocol", "EventLoop", "RPC", "Metrics", "Configuration", "SystemdSupport",
         ],
         "NodeRuntime": [
-            "Checksum",
+            "Checksum", "PubSubCore",
             "KVBase", "BuildInfo", "Threads", "ReplicationCore", "QuorumCore", "ShardCore",
             "ValueCore",
             "NodeCore", "StorageAPI", "ReplicatedLog", "LSMEngine", "BTreeEngine", "WireProtocol",
@@ -234,7 +236,7 @@ package.targets += libraries(
         "RouterRuntime": [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "Trust", "QuorumCore",
             "ShardCore", "RouterCore", "SessionCore", "WireProtocol", "EventLoop", "RPC",
-            "Metrics",
+            "Metrics", "PubSubCore",
             "Daemon", "TelemetryCore",
             "AdminHTTP", "Configuration", "SystemdSupport",
         ],
@@ -322,6 +324,7 @@ package.targets += tests([
     "QuorumCoreTests": ["KVBase", "QuorumCore"],
     "ShardCoreTests": ["KVBase", "QuorumCore", "ShardCore"],
     "ValueCoreTests": ["KVBase", "ValueCore"],
+    "PubSubCoreTests": ["KVBase", "PubSubCore"],
     "SecurityCoreTests": ["KVBase", "SecurityCore"],
     "CryptographyTests": ["KVBase", "SecurityCore", "Cryptography"],
     "NodeCoreTests": [
@@ -375,6 +378,7 @@ package.targets += tests([
         "SystemdSupport", "NodeRuntime", "TestKit", "StorageKit",
     ],
     "SessionCoreTests": [
+        "PubSubCore",
         "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
         "WireProtocol", "SessionCore", "RedisCommands",
     ],

@@ -102,6 +102,9 @@ public enum FrameKind: UInt8, Sendable {
     case quotaUsage = 63
     /// Node or router to each controller whose hello supports it: a `TelemetryMessage`.
     case telemetry = 64
+    /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
+    case hubInput = 70
+    case hubEvent = 71
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,

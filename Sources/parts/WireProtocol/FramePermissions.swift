@@ -11,8 +11,8 @@ public enum FramePermissions {
         let way = (sender, receiver)
         return switch kind {
         case .hello, .goodbye, .ping, .pong, .secure, .renewed: true
-        case .requests, .writeInquiry: way == (.router, .node)
-        case .responses, .writeFates: way == (.node, .router)
+        case .requests, .writeInquiry, .hubInput: way == (.router, .node)
+        case .responses, .writeFates, .hubEvent: way == (.node, .router)
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)

@@ -2,6 +2,7 @@
 
 import EventLoop
 import KVBase
+import PubSubCore
 import QuorumCore
 import RPC
 import RouterCore
@@ -50,6 +51,10 @@ final class NodeClient: RPCConnectionDelegate {
         client?.connection?.send(.writeInquiry) { inquiry.encode(into: &$0) }
     }
 
+    func send(_ input: HubInput) {
+        client?.connection?.send(.hubInput) { input.encode(into: &$0) }
+    }
+
     func send(_ requests: [QuorumRequest]) {
         var next = 0
         // A connection that closed in this turn is still there, but would never advance `next`.
@@ -90,6 +95,7 @@ final class NodeClient: RPCConnectionDelegate {
         case .responses: try router.receiveResponses(from: node, body)
         case .quorumAnswers: try router.receiveQuorumAnswers(from: node, body)
         case .writeFates: try router.receiveFates(from: node, body)
+        case .hubEvent: try router.receiveHubEvent(from: node, body)
         case .leaderNotice:
             var reader = ByteReader(body)
             router.observe(try GroupLeader(from: &reader))

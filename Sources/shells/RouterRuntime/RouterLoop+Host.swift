@@ -5,6 +5,7 @@ import EventLoop
 import Glibc
 import KVBase
 import Metrics
+import PubSubCore
 import QuorumCore
 import RPC
 import RouterCore
@@ -32,6 +33,7 @@ extension RouterLoop: RouterHost {
     func send(_ requests: UnsafeRawBufferPointer, to node: NodeID) { nodes[node]?.send(requests) }
     func send(_ inquiry: WriteInquiry, to node: NodeID) { nodes[node]?.send(inquiry) }
     func send(_ requests: [QuorumRequest], to node: NodeID) { nodes[node]?.send(requests) }
+    func send(_ input: HubInput, toHub node: NodeID) { nodes[node]?.send(input) }
 
     func request(
         _ request: TableRequest, for origin: RequestOrigin?,

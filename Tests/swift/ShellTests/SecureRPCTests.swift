@@ -91,10 +91,10 @@ private final class Talker: RPCConnectionDelegate {
 
     /// What each may send to each, beside what all may.
     private static let rights: [(from: Hello.Role, to: Hello.Role, kinds: Set<FrameKind>)] = [
-        (.router, .node, [.requests, .writeInquiry, .quorumRequests]),
+        (.router, .node, [.requests, .writeInquiry, .quorumRequests, .hubInput]),
         (
             .node, .router,
-            [.responses, .writeFates, .leaderNotice, .finished, .quorumAnswers]
+            [.responses, .writeFates, .leaderNotice, .finished, .quorumAnswers, .hubEvent]
         ),
         (
             .node, .node,

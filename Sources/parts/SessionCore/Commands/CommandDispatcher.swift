@@ -30,6 +30,7 @@ struct CommandDispatcher: SessionComponent {
             session.reply(arityError(command, id))
             return nil
         }
+        if pubSub.isRestricted, !pubSub.admits(id) { return nil }
         if id.definition.spec.isOpen { return id }
         guard session.isFree || session.account != nil else {
             session.refuseStranger()

@@ -37,7 +37,7 @@ enum CommandTable {
         commandCommands, infoCommands,
         settingsCommands, container("object", .generic, "inspect how a value is stored"),
         ObjectCommands.all.map(CommandDefinition.init), memoryCommands, latencyCommands,
-        topologyCommands,
+        topologyCommands, pubSubCommands,
     ].flatMap { $0 }
 
     /// Immutable and never freed, so reading it counts no references.

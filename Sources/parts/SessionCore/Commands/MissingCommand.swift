@@ -33,12 +33,7 @@ enum MissingCommand {
             "scripts are not supported: for compare-and-set use WATCH, MULTI and EXEC, or"
                 + " KV.PUT with IF"
         ),
-        (
-            "PUBLISH SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE PUBSUB SPUBLISH SSUBSCRIBE "
-                + "SUNSUBSCRIBE MONITOR",
-            "Pub/Sub and MONITOR are not supported: poll for new keys (KV.LIST), or use a"
-                + " message broker"
-        ),
+        ("MONITOR", "MONITOR is not supported: SLOWLOG GET lists slow commands"),
         (
             "SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO",
             "bit operations are not supported: GETRANGE and SETRANGE work on bytes"

@@ -36,6 +36,8 @@ extension SessionComponent {
     var sender: OperationSender { OperationSender(session: session) }
     var responses: ResponseHandler { ResponseHandler(session: session) }
     var collector: ReplyCollector { ReplyCollector(session: session) }
+    var pubSub: PubSubExecutor { PubSubExecutor(session: session) }
+    var pushes: PushWriter { PushWriter(session: session) }
 
     var router: Router { session.router }
     var replies: ReplyQueue { session.replies }

@@ -50,6 +50,9 @@ public final class Router {
     private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations: [Bytes: [(DatabaseError?) -> Void]] = [:]
 
+    private(set) lazy var hub = HubLink(router: self)
+    private(set) lazy var subscribers = Subscribers(router: self)
+
     var cursors: CursorTable
     /// For RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
@@ -162,6 +165,7 @@ public final class Router {
         }
         core.closeClient(session.client)
         if quorum.pendingOperations > 0 { quorum.closeClient(session.client) }
+        subscribers.removeAll(of: session.client)
         clients.remove(session)
     }
 
@@ -184,6 +188,7 @@ public final class Router {
         let wasOpen = core.isOpen(node)
         core.nodeDidClose(node, now: now, into: &effects)
         quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
+        hub.nodeDidClose(node)
         if wasRefused, !wasOpen { host.reportUnreachable(node) }
         updateStatus()
     }
@@ -193,6 +198,7 @@ public final class Router {
         tick()
         core.nodeDidClose(node, hasFinished: true, now: now, into: &effects)
         quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
+        hub.nodeDidClose(node)
         updateStatus()
     }
 
@@ -341,12 +347,13 @@ public final class Router {
 
     /// When the host must call `advance`; `.distantFuture` for never. Read it after each turn.
     public var nextWake: Instant {
-        min(core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture)
+        min(core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture, hub.nextWake)
     }
 
     /// A shutdown is complete when this holds.
     public var isIdle: Bool {
         clients.count == 0 && core.pendingOperations == 0 && quorum.pendingOperations == 0
+            && hub.isIdle
     }
 
     /// Retries and times out operations.
@@ -363,11 +370,14 @@ public final class Router {
         repeat {
             settleEffects()
             settleQuorumEffects()
+            hub.settle()
             clients.resume()
         } while !effects.isEmpty || !quorumEffects.isSettled || clients.hasResumable
+            || hub.hasRejected
         if clients.hasUnflushed || core.hasUnsent { statistics.busyTurns += 1 }
         core.flush { node, body, _ in host.send(body, to: node) }
         flushQuorum()
+        hub.flush()
         // A client that has its reply finds it in the histograms.
         reportLatencies()
         clients.flush()
@@ -376,7 +386,9 @@ public final class Router {
         switch shutdown {
         case .none: break
         case .parting: for session in clients.all { session.closeIfIdle() }
-        case .draining: for session in clients.all { session.drain() }
+        case .draining:
+            subscribers.disconnectBacklogged()
+            for session in clients.all { session.drain() }
         }
     }
 

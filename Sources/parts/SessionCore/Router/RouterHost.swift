@@ -1,6 +1,7 @@
 // What the connection core needs from the process around it.
 
 import KVBase
+import PubSubCore
 import QuorumCore
 import RouterCore
 import ShardCore
@@ -26,6 +27,7 @@ public protocol RouterHost: AnyObject {
     func send(_ requests: UnsafeRawBufferPointer, to node: NodeID)
     func send(_ inquiry: WriteInquiry, to node: NodeID)
     func send(_ requests: [QuorumRequest], to node: NodeID)
+    func send(_ input: HubInput, toHub node: NodeID)
     /// Connects to the map's new nodes, and disconnects from removed ones.
     func mapDidChange()
 

@@ -8,8 +8,8 @@ struct ClientFilter: Equatable {
     private(set) var address: String?
     private(set) var localAddress: String?
     private(set) var user: String?
-    /// There are no others than normal ones.
-    private(set) var isAny = true
+    /// In lower case. Every connection is `normal` or `pubsub`.
+    private(set) var type: String?
     private(set) var ageMin: UInt64 = 0
     private(set) var skipsAsker = true
 
@@ -35,7 +35,7 @@ struct ClientFilter: Equatable {
                     throw DatabaseError(
                         .invalidRequest, "Unknown client type '\(type.prefix(32))'")
                 }
-                if type != "normal" { isAny = false }
+                self.type = type
             } else if command.argument(place, is: "USER") {
                 user = command.text(value)
             } else if command.argument(place, is: "ADDR") {
@@ -62,9 +62,12 @@ struct ClientFilter: Equatable {
 
     /// `age` in seconds.
     func includes(
-        id: UInt64, user: String, address: String, localAddress: String, age: UInt64
+        id: UInt64, user: String, address: String, localAddress: String, age: UInt64,
+        isSubscribed: Bool = false
     ) -> Bool {
-        isAny && ids?.contains(id) != false && (self.user ?? user) == user
+        let type = isSubscribed ? "pubsub" : "normal"
+        return (self.type ?? type) == type && ids?.contains(id) != false
+            && (self.user ?? user) == user
             && (self.address ?? address) == address
             && (self.localAddress ?? localAddress) == localAddress && age >= ageMin
     }

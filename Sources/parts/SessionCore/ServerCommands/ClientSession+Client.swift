@@ -1,6 +1,7 @@
 // CLIENT: what connections tell of themselves, and how they are ended.
 
 import KVBase
+import PubSubCore
 import RESP
 import RedisCommands
 import RouterCore
@@ -170,7 +171,7 @@ extension ClientSession {
         clients(role).filter {
             filter.includes(
                 id: $0.serial, user: $0.userName, address: $0.address.description,
-                localAddress: $0.localAddress, age: $0.age)
+                localAddress: $0.localAddress, age: $0.age, isSubscribed: $0.pubSub.isSubscribed)
         }
     }
 
@@ -196,8 +197,10 @@ extension ClientSession {
             ("id", "\(serial)"), ("addr", "\(address)"),
             ("laddr", localAddress), ("fd", "\(transport.descriptor ?? -1)"),
             ("name", String(decoding: profile.name, as: UTF8.self)), ("age", "\(age)"),
-            ("idle", "\((router.now - deadline.arrivedAt).count / 1_000_000_000)"), ("flags", "N"),
-            ("db", "\(database)"), ("sub", "0"), ("psub", "0"), ("ssub", "0"),
+            ("idle", "\((router.now - deadline.arrivedAt).count / 1_000_000_000)"),
+            ("flags", pubSub.isSubscribed ? "P" : "N"), ("db", "\(database)"),
+            ("sub", "\(pubSub.count(.channel))"), ("psub", "\(pubSub.count(.pattern))"),
+            ("ssub", "\(pubSub.count(.shardChannel))"),
             ("multi", "\(transaction.isOpen ? transaction.count : -1)"),
             ("qbuf", "0"), ("qbuf-free", "0"), ("argv-mem", "0"), ("multi-mem", "0"),
             ("obl", "0"), ("oll", "0"), ("omem", "\(unread)"),

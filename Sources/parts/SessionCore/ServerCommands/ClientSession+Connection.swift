@@ -58,6 +58,7 @@ extension ClientSession {
 
     fileprivate func ping(_ command: ParsedCommand) {
         guard command.count <= 2 else { return refuseArity("ping") }
+        guard !pubSub.isRestricted else { return pubSub.pong(command) }
         if command.count == 2 {
             reply { $0.bulk(command[1]) }
         } else {
@@ -66,6 +67,7 @@ extension ClientSession {
     }
 
     fileprivate func reset() {
+        pubSub.reset()
         replies.version = .two
         transaction.reset()
         database = .zero

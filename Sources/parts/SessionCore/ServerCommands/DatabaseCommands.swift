@@ -105,7 +105,10 @@ struct DatabaseCommands: SessionComponent {
     }
 
     private static func slots(of command: ParsedCommand, _ id: CommandID) -> [UInt16] {
-        id.definition.spec.keyPositions(in: command.count)?.map { HashSlot.of(command[$0]) } ?? []
+        // Channels belong to no database.
+        guard id.definition.spec.group != .pubsub else { return [] }
+        return id.definition.spec.keyPositions(in: command.count)?.map { HashSlot.of(command[$0]) }
+            ?? []
     }
 
     private func admits(_ slots: [UInt16]) -> Bool {

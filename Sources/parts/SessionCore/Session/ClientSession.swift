@@ -47,6 +47,8 @@ public final class ClientSession {
     @exclusivity(unchecked) var replayState = CommandReplay.State()
     @exclusivity(unchecked) var multiKeyState = MultiKeyExecutor.State()
     @exclusivity(unchecked) var droppedTablesState = DroppedTables.State()
+    @exclusivity(unchecked) var pubSubState = PubSubExecutor.State()
+    @exclusivity(unchecked) var pushState = PushWriter.State()
     var scanState = ScanExecutor.State()
     var exchangeState = ExchangeExecutor.State()
 
@@ -267,6 +269,7 @@ public final class ClientSession {
         default: return
         }
         lifecycle.enter(.open)
+        pushes.resume()
         if replies.delivery == .skipping, deferred.isEmpty { endSkip() }
         do throws(DatabaseError) {
             try runDeferred()

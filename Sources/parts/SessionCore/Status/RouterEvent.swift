@@ -13,6 +13,7 @@ public enum RouterEvent {
     case inputBudgetExceeded(DatabaseError, user: String, SocketAddress, bytes: Int)
     case outputLimitExceeded(DatabaseError, SocketAddress)
     case hashNotConverted(DatabaseError)
+    case subscriptionsEnded(clients: Int)
     case invalidMap(Revision)
     case slowRequest(SlowLog.Entry)
 }

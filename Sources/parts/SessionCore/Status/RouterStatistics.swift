@@ -69,6 +69,12 @@ public struct RouterStatistics: Sendable {
     public var quotaRefusals: UInt64 = 0
     /// Requests whose client timed out and disconnected. They never get a `CommandResult`.
     public var abandonedRequests: UInt64 = 0
+    /// Messages that the hub accepted from this router, and copies written to its subscribers.
+    public var publishedMessages: UInt64 = 0
+    public var deliveredMessages: UInt64 = 0
+    /// Subscribers that were closed for their unread messages, and for the loss of the hub.
+    public var slowSubscribers: UInt64 = 0
+    public var interruptedSubscribers: UInt64 = 0
     private var slow = [UInt64](repeating: 0, count: OperationClass.allCases.count)
 
     public init() {}

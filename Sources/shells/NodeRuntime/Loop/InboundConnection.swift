@@ -3,6 +3,7 @@
 import EventLoop
 import KVBase
 import NodeCore
+import PubSubCore
 import QuorumCore
 import RPC
 import ReplicationCore
@@ -46,6 +47,9 @@ final class InboundConnection: RPCConnectionDelegate {
             }
         case (.writeInquiry, .router):
             try node.answer(WriteInquiry(from: &reader), on: connection)
+        case (.hubInput, .router):
+            guard let session else { return }
+            node.hub.receive(try HubInput(from: &reader), from: session)
         case (.peerMessages, .node):
             guard sender != .none else { return }
             while !reader.isAtEnd {
@@ -107,7 +111,10 @@ final class InboundConnection: RPCConnectionDelegate {
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
-        if let session { node.sessions.close(session) }
+        if let session {
+            node.sessions.close(session)
+            node.hub.sessionDidClose(session)
+        }
         node.forget(self)
     }
 }

@@ -79,6 +79,7 @@ final class NodeServer: LoopService {
     private(set) lazy var restores = ArchiveReads(self)
     private(set) lazy var refills = RangeRefills(self)
     private(set) lazy var transfers = Transfers(self)
+    private(set) lazy var hub = HubServer(self)
 
     /// Quorum shards.
     var ranges = RangeRequests()
@@ -231,7 +232,9 @@ final class NodeServer: LoopService {
             [controllers] in controllers.reportSoon()
         }
         loop.schedule(after: Self.reminderInterval, repeating: Self.reminderInterval) {
-            [unowned self] in remindRouters()
+            [unowned self] in
+            remindRouters()
+            hub.checkLeadership()
         }
         loop.schedule(after: LatencyWindow.slice, repeating: LatencyWindow.slice) {
             [unowned self] in

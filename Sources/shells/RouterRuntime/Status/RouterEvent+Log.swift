@@ -34,6 +34,10 @@ extension RouterEvent {
             log.warning("client \(address) closed: \(error.message)")
         case .hashNotConverted(let error):
             log.warning("cannot convert a large inline hash to a table: \(error.message)")
+        case .subscriptionsEnded(let clients):
+            log.notice(
+                "closing subscribers: the pub/sub hub changed, was lost, or dropped their subscriptions",
+                [LogField("clients", clients)])
         case .invalidMap(let revision):
             log.error(
                 "invalid cluster map: the shards of a table do not cover its whole key range",

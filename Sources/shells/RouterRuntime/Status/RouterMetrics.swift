@@ -175,6 +175,24 @@ enum RouterMetrics {
         registry.counter(
             "kvrouter_map_updates_total", "Updates of the cluster map applied."
         ) { Double(status.current.statistics.mapUpdates) }
+        registry.counter(
+            "kvrouter_pubsub_published_total", "Messages of this router that the hub accepted."
+        ) { Double(status.current.statistics.publishedMessages) }
+        registry.counter(
+            "kvrouter_pubsub_delivered_total", "Messages written to subscribers of this router."
+        ) { Double(status.current.statistics.deliveredMessages) }
+        registry.collector(
+            "kvrouter_pubsub_closed_total", .counter,
+            "Subscribers closed: slow (too many unread messages), hub (it changed or was lost)."
+        ) {
+            let statistics = status.current.statistics
+            let values: [(String, UInt64)] = [
+                ("slow", statistics.slowSubscribers), ("hub", statistics.interruptedSubscribers),
+            ]
+            return values.map {
+                MetricSample(labels: [MetricLabel("reason", $0.0)], value: Double($0.1))
+            }
+        }
         registry.gauge(
             "kvrouter_groups_unroutable",
             "Groups that have no known leader, or no connection to it."

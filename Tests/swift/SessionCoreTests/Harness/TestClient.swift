@@ -31,11 +31,14 @@ final class TestClient: ClientTransport {
 
     func send(raw text: String) { unsent += text.utf8 }
 
-    /// The new replies as text. An error is `-` and its code.
+    /// The new replies as text. An error is `-` and its code, and a RESP3 push begins with `>`.
     func takeReplies() -> [String] {
         func text(_ reply: RESPReply) -> String {
             if case .error(let message) = reply { return "-" + message.prefix { $0 != " " } }
-            return reply.elements.map { "[\($0.map(text).joined(separator: " "))]" } ?? reply.text
+            var mark = ""
+            if case .push = reply { mark = ">" }
+            return reply.elements.map { "\(mark)[\($0.map(text).joined(separator: " "))]" } ?? reply
+                .text
                 ?? "nil"
         }
         var replies: [String] = []

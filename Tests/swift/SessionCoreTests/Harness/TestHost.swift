@@ -1,6 +1,7 @@
 // Runs the production `Router` on a virtual clock, with two nodes and a controller.
 
 import KVBase
+import PubSubCore
 import QuorumCore
 import RouterCore
 import SecurityCore
@@ -34,6 +35,8 @@ final class TestHost: RouterHost {
     var inlineHashes: Set<String> = []
     /// How long the controller takes to drop a table.
     var dropDelay: Nanoseconds?
+    /// Shared by the routers of a test. The hub's node leads group 1.
+    let hubs: TestHubs
     private(set) var sentFrames: [Bytes] = []
     private(set) var tableRequests: [TableRequest] = []
     private(set) var commandLatencies: [Nanoseconds] = []
@@ -43,13 +46,20 @@ final class TestHost: RouterHost {
     private var tables: [String?] = ["t", Table.ofNames] { didSet { revision += 1 } }
     private var revision: UInt64 = 1
 
-    init(seed: UInt64 = 1, _ configure: (inout RouterSettings) -> Void = { _ in }) {
+    init(
+        seed: UInt64 = 1, hubs: TestHubs = TestHubs(), hasKeys: Bool = true,
+        level: FormatVersion = .sixth,
+        _ configure: (inout RouterSettings) -> Void = { _ in }
+    ) {
+        self.hubs = hubs
+        if !hasKeys { tables = ["t"] }
         Invariants.enable()
         generator = SeededRandom(seed: seed)
         var settings = RouterSettings()
         configure(&settings)
         router = Router(host: self, settings: settings, security: SecurityState(), seed: seed)
-        router.raiseLevel(to: .sixth)
+        router.raiseLevel(to: level)
+        hubs.attach(router)
         publishMap()
         for node in 1...UInt32(2) { router.nodeDidOpen(NodeID(node)) }
     }
@@ -152,13 +162,15 @@ final class TestHost: RouterHost {
             }
             if !completions.isEmpty, generator.chance(1, in: 2) { completions.removeFirst()() }
         }
+        if !isHolding { hubs.deliver(to: router) }
         router.endTurn()
         for violation in router.clients.all.compactMap(\.violatedInvariant) {
             Issue.record("\(violation)")
         }
         for client in clients where client.poll() { hasPolled = true }
         return hasPolled || clients.contains(where: \.canSend)
-            || !isHolding && !(responses.isEmpty && completions.isEmpty)
+            || !isHolding
+                && !(responses.isEmpty && completions.isEmpty && !hubs.hasEvents(for: router))
     }
 
     func deliverResponse(_ index: Int) {
@@ -270,7 +282,11 @@ final class TestHost: RouterHost {
         }
     }
 
-    func send(_ inquiry: WriteInquiry, to node: NodeID) { Issue.record("leaders never change") }
+    func send(_ input: HubInput, toHub node: NodeID) { hubs.receive(input, from: router, at: node) }
+
+    func send(_ inquiry: WriteInquiry, to node: NodeID) {
+        Issue.record("leaders never change during a write")
+    }
     func send(_ requests: [QuorumRequest], to node: NodeID) { Issue.record("no quorum tables") }
     func requestSequencerID(_ completion: @escaping (NodeID?) -> Void) {
         Issue.record("no quorum tables")

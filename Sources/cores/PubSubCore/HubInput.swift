@@ -1,0 +1,173 @@
+// What routers send to the hub. Tags are on the wire: never renumber.
+
+import KVBase
+
+/// The leadership that makes a node the hub. Subscriptions end with it.
+public struct HubTerm: Hashable, Sendable {
+    public let group: GroupID
+    public let term: Term
+
+    public init(group: GroupID, term: Term) {
+        self.group = group
+        self.term = term
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(group)
+        writer.write(term)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        group = try reader.read()
+        term = try reader.read()
+    }
+}
+
+/// `client` is a connection's number in its router.
+public enum HubRequest: Hashable, Sendable {
+    case publish(Publication)
+    case subscribe(client: UInt32, SubscriptionKind, [Bytes])
+    /// Without names, from all of that kind.
+    case unsubscribe(client: UInt32, SubscriptionKind, [Bytes])
+    case listNames(SubscriptionKind, pattern: Bytes)
+    case countSubscribers(SubscriptionKind, [Bytes])
+    case countPatterns
+
+    /// Without fixed fields.
+    public var byteCount: Int {
+        switch self {
+        case .publish(let publication): publication.byteCount
+        case .subscribe(_, _, let names), .unsubscribe(_, _, let names),
+            .countSubscribers(_, let names):
+            PubSubLimits.byteCount(of: names)
+        case .listNames(_, let pattern): pattern.count
+        case .countPatterns: 0
+        }
+    }
+
+    /// Routers check before sending, so that a batch fits in a frame. The hub checks again.
+    public func checkSizes() throws(DatabaseError) {
+        switch self {
+        case .publish(let publication):
+            try PubSubLimits.checkName(byteCount: publication.channel.count)
+            guard publication.message.count <= PubSubLimits.messageBytesMax else {
+                throw DatabaseError(
+                    .tooLarge, "a message can have at most \(PubSubLimits.messageBytesMax) bytes")
+            }
+        case .subscribe(_, _, let names), .unsubscribe(_, _, let names),
+            .countSubscribers(_, let names):
+            for name in names { try PubSubLimits.checkName(byteCount: name.count) }
+            guard byteCount <= PubSubLimits.listBytesMax else {
+                throw DatabaseError(
+                    .tooLarge,
+                    "the channels of one command can total at most"
+                        + " \(PubSubLimits.listBytesMax >> 20) MiB")
+            }
+        case .listNames(_, let pattern): try PubSubLimits.checkName(byteCount: pattern.count)
+        case .countPatterns: break
+        }
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .publish(let publication):
+            writer.write(UInt8(0))
+            publication.encode(into: &writer)
+        case .subscribe(let client, let kind, let names):
+            writer.write(UInt8(1))
+            writer.write(client)
+            writer.write(kind.rawValue)
+            writer.write(names: names)
+        case .unsubscribe(let client, let kind, let names):
+            writer.write(UInt8(2))
+            writer.write(client)
+            writer.write(kind.rawValue)
+            writer.write(names: names)
+        case .listNames(let kind, let pattern):
+            writer.write(UInt8(3))
+            writer.write(kind.rawValue)
+            writer.write(pattern)
+        case .countSubscribers(let kind, let names):
+            writer.write(UInt8(4))
+            writer.write(kind.rawValue)
+            writer.write(names: names)
+        case .countPatterns: writer.write(UInt8(5))
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        switch try reader.readUInt8() {
+        case 0: self = try .publish(Publication(from: &reader))
+        case 1:
+            self = try .subscribe(
+                client: reader.readUInt32(), reader.readEnum(), reader.readNames())
+        case 2:
+            self = try .unsubscribe(
+                client: reader.readUInt32(), reader.readEnum(), reader.readNames())
+        case 3: self = try .listNames(reader.readEnum(), pattern: reader.readBytes())
+        case 4: self = try .countSubscribers(reader.readEnum(), reader.readNames())
+        case 5: self = .countPatterns
+        case let tag: throw DatabaseError.unknownTag(tag)
+        }
+    }
+}
+
+public struct HubBatch: Hashable, Sendable {
+    /// Repeated in the response.
+    public let serial: UInt64
+    /// Why the router takes the node for the hub: it leads in this term, and its group owns this shard.
+    public let term: HubTerm
+    public let shard: ShardID
+    public let epoch: Epoch
+    public let requests: [HubRequest]
+
+    public init(serial: UInt64, term: HubTerm, shard: ShardID, epoch: Epoch, requests: [HubRequest])
+    {
+        self.serial = serial
+        self.term = term
+        self.shard = shard
+        self.epoch = epoch
+        self.requests = requests
+    }
+}
+
+/// The body of a `hubInput` frame.
+public enum HubInput: Hashable, Sendable {
+    case batch(HubBatch)
+    /// Ends all subscriptions of these clients. Never refused, and has no response.
+    case departures([UInt32])
+
+    public func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .batch(let batch):
+            writer.write(UInt8(0))
+            writer.write(batch.serial)
+            batch.term.encode(into: &writer)
+            writer.write(batch.shard)
+            writer.write(batch.epoch)
+            writer.write(list: batch.requests) { $1.encode(into: &$0) }
+        case .departures(let clients):
+            writer.write(UInt8(1))
+            writer.write(list: clients) { $0.write($1) }
+        }
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        switch try reader.readUInt8() {
+        case 0:
+            let serial = try reader.readUInt64()
+            let term = try HubTerm(from: &reader)
+            let shard: ShardID = try reader.read()
+            let epoch: Epoch = try reader.read()
+            let requests = try reader.readList { (reader) throws(DatabaseError) in
+                try HubRequest(from: &reader)
+            }
+            self = .batch(
+                HubBatch(serial: serial, term: term, shard: shard, epoch: epoch, requests: requests)
+            )
+        case 1: self = .departures(try reader.readNumbers())
+        case let tag: throw DatabaseError.unknownTag(tag)
+        }
+        try reader.expectEnd()
+    }
+}

@@ -1,0 +1,38 @@
+// A published message, and the kinds of subscriptions that can receive one.
+
+import KVBase
+
+/// Raw values are on the wire: never renumber.
+public enum SubscriptionKind: UInt8, CaseIterable, Sendable {
+    case channel = 0
+    /// Matches channels, but not shard channels.
+    case pattern = 1
+    /// Behaves like a channel, in a namespace of its own.
+    case shardChannel = 2
+}
+
+public struct Publication: Hashable, Sendable {
+    public let channel: Bytes
+    public let message: Bytes
+    public let isSharded: Bool
+
+    public init(channel: Bytes, message: Bytes, isSharded: Bool) {
+        self.channel = channel
+        self.message = message
+        self.isSharded = isSharded
+    }
+
+    public var byteCount: Int { channel.count + message.count }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(isSharded)
+        writer.write(channel)
+        writer.write(message)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        isSharded = try reader.readBool()
+        channel = try reader.readBytes()
+        message = try reader.readBytes()
+    }
+}

@@ -1,0 +1,141 @@
+// Who subscribes to what. The hub has one index for the cluster, and each router one for its clients.
+
+import KVBase
+
+/// No result depends on hash order.
+public struct SubscriptionIndex: Sendable {
+    public typealias Subscriber = UInt64
+
+    /// One value for each kind of subscription.
+    private struct ByKind<Value: Sendable>: Sendable {
+        private var values: [Value]
+
+        init(_ value: Value) { values = SubscriptionKind.allCases.map { _ in value } }
+
+        subscript(kind: SubscriptionKind) -> Value {
+            get { values[Int(kind.rawValue)] }
+            _modify { yield &values[Int(kind.rawValue)] }
+        }
+    }
+
+    /// By name. Each list is sorted and not empty.
+    private var audiences = ByKind<[Bytes: [Subscriber]]>([:])
+    /// Has no entry for a subscriber without subscriptions.
+    private var holdings: [Subscriber: ByKind<Set<Bytes>>] = [:]
+    /// The keys of `audiences[.pattern]`, oldest first.
+    private var patterns: [GlobPattern] = []
+    /// Subscriptions, and the bytes of their names.
+    public private(set) var count = 0
+    public private(set) var byteCount = 0
+
+    public init() {}
+
+    // MARK: Changes
+
+    /// Subscribing twice changes nothing.
+    public mutating func insert(
+        _ name: Bytes, _ kind: SubscriptionKind, for subscriber: Subscriber
+    ) {
+        guard holdings[subscriber, default: ByKind([])][kind].insert(name).inserted else { return }
+        count += 1
+        byteCount += name.count
+        if kind == .pattern, audiences[kind][name] == nil { patterns.append(GlobPattern(name)) }
+        let position = Self.position(of: subscriber, in: audiences[kind][name] ?? [])
+        audiences[kind][name, default: []].insert(subscriber, at: position)
+    }
+
+    public mutating func remove(
+        _ name: Bytes, _ kind: SubscriptionKind, for subscriber: Subscriber
+    ) {
+        guard holdings[subscriber]?[kind].remove(name) != nil else { return }
+        if count(of: subscriber) == 0 { holdings[subscriber] = nil }
+        leaveAudience(of: name, kind, subscriber)
+    }
+
+    public mutating func removeAll(of subscriber: Subscriber) {
+        guard let held = holdings.removeValue(forKey: subscriber) else { return }
+        for kind in SubscriptionKind.allCases {
+            for name in held[kind] { leaveAudience(of: name, kind, subscriber) }
+        }
+    }
+
+    private mutating func leaveAudience(
+        of name: Bytes, _ kind: SubscriptionKind, _ subscriber: Subscriber
+    ) {
+        count -= 1
+        byteCount -= name.count
+        guard subscriberCount(of: name, kind) == 1 else {
+            let position = Self.position(of: subscriber, in: audiences[kind][name]!)
+            audiences[kind][name]!.remove(at: position)
+            return
+        }
+        audiences[kind][name] = nil
+        if kind == .pattern { patterns.removeAll { $0.bytes == name } }
+    }
+
+    private static func position(of subscriber: Subscriber, in sorted: [Subscriber]) -> Int {
+        var (low, high) = (0, sorted.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if sorted[middle] < subscriber { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    // MARK: By subscriber
+
+    /// Sorted.
+    public var subscribers: [Subscriber] { holdings.keys.sorted() }
+
+    public func count(of subscriber: Subscriber) -> Int {
+        SubscriptionKind.allCases.reduce(0) { $0 + count(of: subscriber, $1) }
+    }
+
+    public func count(of subscriber: Subscriber, _ kind: SubscriptionKind) -> Int {
+        holdings[subscriber]?[kind].count ?? 0
+    }
+
+    /// Sorted.
+    public func names(of subscriber: Subscriber, _ kind: SubscriptionKind) -> [Bytes] {
+        holdings[subscriber]?[kind].sorted { $0.lexicographicallyPrecedes($1) } ?? []
+    }
+
+    func contains(_ name: Bytes, _ kind: SubscriptionKind, for subscriber: Subscriber) -> Bool {
+        holdings[subscriber]?[kind].contains(name) ?? false
+    }
+
+    // MARK: By name
+
+    var patternCount: Int { patterns.count }
+
+    func subscriberCount(of name: Bytes, _ kind: SubscriptionKind) -> Int {
+        audiences[kind][name]?.count ?? 0
+    }
+
+    /// The matching names that have a subscriber, sorted. Nil if there are more than `countMax`.
+    func names(_ kind: SubscriptionKind, matching pattern: GlobPattern, countMax: Int) -> [Bytes]? {
+        var found: [Bytes] = []
+        for name in audiences[kind].keys where pattern.matches(name) {
+            guard found.count < countMax else { return nil }
+            found.append(name)
+        }
+        return found.sorted { $0.lexicographicallyPrecedes($1) }
+    }
+
+    /// Who receives a message: the channel's subscribers, then those of each matching pattern.
+    public func receivers(of publication: Publication)
+        -> [(pattern: Bytes?, subscribers: [Subscriber])]
+    {
+        var found: [(pattern: Bytes?, subscribers: [Subscriber])] = []
+        if let direct = audiences[publication.isSharded ? .shardChannel : .channel][
+            publication.channel]
+        {
+            found.append((nil, direct))
+        }
+        guard !publication.isSharded else { return found }
+        for pattern in patterns where pattern.matches(publication.channel) {
+            found.append((pattern.bytes, audiences[.pattern][pattern.bytes]!))
+        }
+        return found
+    }
+}

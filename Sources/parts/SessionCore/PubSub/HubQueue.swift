@@ -1,0 +1,115 @@
+// The requests that wait in a router to be sent to the hub.
+
+import KVBase
+import PubSubCore
+
+/// A request to the hub, from its submission to its result.
+final class HubCall {
+    /// About the memory of a call without its names and message.
+    private static let overheadBytes = 512
+
+    let request: HubRequest
+    let submitted: Instant
+    /// It fails if it is still unsent by then.
+    let deadline: Instant
+    let weight: Int
+    let completion: (HubResult) -> Void
+    private weak var session: ClientSession?
+
+    init(
+        _ request: HubRequest, of session: ClientSession?, now: Instant, timeout: Nanoseconds,
+        completion: @escaping (HubResult) -> Void
+    ) {
+        self.request = request
+        self.session = session
+        (submitted, deadline) = (now, now + timeout)
+        self.completion = completion
+        weight = request.byteCount + Self.overheadBytes
+    }
+
+    var isPublication: Bool { if case .publish = request { true } else { false } }
+
+    var changesSubscriptions: Bool {
+        switch request {
+        case .subscribe, .unsubscribe: true
+        case .publish, .listNames, .countSubscribers, .countPatterns: false
+        }
+    }
+
+    /// Its client has left, and another one may have that number. A message is published all the same.
+    var isObsolete: Bool { !isPublication && (session?.isClosed ?? true) }
+}
+
+/// Publications keep their order. Other requests may overtake them, because those run alone on their connection.
+struct HubQueue {
+    static let weightMax = 64 << 20
+    /// Of each kind in a batch, which may exceed it by one request. It also bounds their number.
+    private static let batchWeight = 512 << 10
+
+    private var publications: [HubCall] = []
+    private var others: [HubCall] = []
+    private var weight = 0
+
+    var isEmpty: Bool { publications.isEmpty && others.isEmpty }
+
+    var nextDeadline: Instant {
+        min(
+            publications.first?.deadline ?? .distantFuture, others.first?.deadline ?? .distantFuture
+        )
+    }
+
+    /// False if the queue is full.
+    mutating func append(_ call: HubCall) -> Bool {
+        guard weight + call.weight <= Self.weightMax else { return false }
+        weight += call.weight
+        if call.isPublication { publications.append(call) } else { others.append(call) }
+        return true
+    }
+
+    /// Returns calls of the last batch that had no effect.
+    mutating func putBack(_ calls: [HubCall]) {
+        weight += calls.reduce(0) { $0 + $1.weight }
+        publications.insert(contentsOf: calls.filter(\.isPublication), at: 0)
+        others.insert(contentsOf: calls.filter { !$0.isPublication }, at: 0)
+    }
+
+    /// Ordered by deadline, so that neither kind starves if the hub executes only the start of each batch.
+    mutating func takeBatch(withPublications: Bool) -> [HubCall] {
+        func count(_ calls: [HubCall]) -> Int {
+            var (count, weight) = (0, 0)
+            while count < calls.count, weight < Self.batchWeight {
+                weight += calls[count].weight
+                count += 1
+            }
+            return count
+        }
+        for call in others where call.isObsolete { weight -= call.weight }
+        others.removeAll(where: \.isObsolete)
+        return take(publications: withPublications ? count(publications) : 0, others: count(others))
+    }
+
+    mutating func takeExpired(at time: Instant) -> [HubCall] {
+        take(
+            publications: publications.prefix { $0.deadline <= time }.count,
+            others: others.prefix { $0.deadline <= time }.count)
+    }
+
+    private mutating func take(publications publicationCount: Int, others otherCount: Int)
+        -> [HubCall]
+    {
+        var taken: [HubCall] = []
+        var next = 0
+        for call in publications[..<publicationCount] {
+            while next < otherCount, others[next].deadline <= call.deadline {
+                taken.append(others[next])
+                next += 1
+            }
+            taken.append(call)
+        }
+        taken += others[next..<otherCount]
+        publications.removeFirst(publicationCount)
+        others.removeFirst(otherCount)
+        weight -= taken.reduce(0) { $0 + $1.weight }
+        return taken
+    }
+}

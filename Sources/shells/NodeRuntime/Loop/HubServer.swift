@@ -1,0 +1,69 @@
+// Connects the pub/sub hub to the node's replicas and router connections.
+
+import KVBase
+import NodeCore
+import PubSubCore
+import RPC
+import ReplicationCore
+import SystemdSupport
+import WireProtocol
+
+final class HubServer {
+    private unowned let node: NodeServer
+    private var hub = Hub()
+    /// The open connections that have sent a batch, by the generation of their session.
+    private var routers: [Hub.RouterID: RPCConnection] = [:]
+
+    init(_ node: NodeServer) { self.node = node }
+
+    func receive(_ input: HubInput, from session: RouterSession) {
+        switch input {
+        case .departures(let clients): hub.remove(clients: clients, of: session.generation)
+        case .batch(let batch):
+            routers[session.generation] = session.connection
+            let cutOffCount = hub.cutOffCount
+            var output = Hub.Output()
+            hub.receive(
+                batch, from: session.generation, standing: standing(for: batch),
+                backlog: { routers[$0]?.pendingBytes ?? 0 }, into: &output)
+            send(output)
+            if hub.cutOffCount > cutOffCount {
+                node.log.warning("dropping the subscriptions of a router that reads too slowly")
+            }
+        }
+    }
+
+    func sessionDidClose(_ session: RouterSession) {
+        guard routers.removeValue(forKey: session.generation) != nil else { return }
+        hub.remove(router: session.generation)
+    }
+
+    /// Call periodically, for routers that do not hear of the next leader.
+    func checkLeadership() {
+        guard let term = hub.term, leader(in: term) == nil else { return }
+        var output = Hub.Output()
+        hub.resign(into: &output)
+        send(output)
+    }
+
+    private func leader(in term: HubTerm) -> GroupReplica? {
+        guard let replica = node.replica(term.group), replica.isLed, !replica.isFailed,
+            replica.isLeader, replica.core.term == term.term
+        else { return nil }
+        return replica
+    }
+
+    private func standing(for batch: HubBatch) -> Hub.Standing {
+        guard let replica = leader(in: batch.term), !node.refusesRequests,
+            replica.core.canServeReads(at: node.now)
+        else { return .notLeader }
+        let owned = try? replica.store.state.owned(batch.shard, batch.epoch)
+        return owned == nil ? .staleEpoch : .serving
+    }
+
+    private func send(_ output: Hub.Output) {
+        for (router, event) in output {
+            routers[router]?.send(.hubEvent) { event.encode(into: &$0) }
+        }
+    }
+}

@@ -1,0 +1,155 @@
+// The hub's forwarding, limits and messages.
+
+import KVBase
+import Testing
+
+@testable import PubSubCore
+
+private func names(_ texts: String...) -> [Bytes] { texts.map { Bytes($0.utf8) } }
+
+private func publication(_ channel: String, isSharded: Bool = false) -> Publication {
+    Publication(channel: Bytes(channel.utf8), message: [1], isSharded: isSharded)
+}
+
+private func term(_ number: UInt64) -> HubTerm { HubTerm(group: GroupID(1), term: Term(number)) }
+
+private func batch(_ requests: [HubRequest], term number: UInt64 = 1) -> HubBatch {
+    HubBatch(serial: 7, term: term(number), shard: ShardID(1), epoch: Epoch(1), requests: requests)
+}
+
+private final class Driver {
+    var hub = Hub()
+    var backlogs: [Hub.RouterID: Int] = [:]
+    /// Of the last batch, without its results.
+    private(set) var output = Hub.Output()
+
+    @discardableResult
+    func send(
+        _ requests: [HubRequest], from router: Hub.RouterID = 1, term: UInt64 = 1,
+        standing: Hub.Standing = .serving
+    ) -> [HubResult] {
+        output = []
+        hub.receive(
+            batch(requests, term: term), from: router, standing: standing,
+            backlog: { backlogs[$0] ?? 0 }, into: &output)
+        guard case .results(7, let results) = output.last?.event else { return [] }
+        output.removeLast()
+        return results
+    }
+
+    func errorCode(_ request: HubRequest) -> ErrorCode? {
+        if case .failure(let error) = send([request])[0] { error.code } else { nil }
+    }
+}
+
+@Suite struct HubTests {
+    private let driver = Driver()
+
+    @Test func eachRouterGetsAMessageOnce() {
+        for router in [9, 2, 5] as [Hub.RouterID] {
+            driver.send(
+                [
+                    .subscribe(client: 0, .channel, names("a", "a")),
+                    .subscribe(client: 1, .pattern, names("*", "b*")),
+                ], from: router)
+        }
+        #expect(driver.send([.publish(publication("a"))]) == [.counts([6])])
+        #expect(driver.output.map(\.router) == [2, 5, 9])
+        #expect(driver.send([.publish(publication("a", isSharded: true))]) == [.counts([0])])
+        #expect(driver.send([.countPatterns]) == [.counts([2])])
+    }
+
+    @Test func subscriptionsEndWithTheirClientOrRouter() {
+        for router in 1...Hub.RouterID(2) {
+            driver.send(
+                [0, 1].map { .subscribe(client: $0, .pattern, names("a", "b")) }, from: router)
+        }
+        driver.hub.remove(router: 2)
+        driver.hub.remove(clients: [0, 0, 8], of: 1)
+        #expect(driver.hub.subscriptionCount == 2)
+        driver.send([.unsubscribe(client: 1, .pattern, [])])
+        #expect(driver.send([.countPatterns]) == [.counts([0])])
+        #expect(driver.hub.subscriptionCount == 0)
+    }
+
+    @Test func aNodeThatIsNotTheHubDoesNothing() {
+        driver.send([.subscribe(client: 0, .channel, names("a"))], standing: .staleEpoch)
+        #expect(driver.output.map(\.event) == [.refused(serial: 7, isMapStale: true)])
+        #expect(driver.hub.subscriptionCount == 0)
+    }
+
+    @Test func subscriptionsEndWithTheirTerm() {
+        driver.send([.subscribe(client: 0, .channel, names("a"))], from: 2)
+        #expect(driver.send([.publish(publication("a"))], term: 2) == [.counts([0])])
+        #expect(driver.output.map(\.event) == [.ended(term(1))] && driver.output[0].router == 2)
+    }
+
+    @Test func onlyTheSlowRouterIsCutOff() {
+        for router in 1...Hub.RouterID(2) {
+            driver.send([.subscribe(client: 0, .channel, names("a"))], from: router)
+        }
+        driver.backlogs[1] = PubSubLimits.routerBacklogBytesMax + 1
+        #expect(driver.send([.publish(publication("a"))]) == [.counts([1])])
+        #expect(driver.output.map(\.event) == [.ended(term(1)), .message(publication("a"))])
+        #expect(driver.hub.subscriptionCount == 1)
+    }
+
+    @Test func aRequestOverALimitSubscribesToNothing() {
+        func numbered(_ count: Int, padding: Int = 0) -> [Bytes] {
+            (0..<count).map { Bytes("\($0)".utf8) + Bytes(repeating: 0x61, count: padding) }
+        }
+        let long = Bytes(repeating: 0x3F, count: PubSubLimits.nameBytesMax)
+        let cases: [(SubscriptionKind, [Bytes], ErrorCode)] = [
+            (.channel, [[1], long + [1]], .tooLarge), (.pattern, [[1], long], .tooLarge),
+            (.channel, numbered(PubSubLimits.namesMax + 1), .tooLarge),
+            (.pattern, numbered(PubSubLimits.patternsMax + 1), .overloaded),
+        ]
+        for (kind, names, code) in cases {
+            #expect(driver.errorCode(.subscribe(client: 0, kind, names)) == code)
+            #expect(driver.hub.subscriptionCount == 0)
+        }
+        let large = numbered(1_000, padding: 4_000)
+        let codes = (0..<5).map { driver.errorCode(.subscribe(client: $0, .channel, large)) }
+        #expect(codes == [nil, nil, nil, nil, .overloaded])
+    }
+
+    @Test func aCostlyBatchIsCutShort() {
+        driver.send([.subscribe(client: 0, .pattern, (0..<1_000).map { Bytes("\($0)*".utf8) })])
+        let request = HubRequest.publish(publication(String(repeating: "x", count: 1_000)))
+        #expect(driver.send(Array(repeating: request, count: 100)).count == 3)
+    }
+
+    @Test func messagesSurviveEncodingAndTruncationIsAnError() throws {
+        func check<Value: Equatable>(
+            _ value: Value, _ encode: (inout ByteWriter) -> Void,
+            _ decode: (inout ByteReader) throws(DatabaseError) -> Value
+        ) throws {
+            var writer = ByteWriter()
+            encode(&writer)
+            let bytes = writer.take()
+            let decoded = try ByteReader.decode(bytes, decode)
+            #expect(decoded == value)
+            for count in bytes.indices {
+                let partial = try? ByteReader.decode(Bytes(bytes[..<count]), decode)
+                #expect(partial == nil)
+            }
+        }
+        let requests: [HubRequest] = [
+            .publish(publication("a", isSharded: true)),
+            .subscribe(client: 1, .pattern, [[2], []]),
+            .unsubscribe(client: 2, .shardChannel, []), .listNames(.channel, pattern: [3]),
+            .countSubscribers(.channel, [[4]]), .countPatterns,
+        ]
+        for input in [HubInput.batch(batch(requests)), .departures([1, 2])] {
+            try check(input, input.encode(into:), HubInput.init(from:))
+        }
+        let results: [HubResult] = [
+            .counts([1, 2]), .names([[1]]), .failure(DatabaseError(.tooLarge, "large")),
+        ]
+        let events: [HubEvent] = [
+            .message(publication("a")), .results(serial: 1, results),
+            .refused(serial: 2, isMapStale: true), .ended(term(3)),
+        ]
+        for event in events { try check(event, event.encode(into:), HubEvent.init(from:)) }
+    }
+}
