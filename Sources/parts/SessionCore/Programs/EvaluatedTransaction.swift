@@ -1,0 +1,37 @@
+// What the router keeps of a transaction that it sends as a program, beside the commands.
+
+import KVBase
+import RESP
+import RedisCommands
+import RouterCore
+
+struct EvaluatedTransaction {
+    private struct Message {
+        let slot: UInt32
+        let channel: Bytes
+        let payload: Bytes
+        let isSharded: Bool
+    }
+
+    /// That of EXEC.
+    let slot: UInt32
+    private var messages: [Message] = []
+
+    init(slot: UInt32) { self.slot = slot }
+
+    mutating func publish(_ command: ParsedCommand, _ id: CommandID, slot: UInt32) {
+        messages.append(
+            Message(
+                slot: slot, channel: command.bytes(1), payload: command.bytes(2),
+                isSharded: id == .shardPublish))
+    }
+
+    /// Call after the commit, so that receivers find its effects.
+    func sendMessages(of session: ClientSession) {
+        for message in messages {
+            session.pubSub.publish(
+                message.payload, to: message.channel, isSharded: message.isSharded,
+                slot: message.slot)
+        }
+    }
+}

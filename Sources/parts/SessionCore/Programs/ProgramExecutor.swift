@@ -1,0 +1,397 @@
+// Sends the commands that a leader evaluates: collections, scripts, and transactions that contain them.
+//
+// A connection has one program in flight, and nothing beside it. That keeps its commands in order through any retry.
+// Commands that arrive meanwhile form the next program, so a pipeline still needs few round trips.
+
+import KVBase
+import Programs
+import RESP
+import RedisCommands
+import RouterCore
+import ShardCore
+import ValueCore
+
+struct ProgramExecutor: SessionComponent {
+    struct State {
+        /// In the order of their slots.
+        fileprivate var queue: ArraySlice<QueuedCommand> = []
+        /// The commands at the front of the queue that are in flight; nil if no program is.
+        fileprivate var sentCount: Int?
+        /// The queue is the body of this transaction.
+        fileprivate var transaction: EvaluatedTransaction?
+        /// The last command of the queue, if it can block.
+        fileprivate var blocked: BlockedCommand?
+        fileprivate var droppedTable = TableID.none
+        /// The deferred command has found a collection, and is to be evaluated when it runs again.
+        fileprivate var takesDeferred = false
+        fileprivate var mayBlock = true
+    }
+
+    private static let part = UInt32.max - 2
+    /// Further commands wait for the next program.
+    private static let pipelineBytesMax = 256 << 10
+    private static let retryDelay = Nanoseconds.milliseconds(20)
+
+    static let needsFormatVersion6 = DatabaseError(
+        .refused,
+        "lists, sets, sorted sets, streams and scripts require cluster format version 6: see"
+            + " kvctl upgrade status")
+    private static let tooLarge = DatabaseError(
+        .tooLarge,
+        "command too large: a command or transaction on collections, or a script with its"
+            + " arguments, can have at most \(Limits.programBytesMax >> 20) MiB")
+    private static let usesTable = DatabaseError(
+        .wrongKind,
+        "a key is a table, which collection commands, scripts and transactions with them cannot"
+            + " use; hashes are not tables if their keys contain a colon, or in another database")
+
+    let session: ClientSession
+
+    var isEmpty: Bool { session.programState.queue.isEmpty }
+    /// Commands wait to be sent.
+    var isPending: Bool { !isEmpty && session.programState.sentCount == nil }
+    var isPlanning: Bool { session.transaction.isPlanning && session.programState.transaction != nil }
+
+    func isWaiting(for destination: Destination) -> Bool {
+        destination.part == Self.part && session.programState.sentCount != nil
+    }
+
+    func isBlocked(_ slot: UInt32) -> Bool { session.programState.blocked?.slot == slot }
+
+    /// For when all slots are dropped.
+    func reset() {
+        let mayBlock = session.programState.mayBlock
+        session.programState = State()
+        session.programState.mayBlock = mayBlock
+    }
+
+    // MARK: Choosing commands
+
+    /// Whether the command must wait until the queue is answered.
+    func blocks(_ command: ParsedCommand) -> Bool {
+        guard !isEmpty else { return false }
+        guard session.programState.blocked == nil, let id = CommandTable.find(command),
+            id.definition.spec.accepts(command.count)
+        else { return true }
+        return !takes(command, id)
+    }
+
+    /// Whether the leader is to evaluate the command.
+    @inline(__always)
+    func takes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        if isRequired(id) { return true }
+        guard !isEmpty || session.transaction.isPlanning || session.programState.takesDeferred
+        else { return false }
+        return joins(command, id)
+    }
+
+    /// Hashes of database 0 are left out: they share their commands with tables.
+    @inline(__always)
+    private func isRequired(_ id: CommandID) -> Bool {
+        id.traits.handler == .program
+            || id.traits.target == .fields && !session.database.hasTables && router.level >= .sixth
+    }
+
+    private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        if session.transaction.isPlanning { return isPlanning && (id.isAdaptable || id.isPublish) }
+        guard id.isAdaptable else { return false }
+        if session.programState.takesDeferred { return true }
+        // Others have higher limits than a program, or can name a table.
+        guard id.traits.target == .keys, id.definition.spec.keyPosition == 1,
+            id.definition.spec.lastKeyPosition == nil || command.count == 2
+        else { return false }
+        guard session.database.hasTables else { return true }
+        guard case .store(.update) = id.definition.body else {
+            return id.traits.projection == .string && !isTable(command[1])
+        }
+        return !isTable(command[1])
+    }
+
+    /// Whether EXEC must send these commands as a program.
+    func areEvaluated(_ commands: Bytes) -> Bool {
+        var found = false
+        CommandReader.read(commands) { command in
+            guard !found, let id = CommandTable.find(command) else { return }
+            found = isRequired(id) || id.isPublish || id.traits.handler == .exchange
+        }
+        return found
+    }
+
+    /// Starts the running barrier over, as a program.
+    func takeOver() {
+        session.startOver()
+        session.programState.takesDeferred = !session.deferred.isEmpty
+    }
+
+    // MARK: Queueing
+
+    func take(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
+        session.programState.takesDeferred = false
+        if id.isPublish {
+            let slot = session.openSlot(id)
+            return session.programState.transaction!.publish(command, id, slot: slot)
+        }
+        guard router.level >= .sixth else {
+            guard router.knowsLevel || session.isMapConfirmed else {
+                return session.confirmMap(command)
+            }
+            throw Self.needsFormatVersion6
+        }
+        guard router.core.map.table(of: session.database) != nil else {
+            guard isEmpty || isPlanning else {
+                return session.postpone(command, .waitingForEarlier)
+            }
+            return createNames(command)
+        }
+        var timeout: Nanoseconds?
+        if case .command(let parse?) = id.program { timeout = try parse(command) }
+        var queued = QueuedCommand(command, id)
+        guard try scripts.prepare(&queued, command, id) else { return }
+        guard queued.byteCount <= Limits.programBytesMax else { throw Self.tooLarge }
+        queued.slot = session.openSlot(id, hasValues: true)
+        if let timeout, !isPlanning {
+            session.programState.blocked = BlockedCommand(
+                slot: queued.slot, timeout: timeout, now: router.now,
+                wallClock: router.host.wallClock)
+        }
+        append(queued)
+    }
+
+    func append(_ queued: QueuedCommand) {
+        session.programState.queue.append(queued)
+        session.markResumable()
+    }
+
+    /// Call while EXEC is planned, before its commands.
+    func beginTransaction(_ slot: UInt32) {
+        session.programState.transaction = EvaluatedTransaction(slot: slot)
+    }
+
+    // MARK: Sending
+
+    /// Sends the next program, if the connection's earlier commands are answered.
+    func send() {
+        while session.programState.sentCount == nil, let slot = nextSlot {
+            if session.programState.blocked?.slot == slot, endsBlocking() { continue }
+            sendProgram(Destination(session.client, slot, Self.part))
+        }
+    }
+
+    private var nextSlot: UInt32? {
+        let first = session.programState.queue.first?.slot
+        if let transaction = session.programState.transaction { return first ?? transaction.slot }
+        return first.flatMap { replies.ring.isHead($0) ? $0 : nil }
+    }
+
+    private func sendProgram(_ destination: Destination) {
+        var program = Program(version: session.version)
+        program.isTransaction = session.programState.transaction != nil
+        program.keepsHashesInline = session.database.hasTables
+        program.droppedTable = session.programState.droppedTable
+        if program.isTransaction {
+            program.watched = session.transaction.watched.map {
+                Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
+            }
+        }
+        let queue = session.programState.queue
+        let key = program.isTransaction
+            ? program.watched.first?.key ?? queue.lazy.compactMap(\.key).first : queue.first?.key
+        let route = route(of: key)
+        var (count, isWrite, hasScript) = (0, !program.watched.isEmpty, false)
+        for command in queue {
+            guard
+                program.isTransaction || count == 0
+                    || program.commands.count + command.byteCount <= Self.pipelineBytesMax
+                        && self.route(of: command.key)?.location.shard == route?.location.shard
+            else { break }
+            command.encode(into: &program.commands)
+            (count, isWrite) = (count + 1, isWrite || command.isWrite)
+            hasScript = hasScript || command.isScript
+            if program.commands.count > Limits.programBytesMax { break }
+        }
+        session.programState.sentCount = count
+        guard let route else { return fail(ClientSession.lacksTableOfNames) }
+        if hasScript, !session.isFree { program.rules = session.account?.rules ?? [] }
+        if let blocked = session.programState.blocked, blocked.slot == destination.slot {
+            program.blocking = blocked.wait(
+                now: router.now, requestDeadline: router.core.tuning.requestDeadline)
+        }
+        let encoded = program.encode()
+        guard encoded.count <= Limits.programBytesMax + Self.pipelineBytesMax,
+            count == queue.count || !program.isTransaction
+        else { return fail(Self.tooLarge) }
+        encoded.withUnsafeBytes {
+            sender.submit(
+                program.blocking != nil ? .wait : isWrite ? .execute : .query, [], nil, route,
+                .noBytes, $0, destination)
+        }
+    }
+
+    /// Commands without a key go where the scripts are stored.
+    private func route(of key: Bytes?) -> ClusterMap.Route? {
+        (key ?? ReservedKey.script([])).withUnsafeBytes { keyRoute($0) }
+    }
+
+    // MARK: Responses
+
+    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+        session.markResumable()
+        if session.programState.blocked?.isWaiting == true {
+            // Time spent blocked is not latency, and does not count against retries.
+            replies[destination.slot].opened = router.now
+            let result = answer.error == nil ? try? ProgramResult(answer.payload) : nil
+            if result?.ending != .blocked(retry: []) { session.programState.blocked!.wake() }
+            return session.programState.sentCount = nil
+        }
+        do throws(DatabaseError) {
+            if answer.error == .staleEpoch { return retry(destination, after: answer.databaseError!) }
+            if let error = answer.databaseError { throw error }
+            let result = try ProgramResult(answer.payload)
+            guard result.replies.count <= session.programState.sentCount! else {
+                throw DatabaseError(.malformed, "protocol error: more replies than commands")
+            }
+            try receive(result, destination)
+        } catch {
+            fail(error)
+        }
+    }
+
+    private func receive(_ result: ProgramResult, _ destination: Destination) throws(DatabaseError) {
+        var answers = result.replies[...]
+        switch result.ending {
+        case .conflict: return session.endTransaction(nil)
+        case .failed(let error): throw error
+        case .blocked(let retry):
+            let last = session.programState.queue.startIndex + answers.count - 1
+            guard !answers.isEmpty, isBlocked(session.programState.queue[last].slot) else { break }
+            session.programState.blocked!.didFindNothing(timeoutReply: answers.removeLast())
+            if !retry.isEmpty { session.programState.queue[last].replace(with: retry) }
+        case .finished: if session.programState.transaction != nil { commitTransaction() }
+        case .claimed: break
+        }
+        for message in result.messages {
+            router.publish(message.payload, to: message.channel, isSharded: message.isSharded) {
+                _ in
+            }
+        }
+        for reply in answers { finishFirst(with: reply, destination) }
+        if case .claimed(let table) = result.ending { return resolveClaim(of: table) }
+        session.programState.sentCount = nil
+        session.programState.droppedTable = .none
+    }
+
+    private func commitTransaction() {
+        let transaction = session.programState.transaction.take()!
+        let count = session.transaction.count
+        session.transaction.reset()
+        session.count(.other, nil, slot: transaction.slot)
+        session.finish(transaction.slot) { $0.array(count: count) }
+        transaction.sendMessages(of: session)
+    }
+
+    private func finishFirst(with reply: Bytes, _ destination: Destination) {
+        let command = removeFirst()
+        if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
+        if command.slot != destination.slot, let route = route(of: command.key) {
+            // `OperationSender` has charged the first command, with the bytes of all.
+            session.charge(
+                route, isWrite: command.isWrite, 0, Destination(session.client, command.slot, 0))
+        }
+        // A write has been applied, so its reply is sent in any case.
+        guard session.admitsValue(of: reply.count) || command.isWrite else {
+            return finish(command, .outputBufferFull)
+        }
+        let isError = reply.first == UInt8(ascii: "-")
+        session.count(
+            commandID(command.slot).traits.operationClass, isError ? .invalidRequest : nil,
+            slot: command.slot)
+        session.finish(command.slot) { writer in
+            reply.withUnsafeBytes { writer.append(encoded: $0) }
+        }
+    }
+
+    private func removeFirst() -> QueuedCommand {
+        let command = session.programState.queue.removeFirst()
+        // A slice retains the elements that were removed from it.
+        if session.programState.queue.startIndex > session.programState.queue.count {
+            session.programState.queue = Array(session.programState.queue)[...]
+        }
+        if isBlocked(command.slot) { session.programState.blocked = nil }
+        return command
+    }
+
+    private func finish(_ command: QueuedCommand, _ error: DatabaseError) {
+        guard command.lookup == nil else { return scripts.lookUpDidFail(error, command.slot) }
+        var error = error
+        if error.code == .unknownOutcome, !command.isWrite { error.code = .unavailable }
+        session.count(commandID(command.slot).traits.operationClass, error.code, slot: command.slot)
+        session.finish(command.slot) { $0.error(error) }
+    }
+
+    /// Fails the commands in flight, or the transaction.
+    private func fail(_ error: DatabaseError) {
+        guard session.programState.transaction == nil else { return session.endTransaction(error) }
+        for _ in 0..<session.programState.sentCount! { finish(removeFirst(), error) }
+        session.programState.sentCount = nil
+        session.programState.droppedTable = .none
+        session.markResumable()
+    }
+
+    /// Nothing of the program has taken effect.
+    private func retry(_ destination: Destination, after error: DatabaseError) {
+        guard router.now - replies[destination.slot].opened < router.core.tuning.requestDeadline
+        else { return fail(error) }
+        session.programState.sentCount = nil
+        session.markResumable()
+    }
+
+    /// The first command of the queue, or the transaction, has met the name of a table.
+    private func resolveClaim(of table: TableID) {
+        guard let slot = nextSlot else { return session.programState.sentCount = nil }
+        let destination = Destination(session.client, slot, Self.part)
+        session.programState.sentCount = 1
+        func resume(_ session: ClientSession?, _ body: (ProgramExecutor) -> Void) {
+            guard let session, session.isWaiting(for: destination) else { return }
+            session.router.tick()
+            body(session.programs)
+        }
+        switch router.core.claimant(table) {
+        case .table: fail(Self.usesTable)
+        case .gone where session.programState.droppedTable == .none:
+            session.programState.droppedTable = table
+            retry(destination, after: .tableIsBeingDropped)
+        case .gone:
+            // A program can ignore one claim only. The controller is about to release the others.
+            router.host.schedule(after: Self.retryDelay) { [weak session] in
+                resume(session) { $0.retry(destination, after: .tableIsBeingDropped) }
+            }
+        case .unknown:
+            router.ask(about: table) { [weak session] error in
+                resume(session) { programs in
+                    if let error { programs.fail(error) } else { programs.resolveClaim(of: table) }
+                }
+            }
+        }
+    }
+
+    // MARK: Blocking
+
+    /// The client has ended its input, or the router is stopping: a blocked command times out now, and takes nothing.
+    func stopBlocking() {
+        session.programState.mayBlock = false
+        guard session.programState.blocked?.isWaiting == true else { return }
+        // The response to the wait is ignored, because its slot will be gone.
+        session.programState.sentCount = nil
+        session.markResumable()
+    }
+
+    /// True if the blocked command, which is the first, has timed out and was answered.
+    private func endsBlocking() -> Bool {
+        guard let blocked = session.programState.blocked, let reply = blocked.timeoutReply,
+            router.now >= blocked.deadline || !session.programState.mayBlock
+        else { return false }
+        replies[blocked.slot].opened = router.now
+        finishFirst(with: reply, Destination(session.client, blocked.slot, Self.part))
+        return true
+    }
+}

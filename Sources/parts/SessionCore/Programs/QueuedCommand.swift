@@ -1,0 +1,63 @@
+// A command that waits for its program, or for the response to it.
+
+import KVBase
+import Programs
+import RESP
+import RedisCommands
+
+struct QueuedCommand {
+    var slot: UInt32 = 0
+    /// Determines the shard; nil if the command has none.
+    let key: Bytes?
+    let isWrite: Bool
+    let isScript: Bool
+    /// The router itself asks for the script with this digest.
+    let lookup: Bytes?
+    private var encoded: Bytes = []
+    /// For EVALSHA: the start of the EVAL that replaces it, and the source, which is shared with the cache.
+    private var script: (head: Bytes, source: Bytes)?
+
+    init(_ command: ParsedCommand, _ id: CommandID) {
+        let spec = id.definition.spec
+        let position =
+            spec.findKeys.map { $0(command).first } ?? (spec.keyPosition > 0 ? spec.keyPosition : nil)
+        key = position.map(command.bytes)
+        isWrite = id.traits.operationClass != .get && id.traits.operationClass != .list
+        isScript = spec.group == .scripting
+        lookup = nil
+        encoded.reserveCapacity(command.byteCount + 32)
+        command.encode(into: &encoded)
+    }
+
+    init(lookingUp digest: Bytes) {
+        (key, isWrite, isScript, lookup) = (nil, false, false, digest)
+        replace(with: ScriptCommands.lookup(digest))
+    }
+
+    var byteCount: Int { encoded.count + (script.map { $0.head.count + $0.source.count + 16 } ?? 0) }
+
+    mutating func replace(with arguments: [Bytes]) {
+        encoded = []
+        CommandEncoder.append(arguments, to: &encoded)
+    }
+
+    /// Turns EVALSHA into EVAL.
+    mutating func substitute(_ source: Bytes, in command: ParsedCommand) {
+        var head: Bytes = []
+        CommandEncoder.appendHeader(command.count, to: &head)
+        CommandEncoder.append(argument: Bytes((isWrite ? "EVAL" : "EVAL_RO").utf8), to: &head)
+        script = (head, source)
+        encoded.removeAll(keepingCapacity: true)
+        for position in 2..<command.count {
+            CommandEncoder.append(argument: command[position], to: &encoded)
+        }
+    }
+
+    func encode(into bytes: inout Bytes) {
+        if let script {
+            bytes += script.head
+            CommandEncoder.append(argument: script.source, to: &bytes)
+        }
+        bytes += encoded
+    }
+}
