@@ -8,7 +8,7 @@ SHELL := /bin/bash
 # libgcrypt20 for release 0.3.
 BUILD_PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-dev libisal-dev \
     libssl-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev libexpat1-dev libjansson-dev libyaml-dev \
-    libjs-dygraphs pkg-config binutils libjemalloc2
+    liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libjs-dygraphs pkg-config binutils libjemalloc2
 DEB_PACKAGES := debhelper chrpath python3
 PYTHON_PACKAGES := python3 python3-venv
 LINT_PACKAGES := nodejs node-typescript

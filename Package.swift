@@ -107,7 +107,7 @@ package.targets += [
 ]
 
 // Source of this repository: one text, which is written into finished programs; the pages of the console; what
-// RocksDB's C interface leaves out; and one instruction of the processor.
+// RocksDB's C interface leaves out; the sandbox around Lua; and one instruction of the processor.
 package.targets += [
     .systemLibrary(name: "CPrefetch", path: "Sources/C/CPrefetch"),
     .target(name: "CRevision", path: "Sources/C/CRevision"),
@@ -115,6 +115,9 @@ package.targets += [
     .target(
         name: "CRocksDBExtras", path: "Sources/C/CRocksDBExtras",
         linkerSettings: [.linkedLibrary("rocksdb")]),
+    .target(
+        name: "CLua", path: "Sources/C/CLua",
+        linkerSettings: ["lua5.1", "lua5.1-cjson", "lua5.1-bitop", "m"].map { .linkedLibrary($0) }),
 ]
 
 package.targets += libraries(in: "Sources/base", settings: simulated, ["KVBase": []])
@@ -165,6 +168,7 @@ package.targets += libraries(
         "BTreeEngine": ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
+        "LuaScripts": ["KVBase", "RESP", "CLua"],
         "RedisCommands": ["KVBase", "SecurityCore", "ShardCore", "ValueCore", "RESP"],
         "LeaderCommands": [
             "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
@@ -318,6 +322,7 @@ package.targets += tests([
     "KVBaseTests": ["KVBase", "TestKit"],
     "ClientModelTests": ["KVBase", "ClientModel"],
     "ThreadsTests": ["KVBase", "Threads"],
+    "LuaScriptsTests": ["KVBase", "RESP", "LuaScripts"],
     "SimulatedHostsTests": ["KVBase", "Threads", "EventLoop", "SimulatedHosts"],
     "QuorumCoreTests": ["KVBase", "QuorumCore"],
     "ShardCoreTests": ["KVBase", "QuorumCore", "ShardCore"],
