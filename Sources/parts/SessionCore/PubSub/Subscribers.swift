@@ -2,6 +2,7 @@
 
 import KVBase
 import PubSubCore
+import RouterCore
 
 /// Changes when the hub confirms a request, and so in the same order relative to messages as the hub's own index.
 final class Subscribers {
