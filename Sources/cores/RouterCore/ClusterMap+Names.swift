@@ -9,6 +9,12 @@ extension ClusterMap {
         database.encodedTableName.withUnsafeBytes { table(named: $0) }
     }
 
+    /// Whether keys that a command may name together are always in one shard.
+    public func isUndivided(_ database: DatabaseID) -> Bool {
+        guard let named = table(of: database) else { return true }
+        return !database.hasTables || named.index.count == 1
+    }
+
     /// Clients cannot name tables of the system.
     public static func isOfSystem(_ name: UnsafeRawBufferPointer) -> Bool {
         name.first == UInt8(ascii: "_")

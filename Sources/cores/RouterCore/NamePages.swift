@@ -15,8 +15,10 @@ extension ListedRecord {
         }
     }
 
-    /// The name is that of a table or inline hash. A record without any value was made of the map.
-    public var isHash: Bool { value.first.map { $0 & StoredValue.kindBits != 0 } ?? true }
+    /// A record without any value was made of the map.
+    public var kind: ValueKind {
+        value.first.flatMap { ValueKind(rawValue: ($0 & StoredValue.kindBits) >> 2) } ?? .table
+    }
 }
 
 extension RequestRouter {

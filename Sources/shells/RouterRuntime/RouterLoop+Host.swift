@@ -1,6 +1,7 @@
 // The real clocks, connections and process behind the connection core.
 
 import BuildInfo
+import Cryptography
 import EventLoop
 import Glibc
 import KVBase
@@ -59,6 +60,8 @@ extension RouterLoop: RouterHost {
         passwords.check(
             password, secret, from: PasswordChecks.Source(user: user, host: host), asker)
     }
+
+    func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes { SHA1.digest(bytes) }
 
     func checkReadiness() -> String? {
         checkedAt = router.now

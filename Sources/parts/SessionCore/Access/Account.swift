@@ -7,6 +7,7 @@ import SecurityCore
 final class Account: Sendable {
     let name: String
     let role: OperatorRole?
+    let rules: [AccessRule]
     let rights: CompiledPermissions
     /// Of the user's current passwords.
     let verifiers: [Bytes]
@@ -18,7 +19,8 @@ final class Account: Sendable {
     init(_ user: User) {
         name = user.name
         role = user.role
-        rights = CompiledPermissions(user.rules)
+        rules = user.rules
+        rights = CompiledPermissions(rules)
         verifiers = user.passwords
         isUser = true
         isFree = rights.everywhere == .all
@@ -27,7 +29,8 @@ final class Account: Sendable {
     init(free name: String) {
         self.name = name
         role = .admin
-        rights = CompiledPermissions([AccessRule(GlobPattern(Bytes("*".utf8)), .all)])
+        rules = [AccessRule(GlobPattern(Bytes("*".utf8)), .all)]
+        rights = CompiledPermissions(rules)
         verifiers = []
         isUser = false
         isFree = true

@@ -5,6 +5,7 @@
 // checked during it.
 
 import KVBase
+import Programs
 import RESP
 import RedisCommands
 import RouterCore
@@ -241,7 +242,7 @@ extension ClientSession {
             return has(role)
         case .names, .pair:
             return isFree
-                || id.definition.spec.keyPositions(in: command.count)!.enumerated().allSatisfy {
+                || id.definition.spec.keyPositions(of: command).enumerated().allSatisfy {
                     number, place in
                     checkPermissions(id.definition.spec.rights(onName: number), on: command[place])
                 }
@@ -259,11 +260,7 @@ extension ClientSession {
     func checkPermissions(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
         if isFree || account?.rights.cover(wanted, on: name) ?? false { return true }
         noteRefusal(.rights, "missing permission \(wanted.text)")
-        let key = String(decoding: name.prefix(64), as: UTF8.self)
-        reply {
-            $0.error(
-                "NOPERM", "No permissions to access a key: '\(key)' requires \(wanted.text)")
-        }
+        reply { $0.missingPermissions(wanted, on: name) }
         return false
     }
 

@@ -8,6 +8,8 @@ struct CommandDefinition: Sendable {
     enum Body {
         /// A `DataCommand`.
         case store(StoreOperation)
+        /// Evaluated by the leader of its shard.
+        case program(ProgramCommand)
         /// A command about the connection, the router or the cluster.
         case session(@Sendable (ClientSession, ParsedCommand) -> Void)
     }
@@ -39,6 +41,15 @@ struct CommandDefinition: Sendable {
         reply = command.reply ?? .ok
         usageError = command.usageError
         variants = command.variants
+    }
+
+    init(_ spec: CommandSpec, _ kind: ProgramCommand) {
+        self.spec = spec
+        body = .program(kind)
+        let isWrite = if case .scriptLoad = kind { true } else { spec.isWrite }
+        traits = CommandTraits(
+            operationClass: isWrite ? .put : .get, handler: .program, usesRecords: true)
+        canonicalName = spec.name
     }
 
     /// See `CommandSpec` for the parameters. `traits` matter only if `run` opens a slot under the command's ID.

@@ -12,7 +12,7 @@ struct CommandDispatcher: SessionComponent {
 
     /// Whether the command could overtake an earlier one that may be sent again.
     func mustWait(_ command: ParsedCommand) -> Bool {
-        replay.blocks(command) || multiKey.blocks(command)
+        replay.blocks(command) || multiKey.blocks(command) || programs.blocks(command)
     }
 
     func execute(_ command: ParsedCommand) {
@@ -44,7 +44,8 @@ struct CommandDispatcher: SessionComponent {
         guard !id.definition.spec.isOfSecondLevel || router.hasPlainKeys else {
             return refuseLevel(command)
         }
-        if isBarrier(command, id) {
+        let isEvaluated = programs.takes(command, id)
+        if !isEvaluated, isBarrier(command, id) {
             guard !session.transaction.isPlanning else {
                 return replay.runAfterTransaction(command, id)
             }
@@ -54,13 +55,24 @@ struct CommandDispatcher: SessionComponent {
         }
         guard session.database.hasTables || databases.admitsKeys(of: command, id) else { return }
         guard let id = variant(of: id, command) else { return }
-        switch id.definition.body {
-        case .session(let run): run(session, command)
-        case .store(let operation):
-            do throws(DatabaseError) { try perform(operation, command, id) } catch {
-                session.reply(error)
+        do throws(DatabaseError) {
+            if id.traits.usesRecords, namesReservedKey(command, id) { throw .reservedKey }
+            switch id.definition.body {
+            case .session(let run) where !isEvaluated: run(session, command)
+            case .store(let operation) where !isEvaluated: try perform(operation, command, id)
+            default: try programs.take(command, id)
             }
+        } catch {
+            session.reply(error)
         }
+    }
+
+    /// The leader checks the keys of the commands that it evaluates.
+    private func namesReservedKey(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        guard id.traits.handler != .program,
+            let positions = id.definition.spec.keyPositions(in: command.count)
+        else { return false }
+        return positions.contains { ReservedKey.isReserved(command[$0]) }
     }
 
     /// A scan of an inline hash is a single operation, and need not run alone.

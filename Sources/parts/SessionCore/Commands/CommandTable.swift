@@ -11,6 +11,8 @@ struct CommandID: Equatable {
     /// Reads the record of a name that is not in the cluster map.
     static let nameLookup = CommandID(rawValue: 1)
     static let keyMemoryUsage = CommandID(rawValue: 2)
+    /// Reads a stored script that the router's cache lacks.
+    static let scriptLookup = CommandID(rawValue: 3)
 
     let rawValue: UInt16
 
@@ -29,6 +31,7 @@ enum CommandTable {
         placeholder(CommandTraits()),
         placeholder(CommandTraits(handler: .nameLookup, typeRules: (.accept, .accept))),
         keyMemoryUsage,
+        placeholder(CommandTraits(handler: .program)),
     ]
 
     private static let listed: [CommandDefinition] = [
@@ -37,7 +40,7 @@ enum CommandTable {
         commandCommands, infoCommands,
         settingsCommands, container("object", .generic, "inspect how a value is stored"),
         ObjectCommands.all.map(CommandDefinition.init), memoryCommands, latencyCommands,
-        topologyCommands, pubSubCommands,
+        topologyCommands, pubSubCommands, programCommands,
     ].flatMap { $0 }
 
     /// Immutable and never freed, so reading it counts no references.
@@ -77,7 +80,8 @@ enum CommandTable {
     static func find(_ command: ParsedCommand, from start: Int = 0) -> CommandID? {
         guard let id = commandIndex[command[start]] else { return nil }
         // Commands on keys have no subcommands.
-        guard id.definition.spec.keyPosition == 0, start + 1 < command.count,
+        guard id.definition.spec.keyPosition == 0, id.traits.handler != .program,
+            start + 1 < command.count,
             command[start + 1].count <= CommandIndex.nameBytesMax
         else { return id }
         return find("\(id.spec.name)|\(command.text(start + 1))") ?? id

@@ -4,7 +4,7 @@ import RedisCommands
 
 struct CommandTraits: Sendable {
     /// Who receives the responses.
-    enum Handler { case collector, scan, exchange, transaction, watch, nameLookup }
+    enum Handler { case collector, scan, exchange, transaction, watch, nameLookup, program }
 
     /// What a successful response contains.
     enum Payload { case nothing, value, storedValue, updateAnswer }

@@ -33,6 +33,10 @@ struct ExchangeExecutor: SessionComponent {
     private static let writePart = UInt32.max
     private static let confirmationPart = UInt32.max - 1
 
+    private static let tooLargeToCopy = DatabaseError(
+        .tooLarge,
+        "COPY cannot copy a large collection to another database: use kvctl keys export and import")
+
     let session: ClientSession
 
     func reset() { session.exchangeState.running = nil }
@@ -126,6 +130,12 @@ struct ExchangeExecutor: SessionComponent {
                     return fail(
                         DatabaseError(.malformed, "corrupt record: cannot decode the stored value"))
                 }
+                if value.kind.isCollection, target == session.database,
+                    value.pageOwner != 0 || router.core.map.isUndivided(session.database)
+                {
+                    return programs.takeOver()
+                }
+                guard value.pageOwner == 0 else { return fail(Self.tooLargeToCopy) }
                 let replaces = request.replacesDestination
                 guard request.removesSource else {
                     return sender.submit(

@@ -54,14 +54,14 @@ struct OperationAnswer {
         )
     }
 
-    /// `look` read the record of a hash: a small one, or the claim of a table.
-    var isOfHash: Bool {
+    /// `look` read a record that is not a string: a hash, a collection, or the claim of a table.
+    var isOfOtherType: Bool {
         isFound && payload.first.map { $0 & StoredValue.kindBits != 0 } ?? false
     }
 
     /// The table that claims the name of which `look` read the record, or that stood in the way of an update.
     var claimant: TableID? {
-        error == .isTable ? databaseError?.table : isOfHash ? try? storedValue()?.table() : nil
+        error == .isTable ? databaseError?.table : isOfOtherType ? try? storedValue()?.table() : nil
     }
 
     /// What a `look` found.

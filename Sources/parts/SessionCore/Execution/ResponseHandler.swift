@@ -12,6 +12,7 @@ struct ResponseHandler: SessionComponent {
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
         // A scan that failed leaves pages in flight.
         guard session.isWaiting(for: destination) else { return }
+        if programs.isWaiting(for: destination) { return programs.receive(destination, answer) }
         if multiKey.isWaiting(for: destination) { return multiKey.receive(destination, answer) }
         if droppedTables.receiveLookup(destination, answer) { return }
         let slot = replies[destination.slot]
@@ -22,7 +23,7 @@ struct ResponseHandler: SessionComponent {
         {
             return receive(destination, .tableIsBeingDropped)
         }
-        guard let rules = id.traits.typeRules, answer.isOfHash else {
+        guard let rules = id.traits.typeRules, answer.isOfOtherType else {
             return deliver(destination, id, answer)
         }
         guard let table = answer.claimant else {
@@ -33,7 +34,9 @@ struct ResponseHandler: SessionComponent {
 
     /// Takes an error of the router itself as the response.
     func receive(_ destination: Destination, _ error: DatabaseError) {
-        if error.code == .tableNotFound, session.isWaiting(for: destination) {
+        if error.code == .tableNotFound, session.isWaiting(for: destination),
+            !programs.isWaiting(for: destination)
+        {
             return droppedTables.tableWasDropped(destination)
         }
         Bytes(error.message.utf8).withUnsafeBytes {
@@ -120,6 +123,8 @@ struct ResponseHandler: SessionComponent {
         case .exchange: exchange.receive(destination, answer)
         case .transaction: session.transactionDidEnd(answer)
         case .nameLookup: session.nameLookDidEnd(destination.slot, answer)
+        // The response to a wait that was cancelled.
+        case .program: break
         }
     }
 }

@@ -295,7 +295,7 @@ struct ScanExecutor: SessionComponent {
                 isOfKeys ? query.overKeys(of: session.database) : query, then: .page(page, options))
         case .answer(var records, let cursor):
             if isOfKeys {
-                records.removeAll { isHidden($0) || !options.matchesType(isHash: $0.isHash) }
+                records.removeAll { isHidden($0) || !options.matchesType($0.kind) }
             }
             records.removeAll { !options.matches($0.key) }
             end(records, cursor: cursor)

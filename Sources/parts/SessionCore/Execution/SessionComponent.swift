@@ -36,6 +36,8 @@ extension SessionComponent {
     var sender: OperationSender { OperationSender(session: session) }
     var responses: ResponseHandler { ResponseHandler(session: session) }
     var collector: ReplyCollector { ReplyCollector(session: session) }
+    var programs: ProgramExecutor { ProgramExecutor(session: session) }
+    var scripts: ScriptResolver { ScriptResolver(session: session) }
     var pubSub: PubSubExecutor { PubSubExecutor(session: session) }
     var pushes: PushWriter { PushWriter(session: session) }
 

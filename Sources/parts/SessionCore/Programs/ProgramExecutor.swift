@@ -40,7 +40,7 @@ struct ProgramExecutor: SessionComponent {
         .tooLarge,
         "command too large: a command or transaction on collections, or a script with its"
             + " arguments, can have at most \(Limits.programBytesMax >> 20) MiB")
-    private static let usesTable = DatabaseError(
+    static let usesTable = DatabaseError(
         .wrongKind,
         "a key is a table, which collection commands, scripts and transactions with them cannot"
             + " use; hashes are not tables if their keys contain a colon, or in another database")

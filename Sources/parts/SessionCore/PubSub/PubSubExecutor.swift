@@ -61,11 +61,7 @@ struct PubSubExecutor: SessionComponent {
     // MARK: Publishing
 
     func publish(_ command: ParsedCommand, isSharded: Bool) {
-        // A transaction must publish with `Router.publish`, once it has committed.
-        guard !session.transaction.isPlanning else {
-            return session.reply(
-                ClientSession.isRefusedWithin((isSharded ? CommandID.shardPublish : .publish).spec))
-        }
+        invariant(!session.transaction.isPlanning, "a transaction publishes after its commit")
         // Receivers must find the effects of earlier commands. A publication in flight has waited for them already.
         if !replies.ring.isEmpty {
             let last = commandID(replies.ring.head &+ UInt32(replies.ring.count - 1))
@@ -74,10 +70,14 @@ struct PubSubExecutor: SessionComponent {
             }
         }
         if let late = session.lateAnswer(since: router.hub.outage) { return session.reply(late) }
-        let destination = Destination(
-            session.client, session.openSlot(isSharded ? .shardPublish : .publish), 0)
-        router.publish(command.bytes(2), to: command.bytes(1), isSharded: isSharded) {
-            [weak session] result in
+        publish(
+            command.bytes(2), to: command.bytes(1), isSharded: isSharded,
+            slot: session.openSlot(isSharded ? .shardPublish : .publish))
+    }
+
+    func publish(_ message: Bytes, to channel: Bytes, isSharded: Bool, slot: UInt32) {
+        let destination = Destination(session.client, slot, 0)
+        router.publish(message, to: channel, isSharded: isSharded) { [weak session] result in
             guard let session, session.isWaiting(for: destination) else { return }
             switch result {
             case .success(let count):

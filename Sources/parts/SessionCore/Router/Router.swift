@@ -57,6 +57,7 @@ public final class Router {
     /// For RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
     var growth = HashGrowth()
+    var scriptCache = ScriptCache()
     /// Scratch space for encoding an update.
     @exclusivity(unchecked) var updates = ByteWriter()
 

@@ -51,6 +51,7 @@ public protocol RouterHost: AnyObject {
         _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
         _ asker: PasswordCheck.Asker
     ) -> PasswordCheck.Verdict
+    func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
     /// Serves KV.READY: why clients should use another router, or nil.
     func checkReadiness() -> String?
 

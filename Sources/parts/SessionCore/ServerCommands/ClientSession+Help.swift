@@ -1,6 +1,7 @@
 // COMMAND, HELP and KV.HELP: what there is to call, for programs and for people.
 
 import KVBase
+import Programs
 import RESP
 import RedisCommands
 import RouterCore
@@ -100,8 +101,9 @@ extension ClientSession {
         writer.array(count: 10)
         writer.bulk(spec.name)
         writer.integer(Int64(spec.arity))
-        writer.set(count: 1)
+        writer.set(count: spec.findKeys == nil ? 1 : 2)
         if spec.isWrite { writer.simple("write") } else { writer.simple("readonly") }
+        if spec.findKeys != nil { writer.simple("movablekeys") }
         writer.integer(Int64(spec.keyPosition))
         writer.integer(Int64(spec.lastKeyPosition ?? spec.keyPosition))
         writer.integer(spec.keyPosition > 0 ? Int64(spec.keyStep) : 0)
@@ -156,7 +158,9 @@ extension ClientSession {
         guard spec.accepts(command.count - 2) else {
             return refuse("Invalid number of arguments specified for command")
         }
-        guard let places = spec.keyPositions(in: command.count - 2).map(Array.init) else {
+        let inner = command.dropFirst(2)
+        let places = spec.keyPositions(of: inner)
+        guard !places.isEmpty || spec.findKeys != nil else {
             return refuse("The command has no key arguments")
         }
         reply { writer in
@@ -165,15 +169,7 @@ extension ClientSession {
                 if hasFlags { writer.array(count: 2) }
                 writer.bulk(command[2 + place])
                 guard hasFlags else { continue }
-                var rights = spec.rights(onName: number)
-                // Options follow the required arguments.
-                if let option = spec.readOption,
-                    (2 + abs(spec.arity)..<command.count).contains(where: {
-                        command.argument($0, is: option)
-                    })
-                {
-                    rights.insert(.read)
-                }
+                let rights = spec.rights(onName: number, of: inner)
                 let flags = Self.flags.filter { rights.contains($0.right) }
                 writer.set(count: 1 + flags.count)
                 writer.simple(rights == .read ? "RO" : "RW")

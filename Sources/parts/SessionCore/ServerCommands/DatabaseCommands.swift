@@ -77,7 +77,7 @@ struct DatabaseCommands: SessionComponent {
 
     /// False after an error reply.
     func admitsKeys(of command: ParsedCommand, _ id: CommandID) -> Bool {
-        guard id.definition.spec.lastKeyPosition != nil, isSharded else { return true }
+        guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil, isSharded else { return true }
         return admits(Self.slots(of: command, id))
     }
 
@@ -99,7 +99,7 @@ struct DatabaseCommands: SessionComponent {
     }
 
     /// A command on a database that the map lacks runs again once the map is current.
-    private var isSharded: Bool {
+    var isSharded: Bool {
         !session.database.hasTables
             && router.core.map.table(of: session.database)?.table.partitioning.usesSlots == true
     }
@@ -107,8 +107,7 @@ struct DatabaseCommands: SessionComponent {
     private static func slots(of command: ParsedCommand, _ id: CommandID) -> [UInt16] {
         // Channels belong to no database.
         guard id.definition.spec.group != .pubsub else { return [] }
-        return id.definition.spec.keyPositions(in: command.count)?.map { HashSlot.of(command[$0]) }
-            ?? []
+        return id.definition.spec.keyPositions(of: command).map { HashSlot.of(command[$0]) }
     }
 
     private func admits(_ slots: [UInt16]) -> Bool {

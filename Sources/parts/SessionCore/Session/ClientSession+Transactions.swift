@@ -88,7 +88,8 @@ extension ClientSession {
         case .reject(let message): reply(DatabaseError(.invalidRequest, message))
         // Until the level is known, what depends on it is queued: EXEC waits for it.
         case .queue
-        where dispatcher.isBarrier(command, id) && (router.knowsLevel || !id.traits.scansHash):
+        where dispatcher.isBarrier(command, id) && (router.knowsLevel || !id.traits.scansHash)
+            && (id.traits.handler != .exchange || router.level < .sixth):
             refuse(Self.isRefusedWithin(id.spec))
         case .queue where databases.selectsAnother(command, id):
             refuse(DatabaseCommands.spansDatabases)
@@ -196,13 +197,21 @@ extension ClientSession {
             return reply { $0.nullArray() }
         }
         guard databases.admitsTransaction() else { return }
-        guard let watches = transaction.watchPlan(in: router.core.map) else {
+        let isEvaluated = programs.areEvaluated(transaction.commands)
+        guard !isEvaluated || router.level >= .sixth else {
+            return reject(ProgramExecutor.needsFormatVersion6)
+        }
+        guard !isEvaluated || router.core.map.table(of: database) != nil else {
+            return createNames(command)
+        }
+        guard let watches = isEvaluated ? TransactionPlan() : transaction.watchPlan(in: router.core.map) else {
             // The router has asked for the whole map again.
             return reject(Self.lacksTableOfNames)
         }
         postpone(command, .working)
         let slot = openSlot(.exec)
         transaction.beginPlan(watches, foundHash: isHashFound)
+        if isEvaluated { programs.beginTransaction(slot) }
         let commands = transaction.commands
         do throws(DatabaseError) {
             try commands.withRawBytes { (bytes) throws(DatabaseError) in
@@ -217,6 +226,9 @@ extension ClientSession {
         }
         // Else a command waits for a table.
         guard let plan = transaction.endPlan() else { return }
+        if isEvaluated {
+            return plan.route == nil ? markResumable() : endTransaction(ProgramExecutor.usesTable)
+        }
         guard plan.route != nil else { return transactionDidEnd([]) }
         if plan.obstacle == nil {
             for (charge, table) in transaction.takeRequestCharges() {

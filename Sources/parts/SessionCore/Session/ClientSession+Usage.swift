@@ -102,7 +102,7 @@ extension ClientSession {
         for offset in 0..<UInt32(replies.ring.count) {
             let serial = replies.ring.head &+ offset
             guard router.now - replies[serial].opened > time else { break }
-            guard replies.ring.isOpen(serial) else { continue }
+            guard replies.ring.isOpen(serial), !programs.isBlocked(serial) else { continue }
             let traits = commandID(serial).traits
             switch traits.operationClass {
             case .get, .put, .delete: count += 1

@@ -26,7 +26,7 @@ extension ClientSession {
     }
 
     /// Fails the deferred command.
-    private func giveUp(_ error: DatabaseError) {
+    func giveUp(_ error: DatabaseError) {
         deferred.discard()
         deferred.resetAttempts()
         reject(error)
@@ -149,7 +149,10 @@ extension ClientSession {
 
     func nameLookDidEnd(_ slot: UInt32, _ answer: OperationAnswer) {
         let claimant = answer.claimant
-        let error = answer.databaseError ?? (answer.isFound && !answer.isOfHash ? .wrongKind : nil)
+        let kind = (try? answer.storedValue())?.kind
+        let error =
+            answer.databaseError
+            ?? (answer.isFound && kind != .hash && kind != .table ? .wrongKind : nil)
         // Without an error the command has a slot of its own when it is executed again.
         finish(slot) { writer in
             if let error { writer.error(error) }

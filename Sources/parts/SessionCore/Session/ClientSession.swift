@@ -49,6 +49,8 @@ public final class ClientSession {
     @exclusivity(unchecked) var droppedTablesState = DroppedTables.State()
     @exclusivity(unchecked) var pubSubState = PubSubExecutor.State()
     @exclusivity(unchecked) var pushState = PushWriter.State()
+    @exclusivity(unchecked) var programState = ProgramExecutor.State()
+    @exclusivity(unchecked) var scriptState = ScriptResolver.State()
     var scanState = ScanExecutor.State()
     var exchangeState = ExchangeExecutor.State()
 
@@ -114,6 +116,7 @@ public final class ClientSession {
         if !lifecycle.isDraining {
             lifecycle.drain()
             transport.pauseReading()
+            programs.stopBlocking()
         }
         closeIfAnswered()
     }
@@ -230,6 +233,7 @@ public final class ClientSession {
         transaction.cancelPlan()
         collector.reset()
         exchange.reset()
+        programs.reset()
     }
 
     /// Ends the wait. The deferred command runs at the end of the turn.
@@ -242,7 +246,7 @@ public final class ClientSession {
 
     /// Call when slots have finished.
     func maybeResume() {
-        if replay.isPending { markResumable() }
+        if replay.isPending || programs.isPending { markResumable() }
         switch mode {
         case .waitingForEarlier where replies.ring.isEmpty: markResumable()
         case .congested where FlowControl.hasRoom(replies): markResumable()
@@ -259,6 +263,7 @@ public final class ClientSession {
     func resume() {
         guard lifecycle.beginResume() else { return }
         if replay.isPending { replay.runPending() }
+        programs.send()
         switch mode {
         // A replayed scan leaves its state behind.
         case .waitingForEarlier where replies.ring.isEmpty: scans.reset()
@@ -293,6 +298,7 @@ public final class ClientSession {
             try single.receive(bytes) { take($0, isAdmitted: isAdmitted) }
         }
         deferred.endRun()
+        if deferred.isEmpty || mode == .working { scripts.forgetLookups() }
     }
 
     private func updateReading() {
@@ -402,7 +408,7 @@ public final class ClientSession {
     func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
         guard replies.finish(slot, body) else { return }
         scheduleFlush()
-        if mode != .open || replay.isPending { maybeResume() }
+        if mode != .open || replay.isPending || programs.isPending { maybeResume() }
     }
 
     /// Writes a part of the oldest slot's reply, to be sent in this turn. `finish` writes the last part.
@@ -474,7 +480,10 @@ public final class ClientSession {
     // MARK: Closing
 
     /// Runs no more commands. The caller must write a reply, whose flush closes the connection.
-    func closeAfterReplies() { lifecycle.enter(.closing) }
+    func closeAfterReplies() {
+        lifecycle.enter(.closing)
+        programs.stopBlocking()
+    }
 
     /// Closes with `error` as the last reply, after a protocol error or an invalid certificate.
     func fail(_ error: DatabaseError) {
@@ -494,7 +503,7 @@ public final class ClientSession {
     func discardInput(_ error: DatabaseError) {
         reader.discard()
         setInputShare(InputBudget.Share())
-        guard mode == .open, replay.isEmpty, multiKey.isEmpty else { return disconnect() }
+        guard mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else { return disconnect() }
         transaction.reset()
         fail(error)
         updateReading()

@@ -25,9 +25,9 @@ struct FailedWatches {
                 hasOverflowed = isUsed.count > 2 * Limits.atomicOperationsMax
             }
         } else if !isUsed.isEmpty, let spec = CommandTable.find(command)?.spec,
-            spec.accepts(command.count), let places = spec.keyPositions(in: command.count)
+            spec.accepts(command.count)
         {
-            for place in places {
+            for place in spec.keyPositions(of: command) {
                 isUsed[stableHash(command[place])]? = true
             }
         }

@@ -54,7 +54,7 @@ struct QuotaGate {
         guard let id = CommandTable.find(command), id.traits.usesRecords,
             id.spec.accepts(command.count)
         else { return nil }
-        let keys = id.spec.keyPositions(in: command.count)?.map { command[$0] } ?? []
+        let keys = id.definition.spec.keyPositions(of: command).map { command[$0] }
         let isPermitted =
             account.isFree
             || keys.enumerated().allSatisfy {

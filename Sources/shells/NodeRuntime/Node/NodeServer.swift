@@ -78,6 +78,7 @@ final class NodeServer: LoopService {
     var pages: PageCopies?
     private(set) lazy var restores = ArchiveReads(self)
     private(set) lazy var refills = RangeRefills(self)
+    private(set) lazy var scripts = LuaEngine()
     private(set) lazy var transfers = Transfers(self)
     private(set) lazy var hub = HubServer(self)
 
@@ -93,6 +94,7 @@ final class NodeServer: LoopService {
     var garbage = GarbageCollection()
     private lazy var tombstones = TombstoneSweep(self)
     private(set) lazy var expiries = ExpirySweep(self)
+    private lazy var pageSweep = PageSweep(self)
     var survey = ShardSurvey()
     var digests = ShardDigests()
     /// Calls back what waits for the surveyors and listers of the disks.
@@ -334,6 +336,7 @@ final class NodeServer: LoopService {
             replica.dropUnneededSnapshot()
         }
         surveyShards()
+        pageSweep.step()
         loadReport = measureLoad()
         loadNumber += 1
         ping()

@@ -7,9 +7,9 @@ import Programs
 import RESP
 
 final class LuaEngine: ScriptEngine {
-    private let interpreter = LuaInterpreter { Digest.sha1($0) }
+    private let interpreter = LuaInterpreter { SHA1.digest($0) }
 
-    func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes { Digest.sha1(bytes) }
+    func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes { SHA1.digest(bytes) }
 
     func check(_ source: UnsafeRawBufferPointer) -> String? { interpreter.check(source) }
 

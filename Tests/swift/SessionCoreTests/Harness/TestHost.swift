@@ -295,6 +295,10 @@ final class TestHost: RouterHost {
     func mapDidChange() {}
     func reportUnreachable(_ node: NodeID) {}
     func checkReadiness() -> String? { nil }
+    /// Not SHA-1, but of its length.
+    func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes {
+        withUnsafeBytes(of: stableHash(bytes)) { Bytes($0) } + Bytes(repeating: 0, count: 12)
+    }
     func log(_ event: RouterEvent) {}
     func publishStatus() {}
     func record(_ usage: [UsageKey: Usage]) {}
