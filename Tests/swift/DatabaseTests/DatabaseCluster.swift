@@ -56,3 +56,26 @@ extension SimulatedCluster {
         return core.shards.elements.filter { core.tables[$0.table]?.database == DatabaseID(number) }
     }
 }
+
+extension SimulatedCluster {
+    func eval(_ script: String, _ rest: String = "0", database: Int = 0, router: Int = 0) throws
+        -> RESPReply
+    {
+        let client = connect(router: router)
+        defer { client.close() }
+        let command = ["EVAL", script] + rest.split(separator: " ").map(String.init)
+        return try pipeline([["SELECT", "\(database)"], command], on: client)[1]
+    }
+
+    /// Pushes enough to need several pages.
+    func fillList(_ key: String, count: Int = 300, database: Int = 0) throws {
+        let elements = (0..<count).map { "element-\($0)-" + String(repeating: "x", count: 40) }
+        try expect(
+            "SELECT \(database), RPUSH \(key) \(elements.joined(separator: " "))", "OK \(count)")
+    }
+
+    /// Of the database's shards, as their leaders last reported.
+    func storedBytes(of database: Int) -> UInt64 {
+        shards(of: database).reduce(0) { $0 + (core?.shards.reports[$1.id]?.bytes ?? 0) }
+    }
+}

@@ -1,0 +1,80 @@
+import AdminAPI
+import ClusterSimulator
+import ControllerCore
+import KVBase
+import RESP
+import ShardCore
+import SimulatedHosts
+import Testing
+
+@Suite struct BlockingTests {
+    private final class Blocked {
+        let client: RedisConnection
+        var reply: String?
+
+        init(_ script: String, _ cluster: SimulatedCluster, router: Int = 0) throws {
+            client = cluster.connect(router: router)
+            client.send(commands(script)) { self.reply = $0?.map(\.brief).joined(separator: " ") }
+            try cluster.run(for: .milliseconds(100))
+        }
+    }
+
+    @Test func aPushWakesTheLongestBlockedClients() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(routers: 2))
+        defer { cluster.shutDown() }
+        try cluster.say("SET other v")
+        let clients = try (0..<3).map { try Blocked("BLPOP none q 0, PING", cluster, router: $0 % 2) }
+        try cluster.run(for: .milliseconds(12_500))
+        try cluster.say("RPUSH q a b")
+        try cluster.run(for: .milliseconds(100))
+        #expect(clients.map(\.reply) == ["[q a] PONG", "[q b] PONG", nil])
+    }
+
+    @Test func aTimeoutComesOnTime() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("SET other v")
+        let blocked = try Blocked("BZPOPMIN z 1.5", cluster)
+        try cluster.run(for: .milliseconds(1_350))
+        #expect(blocked.reply == nil)
+        try cluster.run(for: .milliseconds(150))
+        #expect(blocked.reply == "nil")
+    }
+
+    @Test func aClientThatHasLeftTakesNothing() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("SET other v")
+        try Blocked("BLPOP q 0", cluster).client.close()
+        let second = try Blocked("BLPOP q 0", cluster)
+        try cluster.say("RPUSH q a b")
+        try cluster.run(for: .seconds(2))
+        #expect(second.reply == "[q a]")
+        try cluster.expect("LRANGE q 0 -1", "[b]")
+    }
+
+    @Test func aReaderGetsOnlyNewEntries() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("XADD s 1-1 f old")
+        let readers = try (0..<2).map { _ in try Blocked("XREAD BLOCK 0 STREAMS s $", cluster) }
+        try cluster.say("XADD s 2-1 f new")
+        try cluster.run(for: .milliseconds(100))
+        #expect(readers.allSatisfy { $0.reply == "[[s [[2-1 [f new]]]]]" })
+    }
+
+    @Test func aClientStaysBlockedThroughAFailoverAndAMove() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("SELECT 1, SET other v")
+        let blocked = try Blocked("SELECT 1, BLMOVE q done LEFT RIGHT 0", cluster)
+        cluster.leader(of: cluster.shards(of: 1)[0].group)!.restart()
+        try cluster.waitUntilSettled()
+        try cluster.admin(API.Move(shard: cluster.shards(of: 1)[0].id.rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        #expect(blocked.reply == nil)
+        try cluster.say("SELECT 1, RPUSH q a")
+        try cluster.run(for: .milliseconds(100))
+        #expect(blocked.reply == "OK a")
+    }
+}
