@@ -78,10 +78,12 @@ enum Rules {
         "EtcdMetadata", "ClusterSimulator",
     ]
 
-    /// These fill in fractional numbers of the admin API. No decision depends on them.
-    static let mayUseDouble = ["ClusterOverview", "OperationViews", "RunbookSteps"].map {
-        "Sources/parts/ClusterReports/Views/\($0).swift"
-    }
+    /// The views fill in fractional numbers of the admin API, and no decision depends on them. Only a leader computes
+    /// with scores, and it logs the results.
+    static let mayUseDouble =
+        ["ClusterOverview", "OperationViews", "RunbookSteps"].map {
+            "Sources/parts/ClusterReports/Views/\($0).swift"
+        } + ["Sources/cores/CollectionCore/Score.swift"]
 
     /// What a core must not contain, as whole words in code: clocks, threads, randomness, floating
     /// point and whatever differs from run to run. The reason stands beside.

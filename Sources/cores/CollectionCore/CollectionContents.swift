@@ -1,0 +1,32 @@
+// The elements of a collection of any type, for readers that do not know the type beforehand.
+
+import KVBase
+import ValueCore
+
+/// Holds one leaf at a time, and the branches above those that it has read.
+public enum CollectionContents {
+    case list(Elements<ByteSlice>)
+    /// In the order of the members' hashes.
+    case set(Elements<ByteSlice>)
+    case sortedSet(Elements<ScoredMember>)
+    /// Without expired fields, in the order of the names' hashes.
+    case hash(Elements<HashField>)
+    case stream(Elements<StreamEntry>, StoredStream.History)
+
+    /// `value`: that of `key`; only its pages are read from the store. Nil unless `value.kind.isCollection`.
+    public init?(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
+        func record() throws(DatabaseError) -> CollectionRecord {
+            try CollectionRecord(value, key: key, in: store)
+        }
+        switch value.kind {
+        case .list: self = .list(StoredList(try record()).elements())
+        case .set: self = .set(StoredSet(try record()).members())
+        case .sortedSet: self = .sortedSet(StoredSortedSet(try record()).elements())
+        case .pagedHash: self = .hash(try PagedHash(value, key: key, in: store).fields())
+        case .stream:
+            let stream = try StoredStream(record())
+            self = .stream(stream.entries(), stream.history)
+        case .string, .hash, .table, .page: return nil
+        }
+    }
+}

@@ -1,0 +1,136 @@
+// The record of a collection's key: the roots of its trees, and the bookkeeping of its pages.
+//
+// Content: owner 8, little-endian | page count | allocations | attributes | element count, root | [element count, root].
+// Counts are varints; attributes and roots follow their varint lengths. The second tree is omitted while it is empty.
+
+import KVBase
+import ValueCore
+
+final class CollectionRecord {
+    /// With more pages, removing all elements deletes only the key, and leaves the pages to the sweep.
+    private static let pagesFreedAtOnceMax = 256
+
+    let pages: PageCache
+    /// Has every element.
+    let primary: CountedTree
+    /// Defined by the type.
+    var attributes: ByteSlice = [] { didSet { hasNewAttributes = true } }
+    var deadline = Timestamp.never
+    /// The key has a value, which `save` replaces.
+    private(set) var exists: Bool
+
+    private let kind: ValueKind
+    private var secondTree: CountedTree?
+    private var hasNewAttributes = false
+    private var isDiscarded = false
+    private var isReplacement = false
+
+    /// An empty collection. With `replacing`, saving it deletes the key even if it stays empty.
+    init(_ kind: ValueKind, key: Bytes, in store: any RecordStore, replacing: Bool) {
+        self.kind = kind
+        pages = PageCache(store, key: key)
+        primary = CountedTree(pages)
+        exists = replacing
+        isReplacement = replacing
+    }
+
+    init(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
+        var rest = value.content[...]
+        let owner = try rest.takeOrdered().byteSwapped
+        let (pageCount, allocations) = (try rest.takeCount(), try rest.takeCount())
+        guard (owner == 0) == (pageCount == 0) else {
+            throw .corruptCollection("its page count is invalid")
+        }
+        let pages = PageCache(
+            store, key: key, owner: owner, count: pageCount, allocations: allocations)
+        func takeTree() throws(DatabaseError) -> CountedTree {
+            let count = try rest.takeCount()
+            return try CountedTree(pages, root: rest.takeCounted(), count: count)
+        }
+        self.pages = pages
+        kind = value.kind
+        deadline = value.deadline
+        exists = true
+        attributes = try rest.takeCounted()
+        primary = try takeTree()
+        secondTree = rest.isEmpty ? nil : try takeTree()
+        guard rest.isEmpty else { throw .corruptCollection("its record has trailing bytes") }
+        guard primary.count > 0 || kind == .stream else { throw .corruptCollection("it is empty") }
+    }
+
+    /// Empty if the key is missing. Throws `.wrongKind` for another type.
+    static func open(_ kind: ValueKind, key: Bytes, in store: any RecordStore)
+        throws(DatabaseError) -> CollectionRecord
+    {
+        guard let value = try store.liveValue(of: key) else {
+            return CollectionRecord(kind, key: key, in: store, replacing: false)
+        }
+        guard value.kind == kind else { throw .wrongKind }
+        return try CollectionRecord(value, key: key, in: store)
+    }
+
+    /// An empty collection that replaces whatever the key has, including its TTL.
+    static func replacing(_ kind: ValueKind, key: Bytes, in store: any RecordStore)
+        throws(DatabaseError) -> CollectionRecord
+    {
+        CollectionRecord(kind, key: key, in: store, replacing: try store.value(of: key) != nil)
+    }
+
+    var store: any RecordStore { pages.store }
+
+    /// Another order of some or all elements.
+    var secondary: CountedTree {
+        if let secondTree { return secondTree }
+        let tree = CountedTree(pages)
+        secondTree = tree
+        return tree
+    }
+
+    var secondaryCount: Int { secondTree?.count ?? 0 }
+
+    /// Makes `save` delete the key, if `count` elements are all and they fill many pages. Only `save` may follow.
+    func discardsWhole(removing count: Int) -> Bool {
+        if count == primary.count, pages.count > Self.pagesFreedAtOnceMax { discard() }
+        return isDiscarded
+    }
+
+    func discard() { isDiscarded = true }
+
+    /// Writes nothing if nothing changed. No call may follow.
+    func save() throws(DatabaseError) {
+        guard isChanged else { return }
+        if !isDiscarded { try pages.flush() }
+        guard !isDiscarded, primary.count > 0 || kind == .stream else {
+            if exists { try store.setValue(nil, of: pages.key) }
+            return
+        }
+        try store.setValue(encoded(), of: pages.key)
+    }
+
+    var isChanged: Bool {
+        isDiscarded || isReplacement || hasNewAttributes || primary.root.isChanged
+            || secondTree?.root.isChanged == true || pages.hasChanges
+    }
+
+    private func encoded() throws(DatabaseError) -> NewValue {
+        var writer = ByteWriter(
+            reserving: 40 + attributes.count + primary.root.size + (secondTree?.root.size ?? 0))
+        func write(_ tree: CountedTree) {
+            writer.write(short: UInt64(tree.count))
+            writer.write(counted: tree.root.bytes[...])
+        }
+        writer.write(pages.owner)
+        writer.write(short: UInt64(pages.count))
+        writer.write(short: UInt64(pages.allocations))
+        writer.write(counted: attributes)
+        write(primary)
+        if let secondTree, secondTree.count > 0 { write(secondTree) }
+        guard writer.count <= Limits.valueBytesMax else {
+            throw DatabaseError(
+                .tooLarge,
+                "collection too large: it would have \(writer.count) bytes, and this database"
+                    + " keeps each collection in one record of at most \(Limits.valueBytesMax)")
+        }
+        return NewValue(kind: kind, deadline: deadline, content: writer.take())
+    }
+}

@@ -1,0 +1,77 @@
+// A `RecordStore` in memory that counts its accesses: the reference for tests of anything that runs on a store.
+
+import KVBase
+import ValueCore
+
+public final class MemoryRecordStore: RecordStore {
+    public struct Usage: Hashable, Sendable {
+        public var pageReads = 0
+        public var pageWrites = 0
+        public var valueWrites = 0
+        /// Read or charged.
+        public var bytes = 0
+    }
+
+    public var now = Timestamp(milliseconds: 1_000_000)
+    public var allowsPages = true
+    /// Includes expired values.
+    public private(set) var values: [Bytes: NewValue] = [:]
+    public private(set) var pages: [PageID: Bytes] = [:]
+    /// Since the start of the latest `atomically`.
+    public private(set) var usage = Usage()
+
+    private var generator: SeededRandom
+    private var oldValues: [(Bytes, NewValue?)] = []
+    private var oldPages: [(PageID, Bytes?)] = []
+
+    public init(seed: UInt64 = 1) { generator = SeededRandom(seed: seed) }
+
+    /// Runs one command, and discards its writes if it throws.
+    public func atomically<Value>(_ body: () throws -> Value) rethrows -> Value {
+        (usage, oldValues, oldPages) = (Usage(), [], [])
+        do {
+            return try body()
+        } catch {
+            for (key, value) in oldValues.reversed() { values[key] = value }
+            for (page, content) in oldPages.reversed() { pages[page] = content }
+            throw error
+        }
+    }
+
+    public func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
+        guard let value = values[key] else { return nil }
+        try charge(value.content.count)
+        let isLive = try value.withStored { (stored) throws(DatabaseError) in
+            try stored.found(at: now) != nil
+        }
+        return isLive ? value : nil
+    }
+
+    public func setValue(_ value: NewValue?, of key: Bytes) {
+        precondition(value?.content.count ?? 0 <= Limits.valueBytesMax + StoredValue.overheadMax)
+        usage.valueWrites += 1
+        oldValues.append((key, values[key]))
+        values[key] = value
+    }
+
+    public func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes? {
+        usage.pageReads += 1
+        try charge(pages[page]?.count ?? 0)
+        return pages[page]
+    }
+
+    public func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) {
+        precondition(content?.count ?? 0 <= Limits.valueBytesMax)
+        usage.pageWrites += 1
+        oldPages.append((page, pages[page]))
+        pages[page] = content
+    }
+
+    public func charge(_ byteCount: Int) throws(DatabaseError) {
+        usage.bytes += byteCount
+        guard usage.bytes > Limits.programReadBytesMax else { return }
+        throw DatabaseError(.tooLarge, "command too large: it reads too much")
+    }
+
+    public func nextRandom() -> UInt64 { generator.next() }
+}

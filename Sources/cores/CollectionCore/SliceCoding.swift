@@ -1,0 +1,55 @@
+// Numbers and byte strings in slices of pages.
+
+import KVBase
+
+extension ByteWriter {
+    mutating func writeRaw(_ slice: ByteSlice) { slice.withUnsafeBytes { writeRaw($0) } }
+
+    /// A varint length, then the bytes.
+    mutating func write(counted slice: ByteSlice) {
+        write(short: UInt64(slice.count))
+        writeRaw(slice)
+    }
+
+    /// Big-endian, so that the bytes sort as the numbers do.
+    mutating func write(ordered number: UInt64) { writeRaw(bytesOf: number.bigEndian) }
+}
+
+/// Each `take` removes what it returns from the front, and throws if that is not there.
+extension ByteSlice {
+    /// The slice after `number`, which sorts first.
+    init(ordered number: UInt64, _ rest: ByteSlice = []) {
+        var writer = ByteWriter(reserving: 8 + rest.count)
+        writer.write(ordered: number)
+        writer.writeRaw(rest)
+        self = writer.take()[...]
+    }
+
+    mutating func take(_ length: Int) throws(DatabaseError) -> ByteSlice {
+        guard length <= count else { throw .corruptCollection("data is truncated") }
+        defer { self = self[(startIndex + length)...] }
+        return self[startIndex..<startIndex + length]
+    }
+
+    mutating func takeOrdered() throws(DatabaseError) -> UInt64 {
+        try take(8).withUnsafeBytes { UInt64(bigEndian: $0.loadUnaligned(as: UInt64.self)) }
+    }
+
+    /// A varint below 2^56, so that sums of such numbers cannot overflow.
+    mutating func takeCount() throws(DatabaseError) -> Int {
+        var (number, shift) = (0, 0)
+        while shift < 56, let byte = popFirst() {
+            number |= Int(byte & 127) << shift
+            if byte < 128 { return number }
+            shift += 7
+        }
+        throw .corruptCollection("a length is invalid")
+    }
+
+    mutating func takeCounted() throws(DatabaseError) -> ByteSlice { try take(takeCount()) }
+
+    /// In the order of `compareBytes`.
+    public func sorts(before other: ByteSlice) -> Bool {
+        withUnsafeBytes { own in other.withUnsafeBytes { compareBytes(own, $0) < 0 } }
+    }
+}
