@@ -316,6 +316,10 @@ package.targets += tests(
 package.targets += tests([
     "ArchitectureTests": [],
     "KVBaseTests": ["KVBase", "TestKit"],
+    "CollectionCoreTests": ["KVBase", "ValueCore", "CollectionCore"],
+    "LeaderCommandsTests": [
+        "KVBase", "ValueCore", "CollectionCore", "RESP", "RedisCommands", "LeaderCommands",
+    ],
     "ClientModelTests": ["KVBase", "ClientModel"],
     "ThreadsTests": ["KVBase", "Threads"],
     "SimulatedHostsTests": ["KVBase", "Threads", "EventLoop", "SimulatedHosts"],

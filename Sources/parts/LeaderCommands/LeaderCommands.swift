@@ -1,8 +1,23 @@
 // The commands that a leader can evaluate.
 
+import RESP
+import RedisCommands
+
 public enum LeaderCommands {
     /// Commands that exist only in this form. Routers add them to their command table.
-    public static let native: [LeaderCommand] = []
+    public static let native: [LeaderCommand] = [
+        ListCommands.all, ListPopCommands.all, SetCommands.all, SetAlgebraCommands.all,
+        SortedSetCommands.all, SortedSetRangeCommands.all, SortedSetPopCommands.all,
+        SortedSetAlgebraCommands.all, StreamCommands.all, [StreamRead.command], Sort.commands,
+    ].flatMap { $0 }
+
     /// The `DataCommand`s on keys and fields, except scans of all keys. Includes subcommands, such as `object|encoding`.
-    public static let adapted: [LeaderCommand] = []
+    public static let adapted: [LeaderCommand] = (DataCommand.topLevel + ObjectCommands.all)
+        .filter { $0.target != .records && $0.spec.access != .allNames }
+        .map(LeaderCommand.init(adapting:))
+
+    private static let index = CommandIndex(native + adapted)
+
+    /// Ignores case, and does not check the arity.
+    public static func find(_ command: ParsedCommand) -> LeaderCommand? { index.find(command) }
 }

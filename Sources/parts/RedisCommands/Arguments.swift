@@ -6,7 +6,7 @@ import ShardCore
 import ValueCore
 
 extension DatabaseError {
-    fileprivate static let notAnInteger = DatabaseError(
+    public static let notAnInteger = DatabaseError(
         .invalidRequest, "value is not an integer or out of range")
     public static let sameObject = DatabaseError(
         .invalidRequest, "source and destination objects are the same")
@@ -29,7 +29,7 @@ extension ParsedCommand {
         return database
     }
 
-    func canonicalInteger(_ position: Int) throws(DatabaseError) -> Int64 {
+    public func canonicalInteger(_ position: Int) throws(DatabaseError) -> Int64 {
         guard let number = Int64(canonical: self[position]) else {
             throw .notAnInteger
         }

@@ -1,24 +1,29 @@
-// The arguments and the reply that SCAN and HSCAN share.
+// The arguments and the reply that SCAN and the scans of one key share.
 
 import KVBase
 import RESP
+import ValueCore
 
 public struct ScanOptions {
-    private enum KeyType { case string, hash, other }
-
     public private(set) var count = 10
     private var pattern: GlobPattern?
-    private var type: KeyType?
+    /// In lower case.
+    private var typeName: String?
     fileprivate var hasValues: Bool
 
-    fileprivate init(_ command: ParsedCommand, from start: Int, isOfKeys: Bool)
+    /// For SSCAN and ZSCAN.
+    public init(ofMembers command: ParsedCommand) throws(DatabaseError) {
+        try self.init(command, from: 3, isOfKeys: false, isOfFields: false)
+    }
+
+    fileprivate init(_ command: ParsedCommand, from start: Int, isOfKeys: Bool, isOfFields: Bool)
         throws(DatabaseError)
     {
-        hasValues = !isOfKeys
+        hasValues = isOfFields
         var patternText: Bytes?
         var place = start
         while place < command.count {
-            if !isOfKeys, command.argument(place, is: "NOVALUES") {
+            if isOfFields, command.argument(place, is: "NOVALUES") {
                 hasValues = false
                 place += 1
                 continue
@@ -31,8 +36,7 @@ public struct ScanOptions {
             {
                 count = Int(min(wanted, Int64(Limits.listPageMax)))
             } else if isOfKeys, command.argument(place, is: "TYPE") {
-                let isString = command.argument(place + 1, is: "STRING")
-                type = isString ? .string : command.argument(place + 1, is: "HASH") ? .hash : .other
+                typeName = command.text(place + 1).lowercased()
             } else {
                 throw .syntax
             }
@@ -43,8 +47,10 @@ public struct ScanOptions {
 
     public func matches(_ key: Bytes) -> Bool { pattern?.matches(key) ?? true }
 
-    public func matchesType(isHash: Bool) -> Bool {
-        type.map { $0 == (isHash ? .hash : .string) } ?? true
+    public func matchesType(isHash: Bool) -> Bool { matchesType(isHash ? .hash : .string) }
+
+    public func matchesType(_ kind: ValueKind) -> Bool {
+        typeName.map { $0 == kind.typeName.description } ?? true
     }
 }
 
@@ -52,7 +58,8 @@ extension ScanRequest {
     static func page(
         _ command: ParsedCommand, cursorAt position: Int, isOfKeys: Bool
     ) throws(DatabaseError) -> ScanRequest {
-        let options = try ScanOptions(command, from: position + 1, isOfKeys: isOfKeys)
+        let options = try ScanOptions(
+            command, from: position + 1, isOfKeys: isOfKeys, isOfFields: !isOfKeys)
         guard let cursor = UInt64(command.text(position)) else { throw .invalidCursor }
         let hasValues = options.hasValues
         let reply = ScanReply { page, writer in

@@ -1,0 +1,84 @@
+// Replies to a `ScanRequest` from the fields of a hash.
+
+import CollectionCore
+import KVBase
+import RESP
+import RedisCommands
+import ValueCore
+
+struct HashScan {
+    private let request: ScanRequest
+    private let evaluation: Evaluation
+
+    init(_ request: ScanRequest, into evaluation: Evaluation) {
+        self.request = request
+        self.evaluation = evaluation
+    }
+
+    /// `fields`: all those of an inline hash.
+    func write(_ fields: [InlineHash.Field]) throws(DatabaseError) {
+        guard case .sample(let wanted, _) = request.selection else {
+            request.writeReply(fields: fields, sequencer: .zero, into: &evaluation.reply) { _ in []
+            }
+            return try evaluation.checkReplySize()
+        }
+        let draw = try DrawCount(wanted, among: fields.count)
+        request.reply.header(ScanSummary(count: draw.count), &evaluation.reply)
+        var undrawn = fields
+        for _ in 0..<draw.count {
+            let index = Int(evaluation.store.nextRandom() % UInt64(undrawn.count))
+            let field = undrawn[index]
+            if !draw.repeats {
+                undrawn.swapAt(index, undrawn.count - 1)
+                undrawn.removeLast()
+            }
+            try evaluation.store.charge(16)
+            try write(name: field.name, value: field.value.content)
+        }
+    }
+
+    /// False for a selection that needs the fields in the order of their names.
+    func write(_ hash: PagedHash) throws(DatabaseError) -> Bool {
+        switch request.selection {
+        case .matching, .range: return false
+        case .count: request.reply.header(ScanSummary(count: try hash.count()), &evaluation.reply)
+        case .all:
+            try Evaluation.checkReply(elements: hash.count())
+            try write(sorting: hash.fields().all())
+        case .page(let cursor, let options):
+            let page = try hash.scan(from: cursor, count: options.count)
+            try write(
+                sorting: page.elements.filter { options.matches(Bytes($0.name)) },
+                cursor: page.cursor)
+        case .sample(let wanted, _):
+            let draw = try DrawCount(wanted, among: hash.count())
+            request.reply.header(ScanSummary(count: draw.count), &evaluation.reply)
+            let fields = hash.draws(repeats: draw.repeats)
+            for _ in 0..<draw.count {
+                if let field = try fields.next() { try write(field) }
+            }
+        }
+        return true
+    }
+
+    private func write(sorting fields: [HashField], cursor: UInt64 = 0) throws(DatabaseError) {
+        request.reply.header(ScanSummary(count: fields.count, cursor: cursor), &evaluation.reply)
+        for field in fields.sorted(by: { $0.name.sorts(before: $1.name) }) { try write(field) }
+    }
+
+    private func write(_ field: HashField) throws(DatabaseError) {
+        field.name.withUnsafeBytes { name in
+            field.value.withUnsafeBytes {
+                request.reply.entry((name, $0, .zero), &evaluation.reply)
+            }
+        }
+        try evaluation.checkReplySize()
+    }
+
+    private func write(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        request.reply.entry((name, value, .zero), &evaluation.reply)
+        try evaluation.checkReplySize()
+    }
+}

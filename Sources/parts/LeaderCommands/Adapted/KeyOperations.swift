@@ -1,0 +1,123 @@
+// Interprets a `StoreOperation` whose positions refer to keys.
+
+import CollectionCore
+import KVBase
+import RESP
+import RedisCommands
+import ValueCore
+
+struct KeyOperations {
+    private let definition: DataCommand
+    private let command: ParsedCommand
+    private let evaluation: Evaluation
+
+    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
+        self.definition = definition
+        self.command = command
+        self.evaluation = evaluation
+    }
+
+    func run() throws(DatabaseError) {
+        switch definition.operation {
+        case .get(let projection, let parse): try get(parse(command).positions, projection)
+        case .scan: throw .notEvaluated(definition)
+        case .put(let ifAbsent, let parse): try put(parse(command), ifAbsent: ifAbsent)
+        case .delete(let parse):
+            let positions = try parse(command).positions
+            var results = try results(positions.count)
+            for position in positions { try results.add(apply(ValueUpdate(.remove), at: position)) }
+        case .update(_, let parse):
+            let request = try parse(command)
+            var results = try results(1)
+            try results.add(
+                apply(
+                    request.update, at: request.arguments.lowerBound,
+                    skipsTables: request.skipsTables))
+        case .copy(let parse):
+            let isApplied = try copy(parse(command))
+            var results = try results(1)
+            try results.add(StoreResult(exists: true, isApplied: isApplied))
+        }
+    }
+
+    private var store: any RecordStore { evaluation.store }
+
+    private func results(_ count: Int) throws(DatabaseError) -> ResultWriter {
+        try ResultWriter(definition, command, count: count, into: evaluation)
+    }
+
+    private func value(of key: Bytes, skipsTables: Bool = false) throws(DatabaseError) -> NewValue?
+    {
+        do {
+            return try store.liveValue(of: key)
+        } catch {
+            guard skipsTables, error.code == .isTable else { throw error }
+            return nil
+        }
+    }
+
+    private func get(_ positions: Range<Int>, _ projection: Projection) throws(DatabaseError) {
+        var results = try results(positions.count)
+        for position in positions {
+            var value = try value(
+                of: command.bytes(position), skipsTables: projection == .stringOrMissing)
+            if let kind = value?.kind, kind != .string {
+                if projection == .string { throw .wrongKind }
+                if projection == .stringOrMissing { value = nil }
+            }
+            try value.withStored { (value) throws(DatabaseError) in try results.add(found: value) }
+        }
+    }
+
+    private func put(_ request: PutRequest, ifAbsent: Bool) throws(DatabaseError) {
+        if ifAbsent {
+            for position in request.positions where try value(of: command.bytes(position)) != nil {
+                var results = try results(1)
+                return try results.add(StoreResult(exists: true, isApplied: false))
+            }
+        }
+        var results = try results(request.pairs.count / 2)
+        for position in request.positions {
+            try results.add(apply(ValueUpdate(.set(command[position + 1])), at: position))
+        }
+    }
+
+    private func apply(_ update: ValueUpdate, at position: Int, skipsTables: Bool = false)
+        throws(DatabaseError) -> ValueAnswer
+    {
+        let key = command.bytes(position)
+        let old = try value(of: key, skipsTables: skipsTables)
+        let outcome = try old.withStored { (old) throws(DatabaseError) in
+            try RecordUpdate(.value(update)).apply(to: old, at: store.now)
+        }
+        switch outcome.effect {
+        case .unchanged: break
+        case .put(let value): try store.setValue(value, of: key)
+        // Also removes a paged hash whose fields have all expired.
+        case .removed: if try store.value(of: key) != nil { try store.setValue(nil, of: key) }
+        }
+        return outcome.answer
+    }
+
+    /// False if nothing was copied.
+    private func copy(_ request: CopyRequest) throws(DatabaseError) -> Bool {
+        guard request.database == nil else {
+            throw .invalid("COPY with DB is not supported in scripts, or for collections")
+        }
+        let (source, destination) = (command.bytes(1), command.bytes(2))
+        guard let value = try value(of: source) else {
+            if request.removesSource { throw .noSuchKey }
+            return false
+        }
+        guard try self.value(of: destination) == nil || request.replacesDestination else {
+            return false
+        }
+        guard source != destination else { return true }
+        if request.removesSource {
+            try store.move(value, from: source, to: destination)
+        } else {
+            try store.copy(value, from: source, to: destination)
+        }
+        return true
+    }
+}

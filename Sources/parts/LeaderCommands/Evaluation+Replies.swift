@@ -1,0 +1,79 @@
+// Replies that several commands share. Those that can repeat enforce the limit of a reply.
+
+import CollectionCore
+import KVBase
+import RESP
+
+extension Evaluation {
+    func checkReplySize() throws(DatabaseError) {
+        guard reply.count > Limits.programBytesMax else { return }
+        throw .replyTooLarge
+    }
+
+    /// Refuses before the work is done. The shortest bulk string has 6 bytes.
+    static func checkReply(elements count: Int) throws(DatabaseError) {
+        guard count <= Limits.programBytesMax / 6 else { throw .replyTooLarge }
+    }
+
+    func write(_ integer: Int) { reply.integer(Int64(integer)) }
+
+    func write(_ isTrue: Bool) { reply.integer(isTrue ? 1 : 0) }
+
+    /// Nil becomes null.
+    func write(_ bytes: ByteSlice?) throws(DatabaseError) {
+        guard let bytes else { return reply.null() }
+        bytes.withUnsafeBytes { reply.bulk($0) }
+        try checkReplySize()
+    }
+
+    func write(_ score: Score?) {
+        guard let score else { return reply.null() }
+        guard reply.version == .three else { return reply.bulk(score.text) }
+        var line = ",\(score.text)\r\n"
+        line.withUTF8 { reply.append(encoded: UnsafeRawBufferPointer($0)) }
+    }
+
+    func write(array elements: [ByteSlice]) throws(DatabaseError) {
+        reply.array(count: elements.count)
+        for element in elements { try write(element) }
+    }
+
+    /// An array of the first `count` elements.
+    func write(_ count: Int, of elements: Elements<ByteSlice>) throws(DatabaseError) {
+        reply.array(count: count)
+        for _ in 0..<count { try write(elements.next()) }
+    }
+
+    /// The same for members, perhaps with their scores. Only RESP3 nests the pairs.
+    func write(_ count: Int, of elements: Elements<ScoredMember>, withScores: Bool)
+        throws(DatabaseError)
+    {
+        writeHeader(members: count, withScores: withScores)
+        for _ in 0..<count {
+            if let element = try elements.next() { try write(element, withScore: withScores) }
+        }
+    }
+
+    func writeHeader(members count: Int, withScores: Bool) {
+        reply.array(count: withScores && reply.version == .two ? 2 * count : count)
+    }
+
+    /// An element after `writeHeader(members:withScores:)`.
+    func write(_ element: ScoredMember, withScore: Bool) throws(DatabaseError) {
+        if withScore, reply.version == .three { reply.array(count: 2) }
+        try write(element.member)
+        if withScore { write(element.score) }
+    }
+
+    /// For a blocking pop that found nothing.
+    func block(on keys: Range<Int>, of command: ParsedCommand) {
+        wait = Wait(keys: keys.map(command.bytes), consumes: true)
+        reply.nullArray()
+    }
+}
+
+extension DatabaseError {
+    static let replyTooLarge = DatabaseError(
+        .tooLarge,
+        "reply too large: more than \(Limits.programBytesMax) bytes; read the value in parts")
+}

@@ -1,0 +1,129 @@
+// Unions, intersections and differences of sets and sorted sets.
+
+import CollectionCore
+import KVBase
+import ValueCore
+
+/// One input. The members of a plain set have the score 1.
+struct Operand {
+    private enum Source {
+        case set(StoredSet)
+        case sortedSet(StoredSortedSet)
+    }
+
+    var weight = Score.one
+    private let source: Source
+
+    init(set key: Bytes, in store: any RecordStore) throws(DatabaseError) {
+        source = .set(try StoredSet(key, in: store))
+    }
+
+    init(setOrSortedSet key: Bytes, in store: any RecordStore) throws(DatabaseError) {
+        source =
+            try store.value(of: key)?.kind == .set
+            ? .set(StoredSet(key, in: store)) : .sortedSet(StoredSortedSet(key, in: store))
+    }
+
+    fileprivate var count: Int {
+        switch source {
+        case .set(let set): set.count
+        case .sortedSet(let set): set.count
+        }
+    }
+
+    /// With weighted scores.
+    fileprivate func elements() -> Elements<ScoredMember> {
+        switch source {
+        case .set(let set): set.members().map { ScoredMember($0, weight) }
+        case .sortedSet(let set): set.elements().map { ScoredMember($0.member, weighted($0.score)) }
+        }
+    }
+
+    fileprivate func score(of member: ByteSlice) throws(DatabaseError) -> Score? {
+        switch source {
+        case .set(let set): try set.contains(member) ? weight : nil
+        case .sortedSet(let set): try set.score(of: member).map(weighted)
+        }
+    }
+
+    private func weighted(_ score: Score) -> Score { score.multiplied(by: weight) ?? .zero }
+}
+
+struct Combination {
+    enum Operation { case union, intersection, difference }
+
+    enum Aggregate {
+        case sum, min, max
+
+        fileprivate func of(_ left: Score, _ right: Score) -> Score {
+            switch self {
+            case .sum: left.adding(right) ?? .zero
+            case .min: Swift.min(left, right)
+            case .max: Swift.max(left, right)
+            }
+        }
+    }
+
+    /// Charged besides the member's bytes, for a lookup or for keeping a member in memory.
+    private static let memberCost = 16
+
+    /// At least one.
+    var operands: [Operand]
+    var aggregate = Aggregate.sum
+    /// An intersection stops at this many members.
+    var limit = Int.max
+    private let store: any RecordStore
+
+    init(_ operands: [Operand], in store: any RecordStore) {
+        self.operands = operands
+        self.store = store
+    }
+
+    /// In no particular order.
+    func result(of operation: Operation) throws(DatabaseError) -> [ScoredMember] {
+        // Smallest first, as in Redis: the order affects how sums are rounded.
+        let bySize = operands.sorted { $0.count < $1.count }
+        return switch operation {
+        case .union: try union(bySize)
+        case .intersection: try filter(bySize, keepsCommon: true)
+        case .difference: try filter(operands, keepsCommon: false)
+        }
+    }
+
+    private func union(_ operands: [Operand]) throws(DatabaseError) -> [ScoredMember] {
+        var result: [ScoredMember] = []
+        var indexes: [ByteSlice: Int] = [:]
+        for operand in operands {
+            let elements = operand.elements()
+            while let element = try elements.next() {
+                try store.charge(Self.memberCost)
+                if let index = indexes[element.member] {
+                    result[index].score = aggregate.of(result[index].score, element.score)
+                } else {
+                    indexes[element.member] = result.count
+                    result.append(element)
+                }
+            }
+        }
+        return result
+    }
+
+    /// The members of the first operand that are in all others, or in none.
+    private func filter(_ operands: [Operand], keepsCommon: Bool) throws(DatabaseError)
+        -> [ScoredMember]
+    {
+        var result: [ScoredMember] = []
+        let elements = operands[0].elements()
+        candidates: while result.count < limit, var element = try elements.next() {
+            for other in operands.dropFirst() {
+                try store.charge(Self.memberCost + element.member.count)
+                let score = try other.score(of: element.member)
+                guard (score != nil) == keepsCommon else { continue candidates }
+                if let score { element.score = aggregate.of(element.score, score) }
+            }
+            try store.charge(Self.memberCost)
+            result.append(element)
+        }
+        return result
+    }
+}

@@ -1,0 +1,56 @@
+// Declares the commands of one group.
+
+import RESP
+import RedisCommands
+import SecurityCore
+
+struct CommandFamily {
+    /// Where a command's keys are.
+    enum Keys {
+        case first
+        /// From argument 1 through this one, which counts from the end if it is negative.
+        case through(Int)
+        /// After their number, which is at this position.
+        case counted(at: Int)
+        /// Argument 1, and those after their number in argument 2.
+        case destinationAndCounted
+        /// `first`: 0 if it varies.
+        case found(first: Int, @Sendable (ParsedCommand) -> [Int])
+    }
+
+    private let group: CommandGroup
+
+    init(_ group: CommandGroup) { self.group = group }
+
+    func command(
+        _ name: String, _ arity: Int, _ access: CommandAccess, keys: Keys = .first, _ form: String,
+        _ summary: String, timeout: LeaderCommand.Timeout? = nil, run: @escaping LeaderCommand.Body
+    ) -> LeaderCommand {
+        var spec = CommandSpec(
+            name: name, arity: arity, group: group, access: access, keyPosition: 1, form: form,
+            summary: summary)
+        switch keys {
+        case .first: break
+        case .through(let last): spec.lastKeyPosition = last
+        case .counted(let position):
+            spec.keyPosition = 0
+            spec.findKeys = { Array($0.countedKeys(after: position)) }
+        case .destinationAndCounted: spec.findKeys = { [1] + $0.countedKeys(after: 2) }
+        case .found(let first, let find):
+            spec.keyPosition = first
+            spec.findKeys = find
+        }
+        return LeaderCommand(spec, timeout: timeout, run: run)
+    }
+}
+
+extension CommandAccess {
+    static let reads = names(.read)
+    static let writes = names(.write)
+    /// Changes a key, and returns some of its data.
+    static let takes = names([.read, .write])
+    /// From the first key to the second.
+    static let moves = pair([.read, .write], .write)
+    /// Into the first key, from the others.
+    static let stores = pair(.write, .read)
+}
