@@ -327,6 +327,10 @@ package.targets += tests(
 package.targets += tests([
     "ArchitectureTests": [],
     "KVBaseTests": ["KVBase", "TestKit"],
+    "CollectionCoreTests": ["KVBase", "ValueCore", "CollectionCore"],
+    "LeaderCommandsTests": [
+        "KVBase", "ValueCore", "CollectionCore", "RESP", "RedisCommands", "LeaderCommands",
+    ],
     "ClientModelTests": ["KVBase", "ClientModel"],
     "ThreadsTests": ["KVBase", "Threads"],
     "LuaScriptsTests": ["KVBase", "RESP", "LuaScripts"],
