@@ -8,6 +8,8 @@ import ValueCore
 /// One shard of a database. Keys are those of the table, without a virtual range.
 public protocol ProgramHost: AnyObject {
     var now: Timestamp { get }
+    /// The time that the log will have reached before the client gets the result. At most `now`.
+    var loggedTime: Timestamp { get }
     var partitioning: Partitioning { get }
     /// The shard has every key of each hash slot that it serves, and so all pages.
     var allowsPages: Bool { get }

@@ -15,6 +15,8 @@ public struct ProgramRunner {
         public var keys: [Bytes] = []
         /// Set if the result is `blocked`.
         public var wait: Wait?
+        /// Something was found expired that a successor with a slower clock would revive. The result must be logged.
+        public var hasUnloggedExpiry = false
     }
 
     /// A pipeline ends early once its replies or effects have this size, or it has taken this long.
@@ -45,6 +47,7 @@ public struct ProgramRunner {
         if let fault = runner.fault { throw fault }
         if host.isObstructed, runner.output.result.replies.isEmpty { return nil }
         runner.output.effects = runner.workspace.changes
+        runner.output.hasUnloggedExpiry = runner.workspace.hasUnloggedExpiry
         return runner.output
     }
 

@@ -45,12 +45,14 @@ final class Workspace: RecordStore {
         "the keys are in different shards, because the table _keys was split: merge it with"
             + " kvctl merge, or use another database; nothing was applied")
 
-    let now: Timestamp
+    private(set) var now: Timestamp
     let allowsPages: Bool
     /// Once set, the whole unit must be discarded, even if a script catches the error.
     private(set) var failure: DatabaseError?
+    private(set) var hasUnloggedExpiry = false
 
     private let host: any ProgramHost
+    private let loggedTime: Timestamp
     private let usesSlots: Bool
     private let droppedTable: TableID
     private var entries: [HashedBytes: Entry] = [:]
@@ -65,6 +67,7 @@ final class Workspace: RecordStore {
         self.host = host
         self.droppedTable = droppedTable
         now = host.now
+        loggedTime = host.loggedTime
         allowsPages = host.allowsPages
         usesSlots = host.partitioning.usesSlots
     }
@@ -110,7 +113,9 @@ final class Workspace: RecordStore {
     // MARK: RecordStore
 
     func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
-        guard let value = try record(name(key)), now <= value.deadline else { return nil }
+        guard let value = try record(name(key)) else { return nil }
+        if loggedTime < now, !hasUnloggedExpiry { hasUnloggedExpiry = try isExpiring(value, key) }
+        guard now <= value.deadline else { return nil }
         guard value.kind == .table else { return value }
         let table = try value.withStored { (claim) throws(DatabaseError) in try claim.table() }
         if table == droppedTable { return nil }
@@ -150,6 +155,20 @@ final class Workspace: RecordStore {
     }
 
     // MARK: Records
+
+    /// Whether the value, or a field of it, may have expired after `loggedTime`.
+    private func isExpiring(_ value: NewValue, _ key: Bytes) throws(DatabaseError) -> Bool {
+        guard loggedTime <= value.deadline else { return false }
+        guard value.kind == .pagedHash, now <= value.deadline else {
+            return try value.withStored { (value) throws(DatabaseError) in
+                try value.firstDeadline()
+            } < now
+        }
+        let count = try PagedHash(value, key: key, in: self).count()
+        now = loggedTime
+        defer { now = host.now }
+        return try PagedHash(value, key: key, in: self).count() != count
+    }
 
     private func name(_ key: Bytes) throws(DatabaseError) -> HashedBytes {
         guard !key.withUnsafeBytes(ReservedKey.isReserved) else { throw .reservedKey }

@@ -160,7 +160,7 @@ final class ProgramQueue {
             if job.code == .query, replica.core.canServeReads(at: node.now) {
                 let view = ShardView(owned, .applied, of: replica, at: time, seed: job.seed)
                 guard let output = try run(&job, on: view, owned) else { return false }
-                if !view.hasUnloggedExpiry, output.effects.isEmpty {
+                if !output.hasUnloggedExpiry, output.effects.isEmpty {
                     count(output, of: job, in: owned)
                     respond(to: job.waiter, with: output.result)
                     return true

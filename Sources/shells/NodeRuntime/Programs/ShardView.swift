@@ -1,6 +1,5 @@
 // One shard of a database, as a program on the leader reads it.
 
-import CollectionCore
 import KVBase
 import NodeCore
 import Programs
@@ -27,8 +26,6 @@ final class ShardView: ProgramHost {
     private(set) var hasPendingWrite = false
     /// Routed keys that the shard's former owner must be asked about.
     private(set) var misses: [Bytes] = []
-    /// Something has expired by this leader's clock but not by the log's time, so a successor might revive it.
-    private(set) var hasUnloggedExpiry = false
 
     private let replica: GroupReplica
     private let programs: ProgramQueue
@@ -51,6 +48,7 @@ final class ShardView: ProgramHost {
         generator = SeededRandom(seed: seed)
     }
 
+    var loggedTime: Timestamp { basis == .applied ? Timestamp(replica.store.state.floor) : now }
     var partitioning: Partitioning { owned.partitioning }
     var allowsPages: Bool { owned.partitioning.usesSlots || owned.shard.range == .all }
     var lackOfRoom: DatabaseError? { replica.disk.lackOfRoom }
@@ -74,11 +72,7 @@ final class ShardView: ProgramHost {
             }
             if let value = programs.unapplied[.init(owned.shard.table, key)] { return value }
         }
-        guard let value = try stored()?.value else { return nil }
-        if basis == .applied, !hasUnloggedExpiry, value.kind != .page {
-            hasUnloggedExpiry = try isExpiring(value)
-        }
-        return value
+        return try stored()?.value
     }
 
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool {
@@ -98,13 +92,6 @@ final class ShardView: ProgramHost {
     private func locate(_ key: Bytes) throws(DatabaseError) {
         try key.withRawBytes { (key) throws(DatabaseError) in
             try replica.store.key.set(replica.store.id, owned, key)
-        }
-    }
-
-    private func isExpiring(_ value: NewValue) throws(DatabaseError) -> Bool {
-        guard value.deadline >= Timestamp(replica.store.state.floor) else { return false }
-        return try value.withStored { (value) throws(DatabaseError) in
-            try value.firstDeadline() < now || PagedHash.hasExpiringFields(value)
         }
     }
 
