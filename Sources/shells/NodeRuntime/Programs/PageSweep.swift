@@ -7,6 +7,8 @@ import CollectionCore
 import EventLoop
 import KVBase
 import NodeCore
+import Programs
+import ReplicationCore
 import ShardCore
 import StorageAPI
 import ValueCore
