@@ -78,6 +78,18 @@ import Testing
         #expect(host.hubs.subscriptionCount == 1)
     }
 
+    @Test func aPublicationThatAStoppingHubLeftIsSentAgain() {
+        let publisher = host.connect()
+        (host.isHolding, host.hubs.leader) = (true, nil)
+        _ = host.exchange(publisher, "PUBLISH a 1")
+        host.router.nodeDidFinish(NodeID(1))
+        host.hubs.disconnect(host.router, from: NodeID(1))
+        host.isHolding = false
+        elect(2)
+        host.wait(HubLink.resubscribeTime)
+        #expect(publisher.takeReplies() == ["0"])
+    }
+
     @Test func aLostConnectionClosesSubscribersAndTimesRequestsOut() {
         let (listener, client) = (subscriber(), host.connect())
         host.hubs.disconnect(host.router, from: NodeID(1))

@@ -203,10 +203,11 @@ final class HubLink {
         }
     }
 
-    /// Call after the node's connection is marked as closed.
-    func nodeDidClose(_ node: NodeID) {
+    /// Call after the node's connection is marked as closed. `hasFinished`: it has responded to all that it executed.
+    func nodeDidClose(_ node: NodeID, hasFinished: Bool = false) {
         if node == address?.node { loseHub() }
-        if node == flight?.node { abandonFlight() }
+        guard node == flight?.node else { return }
+        if hasFinished { queue.putBack(flight.take()!.calls) } else { abandonFlight() }
     }
 
     /// Messages may be missed from here on, so all subscriptions end. The node may still have them, and is told.

@@ -198,7 +198,7 @@ public final class Router {
         tick()
         core.nodeDidClose(node, hasFinished: true, now: now, into: &effects)
         quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
-        hub.nodeDidClose(node)
+        hub.nodeDidClose(node, hasFinished: true)
         updateStatus()
     }
 
