@@ -38,7 +38,10 @@ public struct UnappliedEffects {
     public init() {}
 
     /// Nil if the engine has the latest version. An inner nil is a deletion.
-    public subscript(key: Key) -> NewValue?? { versions.isEmpty ? nil : versions[key]?.value }
+    public subscript(key: Key) -> NewValue?? {
+        guard !versions.isEmpty, let version = versions[key] else { return .none }
+        return .some(version.value)
+    }
 
     public func hasPages(of table: TableID) -> Bool {
         versions.contains { $0.key.table == table && $0.value.value?.kind == .page }

@@ -24,7 +24,7 @@ import Testing
         defer { cluster.shutDown() }
         try cluster.say("SET other v")
         let clients = try (0..<3).map { try Blocked("BLPOP none q 0, PING", cluster, router: $0 % 2) }
-        try cluster.run(for: .milliseconds(12_500))
+        try cluster.run(for: .milliseconds(6_500))
         try cluster.say("RPUSH q a b")
         try cluster.run(for: .milliseconds(100))
         #expect(clients.map(\.reply) == ["[q a] PONG", "[q b] PONG", nil])
@@ -64,7 +64,7 @@ import Testing
     }
 
     @Test func aClientStaysBlockedThroughAFailoverAndAMove() throws {
-        let cluster = try SimulatedCluster.start()
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(nodes: 4))
         defer { cluster.shutDown() }
         try cluster.say("SELECT 1, SET other v")
         let blocked = try Blocked("SELECT 1, BLMOVE q done LEFT RIGHT 0", cluster)

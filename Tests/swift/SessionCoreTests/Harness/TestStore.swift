@@ -81,7 +81,7 @@ struct TestStore {
             if operation.code == .updateName {
                 payload.write(list: outcome.fields) { $1.encode(into: &$0) }
             }
-        case .execute, .query, .store, .result: result.error = .invalidRequest
+        case .execute, .query, .wait, .store, .result: result.error = .invalidRequest
         case .transact, .lookMany:
             var reader = ByteReader(operation.value)
             return execute(try Transaction(from: &reader), at: time)
