@@ -61,10 +61,7 @@ final class PageSweep {
     }
 
     private func shards() -> [(GroupReplica, OwnedShard)] {
-        let map = node.cluster.map
-        let tables = DatabaseID.all.compactMap { database in
-            database.encodedTableName.withUnsafeBytes { map.table(named: $0)?.table.id }
-        }
+        let tables = node.cluster.map.tables.elements.filter { $0.database != nil }.map(\.id)
         guard !tables.isEmpty else { return [] }
         return node.replicas.elements
             .filter { $0.isLed && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot }

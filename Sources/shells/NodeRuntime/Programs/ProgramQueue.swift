@@ -86,7 +86,11 @@ final class ProgramQueue {
         replica.markDirty()
     }
 
-    func didApply() {
+    /// `changedState`: shards may have left, so blocked clients look again.
+    func didApply(changedState: Bool) {
+        if changedState {
+            for waiter in blocked.removeAll() { respond(to: restarted(waiter), with: ProgramResult()) }
+        }
         unapplied.didApply(through: replica.store.state.applied.index)
         if replica.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
         if hasWaiting { replica.markDirty() }

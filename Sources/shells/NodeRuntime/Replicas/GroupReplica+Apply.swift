@@ -139,7 +139,7 @@ extension GroupReplica {
             }
         }
         repeatLists()
-        programs.didApply()
+        programs.didApply(changedState: changedState)
         return true
     }
 
