@@ -355,7 +355,10 @@ package.targets += tests([
     ],
     "WireProtocolTests": ["KVBase", "ReplicationCore", "ShardCore", "WireProtocol"],
     "RESPTests": ["KVBase", "RESP"],
-    "RedisCommandsTests": ["KVBase", "ShardCore", "ValueCore", "RESP", "RedisCommands"],
+    "RedisCommandsTests": [
+        "KVBase", "ShardCore", "ValueCore", "CollectionCore", "RESP", "RedisCommands",
+        "LeaderCommands",
+    ],
     "CompressionTests": ["KVBase", "Compression"],
     "RecordFilesTests": ["KVBase", "RecordFiles", "TestKit"],
     "MetadataStoreTests": [

@@ -4,6 +4,7 @@ import KVBase
 import RESP
 import RedisCommands
 import Testing
+import ValueCore
 
 @Suite struct DataCommandTests {
     private static let sequencer = "$34 0000000000000000-00000000-00000000"
@@ -81,7 +82,8 @@ import Testing
         COPY x y => :0
         COPY b b => -ERR
         COPY h b => :0
-        COPY h b DB 0 REPLACE => :1
+        COPY h b DB x => -ERR
+        COPY h b REPLACE => :1
         DBSIZE => :2
         KEYS [a-c] => *1 $1 b
         SCAN 0 MATCH h* => *2 $1 0 *1 $1 h
@@ -155,6 +157,16 @@ import Testing
         for command in DataCommand.topLevel + ObjectCommands.all {
             let start = command.spec.name.split(separator: "|").joined(separator: " ") + " "
             #expect(lines.contains { $0.hasPrefix(start) }, "\(command.spec.name)")
+        }
+    }
+
+    @Test func scanKnowsEveryTypeName() throws {
+        try withCommand("SCAN 0 TYPE ZSet") { definition, command in
+            guard case .scan(let parse) = definition.operation,
+                case .page(_, let options) = try parse(command).selection
+            else { throw DatabaseError.syntax }
+            #expect(options.matchesType(.sortedSet))
+            #expect(!options.matchesType(.set) && !options.matchesType(isHash: true))
         }
     }
 
