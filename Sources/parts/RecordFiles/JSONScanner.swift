@@ -60,7 +60,7 @@ struct JSONScanner {
         return (members, others)
     }
 
-    private mutating func value() throws(Stop) -> Value {
+    mutating func value() throws(Stop) -> Value {
         let start = place
         if try byte() == UInt8(ascii: "\"") { return .string(try string()) }
         try skipValue(depth: 1)

@@ -33,9 +33,27 @@ import Testing
         var entries = samples.map { KeyEntry(key: $0, .string($0), expires: UInt64(Int64.max)) }
         entries += [
             KeyEntry(key: Self.key, .hash(fields), expires: Self.time),
-            KeyEntry(key: Self.key, .table(fields, hasMore: true)),
-            KeyEntry(key: Self.key, .table([], hasMore: false)),
+            KeyEntry(key: Self.key, .table(fields), hasMore: true),
+            KeyEntry(key: Self.key, .table([])),
         ]
+        let scores: [Double] = [
+            -.infinity, -1.5, .leastNonzeroMagnitude, 0.1 + 0.2, .greatestFiniteMagnitude,
+            .infinity,
+        ]
+        let plain = samples.map { KeyEntry.Field(name: [], value: $0) }
+        let contents: [KeyEntry.Content] = [
+            .hash(fields), .list(samples), .set(samples),
+            .sortedSet(zip(samples, scores).map { .init(member: $0, score: $1) }),
+            .stream([StreamItem(id: .init(.max, 1), fields: plain)]),
+        ]
+        for content in contents {
+            entries += [
+                KeyEntry(key: Self.key, content, expires: Self.time, hasMore: true),
+                KeyEntry(key: Self.key, .init(empty: content.type), expires: Self.time),
+                KeyEntry(key: Self.key, content),
+            ]
+        }
+        entries.append(KeyEntry(key: Self.key, .stream([], lastID: .init(.max, .max))))
         #expect(try read(file(entries), piece: piece) == entries)
     }
 
@@ -48,12 +66,12 @@ import Testing
 
     @Test func aTableCutAnywhereIsRefused() {
         let part = [KeyEntry.Field(name: Self.key, value: Self.key)]
-        let first = KeyEntry(key: Self.key, .table(part, hasMore: true))
-        let whole = file([first, KeyEntry(key: Self.key, .table([], hasMore: false))])
+        let first = KeyEntry(key: Self.key, .table(part), hasMore: true)
+        let whole = file([first, KeyEntry(key: Self.key, .table([]))])
         for end in 1..<whole.count - 1 {
             #expect(throws: FileProblem.self) { try read(Bytes(whole[..<end])) }
         }
-        let other = KeyEntry(key: [1], .table([], hasMore: false))
+        let other = KeyEntry(key: [1], .table([]))
         #expect(throws: FileProblem.self) { try read(file([first, other])) }
     }
 
@@ -65,11 +83,57 @@ import Testing
         #""type":"hash","fields":{"a":"1"}"#, #""type":"hash","fields":["a"]"#,
         #""type":"hash","fields":[{"field":"a","value":""},{"field":"a","value":""}]"#,
         #""type":"table","fields":[],"expires":1800000000000"#,
-        #""type":"table","fields":[],"more":1"#,
+        #""type":"table","fields":[],"more":1"#, #""type":"string","value":"v","more":true"#,
+        #""type":"list","elements":[]"#, #""type":"list","elements":[1]"#,
+        #""type":"list","elements":["a"],"members":["a"]"#, #""type":"set","members":[null]"#,
+        #""type":"set","members":["a"],"lastId":"1-0""#, #""type":"zset","members":["a"]"#,
+        #""type":"zset","members":[{"member":"a"}]"#,
+        #""type":"zset","members":[{"member":"a","score":"nan"}]"#,
+        #""type":"zset","members":[{"member":"a","score":1e999}]"#,
+        #""type":"stream","entries":[{"id":"1-0","fields":[]}]"#,
+        #""type":"stream","entries":[{"id":"0-0","fields":[{"field":"a","value":""}]}]"#,
+        #""type":"stream","entries":[{"id":"1","fields":[{"field":"a","value":""}]}]"#,
+        #""type":"stream","entries":[{"id":"2-0","fields":[{"field":"a","value":""}]}],"lastId":"1-0""#,
+        #""type":"stream","entries":[],"lastId":"1-0","more":true"#,
     ])
     func anInvalidLineIsNamed(members: String) {
         let text = "\n\n{\"key\":\"k\",\(members)}\n"
         #expect(#expect(throws: FileProblem.self) { try read(Bytes(text.utf8)) }?.line == 3)
+    }
+
+    @Test func linesHaveTheDocumentedForm() throws {
+        let text = """
+            {"key":"k","type":"table","fields":[{"field":"k","value":"k"}],"more":true}
+            {"key":"k","type":"table","fields":[]}
+            {"key":"k","type":"list","elements":["a","a"],"expires":1800000000000}
+            {"key":"k","type":"set","members":["a"]}
+            {"key":"k","type":"zset","members":[{"member":"a","score":1.5},{"member":"b","score":"-inf"}]}
+            {"key":"k","type":"stream","entries":[{"id":"5-0","fields":[{"field":"a","value":"1"}]}],"lastId":"7-0"}
+
+            """
+        #expect(file(try read(Bytes(text.utf8))) == Bytes(text.utf8))
+    }
+
+    @Test func thePartsOfAKeyMustAgree() {
+        let item = StreamItem(id: .init(5, 0), fields: [.init(name: [], value: [])])
+        let first = KeyEntry(key: Self.key, .stream([item]), hasMore: true)
+        for next in [
+            KeyEntry(key: Self.key, .list([[]])), KeyEntry(key: Self.key, .stream([item])),
+            KeyEntry(key: Self.key, .stream([]), expires: Self.time),
+            KeyEntry(key: Self.key, .stream([], lastID: .init(4, 9))),
+        ] {
+            #expect(#expect(throws: FileProblem.self) { try read(file([first, next])) }?.line == 2)
+        }
+    }
+
+    @Test func anOversizedMemberIsRefused() throws {
+        func set(_ count: Int) -> Bytes {
+            file([KeyEntry(key: Self.key, .set([Bytes(repeating: 0x61, count: count)]))])
+        }
+        #expect(try read(set(ElementLimits.memberBytesMax), piece: 1 << 20).count == 1)
+        #expect(throws: FileProblem.self) {
+            try read(set(ElementLimits.memberBytesMax + 1), piece: 1 << 20)
+        }
     }
 
     @Test func aHashExpiresWithItsLastField() {
@@ -80,8 +144,8 @@ import Testing
         let hash = KeyEntry(key: Self.key, .hash(fields))
         #expect([5, 6, 8].map { hash.unexpired(at: $0)?.fields.count } == [2, 1, nil])
         #expect(KeyEntry(key: Self.key, .hash(fields), expires: 3).unexpired(at: 4) == nil)
-        let table = KeyEntry(key: Self.key, .table(fields, hasMore: true))
-        #expect(table.unexpired(at: 8)?.content == .table([], hasMore: true))
+        let table = KeyEntry(key: Self.key, .table(fields), hasMore: true)
+        #expect(table.unexpired(at: 8) == KeyEntry(key: Self.key, .table([]), hasMore: true))
     }
 
     @Test func aLargeHashIsMarkedUntilItsLastStepAndAlwaysHasItsTTL() {

@@ -2,7 +2,13 @@
 
 import KVBase
 
-/// A string, an inline hash, or one part of a table. Expiry times are Unix milliseconds.
+/// Raw values are the replies to TYPE.
+public enum KeyType: String, CaseIterable, Sendable {
+    case string, hash, list, set, stream
+    case sortedSet = "zset"
+}
+
+/// A whole key, or one part of a key of any type but string. Expiry times are Unix milliseconds.
 public struct KeyEntry: Hashable, Sendable {
     public struct Field: Hashable, Sendable {
         public var name: Bytes
@@ -16,49 +22,120 @@ public struct KeyEntry: Hashable, Sendable {
         }
     }
 
+    public struct ScoredMember: Hashable, Sendable {
+        public var member: Bytes
+        /// Never NaN.
+        public var score: Double
+
+        public init(member: Bytes, score: Double) {
+            self.member = member
+            self.score = score
+        }
+    }
+
     public enum Content: Hashable, Sendable {
         case string(Bytes)
         case hash([Field])
-        /// `hasMore`: the next entry continues this table.
-        case table([Field], hasMore: Bool)
+        case table([Field])
+        case list([Bytes])
+        case set([Bytes])
+        case sortedSet([ScoredMember])
+        /// `lastID`: the highest ID that the stream ever had. Only in the last part, and only if it is known.
+        case stream([StreamItem], lastID: StreamItem.ID? = nil)
     }
 
     public var key: Bytes
     public var content: Content
-    /// Always nil for a table.
+    /// The same in all parts of a key. Always nil for a table.
     public var expires: UInt64?
+    /// The next entry continues this key.
+    public var hasMore: Bool
 
-    public init(key: Bytes, _ content: Content, expires: UInt64? = nil) {
+    public init(key: Bytes, _ content: Content, expires: UInt64? = nil, hasMore: Bool = false) {
         self.key = key
         self.content = content
         self.expires = expires
+        self.hasMore = hasMore
     }
 
+    /// Of a hash or table.
     public var fields: [Field] {
         switch content {
-        case .string: []
-        case .hash(let fields), .table(let fields, _): fields
+        case .hash(let fields), .table(let fields): fields
+        case .string, .list, .set, .sortedSet, .stream: []
         }
     }
 
-    public var hasMore: Bool {
-        if case .table(_, let hasMore) = content { hasMore } else { false }
-    }
+    /// Of the key and the content.
+    public var byteCount: Int { key.count + content.byteCount }
 
-    /// Of keys, field names and values.
-    public var byteCount: Int {
-        if case .string(let value) = content { return key.count + value.count }
-        return fields.reduce(key.count) { $0 + $1.name.count + $1.value.count }
-    }
-
-    /// Without what has expired by `time`; nil if the key no longer exists then.
+    /// Without what has expired by `time`; nil if the key no longer exists then. For the first part of a key.
     public func unexpired(at time: UInt64) -> KeyEntry? {
         guard time <= expires ?? .max else { return nil }
-        let left = fields.filter { time <= $0.expires ?? .max }
+        let left = withoutFields(expiredAt: time)
+        return left.content == .hash([]) && !hasMore ? nil : left
+    }
+
+    public func withoutFields(expiredAt time: UInt64) -> KeyEntry {
+        var entry = self
         switch content {
-        case .string: return self
-        case .hash: return left.isEmpty ? nil : KeyEntry(key: key, .hash(left), expires: expires)
-        case .table: return KeyEntry(key: key, .table(left, hasMore: hasMore))
+        case .hash: entry.content = .hash(fields.filter { time <= $0.expires ?? .max })
+        case .table: entry.content = .table(fields.filter { time <= $0.expires ?? .max })
+        case .string, .list, .set, .sortedSet, .stream: break
+        }
+        return entry
+    }
+}
+
+extension KeyEntry.Content {
+    public init(empty type: KeyType) {
+        self =
+            switch type {
+            case .string: .string([])
+            case .hash: .hash([])
+            case .list: .list([])
+            case .set: .set([])
+            case .sortedSet: .sortedSet([])
+            case .stream: .stream([])
+            }
+    }
+
+    public var type: KeyType {
+        switch self {
+        case .string: .string
+        case .hash, .table: .hash
+        case .list: .list
+        case .set: .set
+        case .sortedSet: .sortedSet
+        case .stream: .stream
+        }
+    }
+
+    public var isTable: Bool { if case .table = self { true } else { false } }
+
+    /// A list, set, sorted set or stream.
+    public var isCollection: Bool { type != .string && type != .hash }
+
+    /// Of fields, elements, members or stream entries; 1 for a string.
+    public var count: Int {
+        switch self {
+        case .string: 1
+        case .hash(let fields), .table(let fields): fields.count
+        case .list(let elements), .set(let elements): elements.count
+        case .sortedSet(let members): members.count
+        case .stream(let items, _): items.count
+        }
+    }
+
+    /// Of names, values and members, without scores and IDs.
+    public var byteCount: Int {
+        switch self {
+        case .string(let value): value.count
+        case .hash(let fields), .table(let fields):
+            fields.reduce(0) { $0 + $1.name.count + $1.value.count }
+        case .list(let elements), .set(let elements): elements.reduce(0) { $0 + $1.count }
+        case .sortedSet(let members): members.reduce(0) { $0 + $1.member.count }
+        case .stream(let items, _): items.reduce(0) { $0 + $1.byteCount }
         }
     }
 }

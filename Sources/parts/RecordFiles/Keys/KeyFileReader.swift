@@ -11,8 +11,11 @@ public struct KeyFileReader {
     private var (start, searched) = (0, 0)
     private var line = 1
     private var isFinished = false
-    /// The table that the next entry must continue.
-    private var openTable: Bytes?
+    /// The part that the next entry must continue.
+    private var open: KeyEntry?
+    /// In the parts of the current key.
+    private var elementCount = 0
+    private var highestID = StreamItem.ID.zero
 
     public init() {}
 
@@ -36,10 +39,7 @@ public struct KeyFileReader {
             defer { line += 1 }
             if content.allSatisfy(JSONScanner.isSpace) { continue }
             let entry = try KeyLineParser(text: content, line: line).entry()
-            if let openTable {
-                guard case .table = entry.content, entry.key == openTable else { throw cutTable }
-            }
-            openTable = entry.hasMore ? entry.key : nil
+            try follow(entry)
             return entry
         }
         searched = text.count
@@ -48,13 +48,48 @@ public struct KeyFileReader {
             throw FileProblem(
                 line: line, message: "the line exceeds \(Self.lineBytesMax >> 20) MiB")
         }
-        guard !isFinished || openTable == nil else { throw cutTable }
+        guard !isFinished || open == nil else { throw cutKey }
         return nil
     }
 
-    private var cutTable: FileProblem {
+    /// Checks what involves several parts of a key.
+    private mutating func follow(_ entry: KeyEntry) throws(FileProblem) {
+        func problem(_ message: String) -> FileProblem { FileProblem(line: line, message: message) }
+        let content = entry.content
+        if let open {
+            guard entry.key == open.key, content.type == open.content.type,
+                content.isTable == open.content.isTable
+            else { throw cutKey }
+            guard entry.expires == open.expires else {
+                throw problem("all lines of a key must have the same 'expires'")
+            }
+        } else {
+            (elementCount, highestID) = (0, .zero)
+        }
+        open = entry.hasMore ? entry : nil
+        elementCount += content.count
+        if case .stream(let items, let lastID) = content {
+            for item in items {
+                guard item.id > highestID else {
+                    throw problem("stream ID \(item.id) must be greater than \(highestID)")
+                }
+                highestID = item.id
+            }
+            guard lastID == nil || !entry.hasMore else {
+                throw problem("only the last line of a stream can have 'lastId'")
+            }
+            guard lastID ?? highestID >= highestID else {
+                throw problem("'lastId' must be at least \(highestID)")
+            }
+        } else if elementCount == 0, !entry.hasMore, !content.isTable {
+            let noun = content.type == .hash ? "field" : "element"
+            throw problem("a \(content.type.rawValue) needs at least one \(noun)")
+        }
+    }
+
+    private var cutKey: FileProblem {
         FileProblem(
             line: line,
-            message: "the rest of the preceding table is missing: the file may be truncated")
+            message: "the rest of the preceding key is missing: the file may be truncated")
     }
 }

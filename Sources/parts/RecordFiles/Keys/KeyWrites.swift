@@ -9,21 +9,27 @@ public enum KeyWrites {
 
     /// Limits of one chunk of fields. A few chunks fit one transaction.
     private static let chunkFieldsMax = 1_000
-    private static let chunkBytesMax = 256 << 10
+    static let chunkBytesMax = 256 << 10
 
-    /// The transactions that replace a string or an inline hash, in order; most entries need one. For a table, the
-    /// transaction that reserves its key.
+    /// The transactions that replace a key, in order; most entries need one. For a table, or the first of several parts
+    /// of a hash, the transaction that reserves its key. None for a collection that is too large for one.
     public static func transactions(for entry: KeyEntry) -> [[[Bytes]]] {
         let key = entry.key
         let (delete, mark) = ([word("DEL"), key], [word("HSET"), key, marker, []])
+        let expire = expiry(of: entry)
         switch entry.content {
         case .string(let value):
             let expiry = entry.expires.map { [word("PXAT"), word("\($0)")] } ?? []
             return [[[word("SET"), key, value] + expiry]]
+        case .list, .set, .sortedSet, .stream:
+            guard !entry.hasMore else { return [] }
+            let chunks = CollectionWrites.chunks(entry.content, of: key)
+            guard chunks.count <= 1 else { return [] }
+            let ending = CollectionWrites.ending(entry.content, of: key, isEmpty: chunks.isEmpty)
+            return [[delete] + chunks.flatMap(\.commands) + ending + expire]
         case .table: return [[delete, mark]]
+        case .hash where entry.hasMore: return [[delete, mark] + expire]
         case .hash(let fields):
-            // In every step: if the hash expires between two, the next must not revive it without a TTL.
-            let expire = entry.expires.map { [[word("PEXPIREAT"), key, word("\($0)")]] } ?? []
             // The largest chunk is last and takes the marker's place, so a hash at the size limit fits.
             var steps = chunks(fields, of: key).sorted { $0.bytes < $1.bytes }.map {
                 set($0.fields, of: key) + expire
@@ -34,7 +40,14 @@ public enum KeyWrites {
         }
     }
 
-    /// Independent commands that write fields to a table.
+    /// Transactions that add one part's fields to a hash.
+    public static func transactions(adding entry: KeyEntry) -> [[[Bytes]]] {
+        chunks(entry.fields, of: entry.key).map {
+            set($0.fields, of: entry.key) + expiry(of: entry)
+        }
+    }
+
+    /// Independent commands that write fields to a table, or to a hash without a TTL.
     public static func commands(setting fields: [KeyEntry.Field], of key: Bytes) -> [[Bytes]] {
         chunks(fields, of: key).flatMap { set($0.fields, of: key) }
     }
@@ -56,6 +69,11 @@ public enum KeyWrites {
             chunks[chunks.count - 1].bytes += bytes
         }
         return chunks
+    }
+
+    /// Belongs in every step: if a hash expires between two, the next must not revive it without a TTL.
+    private static func expiry(of entry: KeyEntry) -> [[Bytes]] {
+        entry.expires.map { [[word("PEXPIREAT"), entry.key, word("\($0)")]] } ?? []
     }
 
     private static func set(_ fields: [KeyEntry.Field], of key: Bytes) -> [[Bytes]] {

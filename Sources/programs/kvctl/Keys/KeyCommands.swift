@@ -1,4 +1,4 @@
-// `keys export|import|restore`: Redis strings and hashes, by pattern.
+// `keys export|import|restore`: Redis keys, by pattern.
 
 import AdminAPI
 import FoundationEssentials
@@ -29,7 +29,7 @@ extension Command {
     static let keyCommands: [Command] = [
         Command(
             path: ["keys", "export"],
-            summary: "export Redis strings and hashes by pattern, with their TTLs",
+            summary: "export Redis keys by pattern, with their TTLs",
             details: """
                 Writes JSON Lines, to standard output without FILE. .gz and .zst compress it.
                 PATTERN is a glob, as for SCAN. Without --at, the export reads the live keys and is not a snapshot.
@@ -46,7 +46,7 @@ extension Command {
             ], run: exportKeys),
         Command(
             path: ["keys", "import"],
-            summary: "import Redis strings and hashes from kvctl keys export",
+            summary: "import Redis keys from kvctl keys export",
             details: """
                 The whole file is validated before the first key is written; a pipe (-) is streamed.
                 After a failure, run the same command again.
@@ -60,7 +60,7 @@ extension Command {
             ], run: importKeys),
         Command(
             path: ["keys", "restore"],
-            summary: "restore Redis strings and hashes by pattern to a point in time",
+            summary: "restore Redis keys by pattern to a point in time",
             details: """
                 Reads and checks all matching keys in the data backup, then writes them to the live keyspace.
                 Keys created since that time are not deleted, and keys that have expired since do not return.

@@ -5,7 +5,8 @@ import RESP
 import RecordFiles
 import ShardCore
 
-/// Batches keys into transactions. A hash that needs several steps has `KeyWrites.marker` until the last one.
+/// Batches keys into transactions. A hash that needs several steps has `KeyWrites.marker` until the last one, and
+/// any other large collection is a `StagedCollection`.
 final class KeyLoader {
     struct Counts {
         var created = 0
@@ -22,21 +23,25 @@ final class KeyLoader {
         var transactions: [[[Bytes]]]
         var expiredFields: Int
 
-        var isTable: Bool { if case .table = entry.content { true } else { false } }
-        var isString: Bool { if case .string = entry.content { true } else { false } }
-        var isAtomic: Bool { transactions.count == 1 && !isTable }
+        var isTable: Bool { entry.content.isTable }
+        var isString: Bool { entry.content.type == .string }
+        var isStaged: Bool { transactions.isEmpty }
+        var isAtomic: Bool { transactions.count == 1 && !isTable && !entry.hasMore }
     }
 
     private enum Action {
         case keep, create, replace
         /// Replace the fields of a live table. Tables are never dropped.
         case refill
+        /// The key has expired.
+        case skip
     }
 
     /// A batch stays well within the limits of a transaction.
     private static let batchKeysMax = 128
     private static let batchCommandsMax = 2_048
     private static let batchBytesMax = 1 << 20
+    private static let batchElementsMax = 2 * CollectionWrites.chunkElementsMax
     private static let attemptsMax = 10
     /// The controller's limit for conversions of hashes.
     private static let tablesMax = Limits.tablesMax / 2
@@ -54,9 +59,10 @@ final class KeyLoader {
     private var now: UInt64
     private var batch: [Write] = []
     private var batchKeys: Set<Bytes> = []
-    private var (batchCommands, batchBytes) = (0, 0)
-    /// For the table that the next entry continues.
-    private var tableAction: Action?
+    private var (batchCommands, batchBytes, batchElements) = (0, 0, 0)
+    /// For the key that the next entry continues.
+    private var openAction: Action?
+    private var staged: StagedCollection?
     /// The tables that the caller can see, and those that this run adds.
     private var tableCount: Int?
 
@@ -72,21 +78,27 @@ final class KeyLoader {
     }
 
     func add(_ source: KeyEntry) throws(Failure) {
-        guard var entry = source.unexpired(at: now) else {
-            counts.expired += 1
-            return
+        let left =
+            openAction == nil ? source.unexpired(at: now) : source.withoutFields(expiredAt: now)
+        guard var entry = left, openAction != .skip else {
+            return count(Write(entry: source, transactions: [], expiredFields: 0), .skip)
         }
         entry.key = prefix + entry.key
         let write = Write(
-            entry: entry, transactions: KeyWrites.transactions(for: entry),
+            entry: entry, transactions: openAction == nil ? KeyWrites.transactions(for: entry) : [],
             expiredFields: source.fields.count - entry.fields.count)
         try validate(write)
-        if let tableAction { return try fillTable(write, tableAction) }
-        let commands = write.transactions[0]
+        if let openAction {
+            return try entry.content.isCollection
+                ? stage(write, openAction) : fill(write, openAction)
+        }
+        let commands = write.transactions.first ?? []
         let bytes = entry.byteCount + commands.count * entry.key.count
+        let elements = entry.content.isCollection ? entry.content.count : 0
         if !write.isAtomic || batchKeys.contains(entry.key) || batch.count >= Self.batchKeysMax
             || batchCommands + commands.count > Self.batchCommandsMax
             || batchBytes + bytes > Self.batchBytesMax
+            || batchElements + elements > Self.batchElementsMax
         {
             try flush()
         }
@@ -94,13 +106,20 @@ final class KeyLoader {
         batchKeys.insert(entry.key)
         batchCommands += commands.count
         batchBytes += bytes
+        batchElements += elements
         if !write.isAtomic { try flush() }
+    }
+
+    /// Forgets the key whose remaining parts will not come.
+    func withdraw() {
+        precondition(isDryRun, "internal error: a key was withdrawn after a write")
+        openAction = nil
     }
 
     func flush() throws(Failure) {
         guard !batch.isEmpty else { return }
         if isSharded, !isDryRun { try applyEach(batch) } else { try apply(batch, attempt: 1) }
-        (batch, batchKeys, batchCommands, batchBytes) = ([], [], 0, 0)
+        (batch, batchKeys, batchCommands, batchBytes, batchElements) = ([], [], 0, 0, 0)
         now = try connection.time()
     }
 
@@ -108,6 +127,23 @@ final class KeyLoader {
         let key = write.entry.key
         guard key.count <= Limits.keyBytesMax else {
             throw Failure(key: key, "with the prefix, it exceeds \(Limits.keyBytesMax) bytes")
+        }
+        guard !key.withUnsafeBytes(ReservedKey.isReserved) else {
+            throw Failure(key: key, DatabaseError.reservedKey.message)
+        }
+        let type = write.entry.content.type
+        guard try connection.supports(type) else {
+            throw Failure(
+                key: key, "the routers do not support the type \(type.rawValue); upgrade them")
+        }
+        // In database 0, a hash without a TTL becomes a table as it grows.
+        if ElementLimits.exceedsRecord(write.entry), try !connection.hasLargeHashes(),
+            !connection.database.hasTables || write.entry.expires != nil
+                || !key.withUnsafeBytes(Limits.isValidTableName)
+        {
+            throw Failure(
+                key: key,
+                "the routers limit such a hash to \(Limits.valueBytesMax) bytes; upgrade them")
         }
         guard !write.isTable || connection.database.hasTables else {
             throw Failure(
@@ -136,7 +172,9 @@ final class KeyLoader {
         }
         let kinds = try connection.kinds(of: keys)
         var actions: [Action] = kinds.map { $0 == .missing ? .create : replaces ? .replace : .keep }
-        let hashes = kinds.indices.filter { actions[$0] == .keep && kinds[$0] != .string }
+        let hashes = kinds.indices.filter {
+            actions[$0] == .keep && (kinds[$0] == .table || kinds[$0] == .value(.hash))
+        }
         let markers = try connection.replies(
             to: hashes.map { redis("HEXISTS") + [keys[$0], KeyWrites.marker] })
         for (index, reply) in zip(hashes, markers) where reply == .integer(1) {
@@ -153,7 +191,9 @@ final class KeyLoader {
         func refusal(_ problem: String) -> Failure {
             Failure(key: entry.key, "it is now a table\(problem); drop it first, or use --prefix")
         }
-        if case .string = entry.content { throw refusal(", which a string cannot replace") }
+        guard entry.content.type == .hash else {
+            throw refusal(", which a \(entry.content.type.rawValue) cannot replace")
+        }
         guard entry.expires == nil else { throw refusal(", which cannot have a TTL") }
         guard try connection.describe(table: entry.key)?.hasOptions != true else {
             throw refusal(" with options")
@@ -203,14 +243,17 @@ final class KeyLoader {
 
     private func apply(_ writes: [Write], attempt: Int) throws(Failure) {
         let planned = Array(zip(writes, try actions(for: writes)))
-        let committed = planned.filter { $0.1 == .create || $0.1 == .replace }
+        let committed = planned.filter { !$0.0.isStaged && ($0.1 == .create || $0.1 == .replace) }
         for (write, _) in committed where write.isTable && attempt == 1 {
             try reserveTable(for: write.entry.key)
         }
         var outcome = KeyspaceConnection.Commit.done
         if isDryRun {
-            try connection.checkWritePermission(
-                on: planned.filter { $0.1 != .keep }.map(\.0.entry.key))
+            let written = planned.filter { $0.1 != .keep }.map(\.0)
+            let temporary = written.filter(\.isStaged).map {
+                StagedCollection.stagingKey(for: $0.entry.key, isSharded: isSharded)
+            }
+            try connection.checkWritePermission(on: written.map(\.entry.key) + temporary)
         } else if !committed.isEmpty {
             outcome = try connection.commit(
                 committed.flatMap { $0.0.transactions[0] },
@@ -233,11 +276,18 @@ final class KeyLoader {
     /// Does what remains after the batch's transaction.
     private func complete(_ write: Write, _ action: Action) throws(Failure) {
         let (key, writes) = (write.entry.key, action != .keep && !isDryRun)
+        if write.isStaged { return try stage(write, action) }
         if write.isTable || action == .refill {
             if writes { try prepareTable(key, clears: action == .refill) }
-            return try fillTable(write, action)
+            return try fill(write, action)
         }
-        for step in write.transactions.dropFirst() where writes {
+        if write.entry.hasMore { return try fill(write, action) }
+        if writes { try commit(write.transactions.dropFirst(), on: key) }
+        count(write, action)
+    }
+
+    private func commit(_ steps: some Sequence<[[Bytes]]>, on key: Bytes) throws(Failure) {
+        for step in steps {
             unfinished = key
             switch try connection.commit(step) {
             case .done: break
@@ -245,7 +295,23 @@ final class KeyLoader {
             case .refused(let message): throw Failure(key: key, message)
             }
         }
-        count(write, action)
+    }
+
+    /// Writes one part of a large collection.
+    private func stage(_ write: Write, _ action: Action) throws(Failure) {
+        guard action != .keep, !isDryRun else { return count(write, action) }
+        var collection =
+            staged.take() ?? StagedCollection(write.entry, isSharded: isSharded, connection)
+        try collection.append(write.entry)
+        guard !write.entry.hasMore else {
+            staged = collection
+            return count(write, action)
+        }
+        switch try collection.publish(expires: write.entry.expires, replaces: replaces) {
+        case .written: count(write, action)
+        case .kept: count(write, .keep)
+        case .expired: count(write, .skip)
+        }
     }
 
     private func prepareTable(_ key: Bytes, clears: Bool) throws(Failure) {
@@ -264,14 +330,27 @@ final class KeyLoader {
         } while cursor != nil
     }
 
-    private func fillTable(_ write: Write, _ action: Action) throws(Failure) {
-        let (key, hasMore) = (write.entry.key, write.entry.hasMore)
-        if action != .keep, !isDryRun {
+    /// Writes one part of a table or hash that has the marker.
+    private func fill(_ write: Write, _ action: Action) throws(Failure) {
+        guard action != .keep, !isDryRun else { return count(write, action) }
+        let (entry, key) = (write.entry, write.entry.key)
+        unfinished = key
+        do throws(Failure) {
             try checkMarker(of: key)
-            try connection.run(KeyWrites.commands(setting: write.entry.fields, of: key), on: key)
-            if !hasMore { try unmark(key) }
+            if entry.expires == nil {
+                // Not in a transaction: it may be a table, or become one, with shards in several groups.
+                try connection.run(KeyWrites.commands(setting: entry.fields, of: key), on: key)
+            } else {
+                try commit(KeyWrites.transactions(adding: entry), on: key)
+            }
+            if !entry.hasMore { try unmark(key) }
+        } catch {
+            // The marker expires with the hash.
+            guard error.code == .refused, let expires = entry.expires,
+                try expires <= connection.time()
+            else { throw error }
+            return count(write, .skip)
         }
-        tableAction = hasMore ? action : nil
         count(write, action)
     }
 
@@ -293,9 +372,11 @@ final class KeyLoader {
 
     private func count(_ write: Write, _ action: Action) {
         if action != .keep { counts.expiredFields += write.expiredFields }
+        openAction = write.entry.hasMore ? action : nil
         guard !write.entry.hasMore else { return }
         unfinished = nil
         switch action {
+        case .skip: counts.expired += 1
         case .keep: counts.kept += 1
         case .create: counts.created += 1
         case .replace, .refill: counts.replaced += 1

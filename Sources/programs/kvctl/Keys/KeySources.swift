@@ -1,4 +1,4 @@
-// Where keys are read from: a file, or the data backup. `LiveKeys` reads the cluster.
+// Where keys are read from: a file, or the data backup. `LiveKeys` reads the cluster or a Redis server.
 
 import AdminAPI
 import KVBase
@@ -10,6 +10,12 @@ enum KeyItem {
     case entry(KeyEntry)
     /// A table with options, which it would lose as a Redis hash.
     case omitted(table: String)
+    /// A key with the type of a Redis module. No entry follows.
+    case foreign(key: Bytes, type: String)
+    /// The stream whose entries follow has consumer groups, which they do not include.
+    case consumerGroups(key: Bytes)
+    /// The key of the previous entry, which promised more, is left out after all. Only in a dry run.
+    case withdrawn
 }
 
 protocol KeySource: AnyObject {

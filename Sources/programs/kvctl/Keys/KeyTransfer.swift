@@ -6,7 +6,7 @@ import OperatorClient
 import RecordFiles
 
 struct KeyTransfer {
-    private struct Pass {
+    struct Pass {
         var keys = 0
         var omitted: [String] = []
 
@@ -63,17 +63,7 @@ struct KeyTransfer {
     func load(checksFirst: Bool, moment: () -> String?) throws(Failure) -> ExitCode {
         let connection = try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase())
         func run(isDryRun: Bool) throws(Failure) -> (Pass, KeyLoader.Counts) {
-            let loader = try KeyLoader(
-                connection, prefix: Bytes((invocation.string("prefix") ?? "").utf8),
-                replaces: invocation.has("replace"), isDryRun: isDryRun)
-            let pass: Pass
-            do throws(Failure) {
-                pass = try read(isDryRun ? "checks" : "writes", isShown: true, loader.add)
-                try loader.flush()
-            } catch {
-                let state = isDryRun ? "nothing was written" : Self.progress(of: loader, moment())
-                throw Failure(error.code, "\(error.message)\n\(state)")
-            }
+            let (pass, counts) = try write(to: connection, isDryRun: isDryRun, moment: moment)
             // An empty file is a valid export, but a pattern that selects nothing is probably a mistake.
             let isRestore = moment() != nil
             if pass.keys == 0, pass.omitted.isEmpty, isRestore || invocation.has("match") {
@@ -83,24 +73,43 @@ struct KeyTransfer {
                         ? "no key matched the pattern at that time; check the pattern and --at"
                         : "no key in the input matches --match")
             }
-            return (pass, loader.counts)
+            return (pass, counts)
         }
         let isDryRun = invocation.has("dry-run")
         if checksFirst, !isDryRun { _ = try run(isDryRun: true) }
         let (pass, counts) = try run(isDryRun: isDryRun)
         if counts.kept > 0 { Terminal.say("existing keys are kept; --replace overwrites them") }
-        var json = [
-            "created": counts.created, "replaced": counts.replaced, "kept": counts.kept,
-            "expired": counts.expired, "expiredFields": counts.expiredFields,
-        ].mapValues { JSONValue.integer(Int64($0)) }
+        var json = Self.json(counts)
         json["moment"] = moment().map(JSONValue.string)
         let lead = (isDryRun ? "dry run, " : "") + Quantity.of(pass.keys, "key")
         report(pass, "\(lead): \(Self.text(counts))", json)
         return pass.exitCode
     }
 
-    private func read(
-        _ verb: String, isShown: Bool, _ consume: (KeyEntry) throws(Failure) -> Void
+    /// Reads the source once, and writes its keys or checks that they could be written.
+    func write(
+        to connection: KeyspaceConnection, isDryRun: Bool, moment: () -> String? = { nil }
+    ) throws(Failure) -> (Pass, KeyLoader.Counts) {
+        let loader = try KeyLoader(
+            connection, prefix: Bytes((invocation.string("prefix") ?? "").utf8),
+            replaces: invocation.has("replace"), isDryRun: isDryRun)
+        do throws(Failure) {
+            let pass = try read(
+                isDryRun ? "checks" : "writes", isShown: true, withdraw: loader.withdraw, loader.add
+            )
+            try loader.flush()
+            return (pass, loader.counts)
+        } catch {
+            let state = isDryRun ? "nothing was written" : Self.progress(of: loader, moment())
+            throw Failure(error.code, "\(error.message)\n\(state)")
+        }
+    }
+
+    /// Reads the source once, and shows the progress.
+    @discardableResult
+    func read(
+        _ verb: String, isShown: Bool, withdraw: () -> Void = {},
+        _ consume: (KeyEntry) throws(Failure) -> Void
     ) throws(Failure) -> Pass {
         var progress = TransferProgress(verb, isShown: isShown)
         defer { progress.end() }
@@ -111,7 +120,7 @@ struct KeyTransfer {
             case .entry(let entry):
                 try consume(entry)
                 if !entry.hasMore { pass.keys += 1 }
-                records += max(1, entry.fields.count)
+                records += max(1, entry.content.count)
                 bytes += entry.byteCount
                 try progress.show(records: records, bytes: bytes, part: nil)
             case .omitted(let table):
@@ -123,6 +132,11 @@ struct KeyTransfer {
                     )
                 }
                 pass.omitted.append(table)
+            case .foreign(let key, let type):
+                throw Failure(key: key, "this kvctl does not know the type \(type)")
+            case .consumerGroups(let key):
+                throw Failure(key: key, "this kvctl cannot copy its consumer groups")
+            case .withdrawn: withdraw()
             }
         }
         return pass
@@ -140,7 +154,14 @@ struct KeyTransfer {
         Terminal.data(invocation.wantsJSON ? JSONValue.object(json).encoded(pretty: true) : summary)
     }
 
-    private static func text(_ counts: KeyLoader.Counts) -> String {
+    static func json(_ counts: KeyLoader.Counts) -> [String: JSONValue] {
+        [
+            "created": counts.created, "replaced": counts.replaced, "kept": counts.kept,
+            "expired": counts.expired, "expiredFields": counts.expiredFields,
+        ].mapValues { JSONValue.integer(Int64($0)) }
+    }
+
+    static func text(_ counts: KeyLoader.Counts) -> String {
         let text = [
             (counts.created, "created"), (counts.replaced, "replaced"), (counts.kept, "kept"),
             (counts.expired, "expired"),

@@ -6,9 +6,7 @@ import RESP
 import RecordFiles
 import ShardCore
 
-final class KeyspaceConnection {
-    enum KeyKind { case missing, string, inlineHash, table }
-
+final class KeyspaceConnection: KeyServer {
     enum Commit {
         case done
         /// A key that had to be missing exists, or may have existed meanwhile.
@@ -23,6 +21,7 @@ final class KeyspaceConnection {
     /// Between the steps of a transaction. A refusal discards its watches, so each step must wait out the quota debt
     /// of the previous one.
     private var quotaPauseMilliseconds = 0
+    private var knownCommands: Set<String>?
 
     init(_ cluster: Cluster, _ database: DatabaseID) throws(Failure) {
         self.database = database
@@ -40,7 +39,6 @@ final class KeyspaceConnection {
 
     // MARK: Pipelines
 
-    /// Runs idempotent commands, in any order. A permanent error is returned as that command's reply.
     func replies(to commands: [[Bytes]]) throws(Failure) -> [RESPReply] {
         var replies = [RESPReply](repeating: .null, count: commands.count)
         var pending = Array(commands.indices)
@@ -58,14 +56,6 @@ final class KeyspaceConnection {
             }
             if let transient { throw transient }
         }
-        return replies
-    }
-
-    /// Like `replies`, but throws if a command on `key` is refused.
-    @discardableResult
-    func run(_ commands: [[Bytes]], on key: Bytes) throws(Failure) -> [RESPReply] {
-        let replies = try replies(to: commands)
-        for case .error(let message) in replies { throw Failure(key: key, message) }
         return replies
     }
 
@@ -160,14 +150,25 @@ final class KeyspaceConnection {
 
     // MARK: Queries
 
-    /// The router's clock, in Unix milliseconds.
-    func time() throws(Failure) -> UInt64 {
-        let parts = (try replies(to: [redis("TIME")])[0].elements ?? []).compactMap {
-            $0.text.flatMap { UInt64($0) }
+    /// In lowercase, with subcommands as `client|list`.
+    func commandNames() throws(Failure) -> Set<String> {
+        if let knownCommands { return knownCommands }
+        guard let names = try replies(to: [redis("COMMAND", "LIST")])[0].elements else {
+            throw Failure(unexpectedReplyTo: "COMMAND LIST")
         }
-        guard parts.count == 2 else { throw Failure(unexpectedReplyTo: "TIME") }
-        return parts[0] * 1_000 + parts[1] / 1_000
+        let known = Set(names.compactMap { $0.text?.lowercased() })
+        knownCommands = known
+        return known
     }
+
+    /// Routers of earlier releases have only strings and hashes.
+    func supports(_ type: KeyType) throws(Failure) -> Bool {
+        if type == .string || type == .hash { return true }
+        return try commandNames().contains(CollectionWrites.commandName(for: type))
+    }
+
+    /// Hashes beyond one record came with the other collections.
+    func hasLargeHashes() throws(Failure) -> Bool { try supports(.list) }
 
     func isSharded() throws(Failure) -> Bool {
         guard database != .zero else { return false }
@@ -177,17 +178,20 @@ final class KeyspaceConnection {
     }
 
     func kinds(of keys: [Bytes]) throws(Failure) -> [KeyKind] {
+        var kinds = try types(of: keys)
+        guard database.hasTables else { return kinds }
+        let hashes = kinds.indices.filter { kinds[$0] == .value(.hash) }
         let command = redis("OBJECT", "ENCODING")
-        return try zip(keys, try replies(to: keys.map { command + [$0] })).map {
-            (key, reply) throws(Failure) in
-            if case .error(let message) = reply { throw Failure(key: key, message) }
-            switch reply.text {
-            case nil: return .missing
-            case "listpack": return .inlineHash
-            case "hashtable": return .table
-            default: return .string
+        for (index, reply) in zip(hashes, try replies(to: hashes.map { command + [keys[$0]] })) {
+            if case .error(let message) = reply { throw Failure(key: keys[index], message) }
+            // A hash with pages has the same encoding.
+            if reply.text == "hashtable", keys[index].withUnsafeBytes(Limits.isValidTableName),
+                try describe(table: keys[index]) != nil
+            {
+                kinds[index] = .table
             }
         }
+        return kinds
     }
 
     /// Nil if there is no such table.
@@ -209,37 +213,5 @@ final class KeyspaceConnection {
         else { throw Failure(unexpectedReplyTo: "KV.LIST") }
         cursor = parts[0].bytes
         return fields
-    }
-}
-
-/// Words of a Redis command.
-func redis(_ words: String...) -> [Bytes] { words.map { Bytes($0.utf8) } }
-
-extension RESPReply {
-    var bytes: Bytes? {
-        if case .bulk(let bytes) = self { bytes } else { nil }
-    }
-
-    /// Reads a flat array in which each `stride` elements begin with a field's name and value.
-    func fields(stride: Int) -> [KeyEntry.Field]? {
-        guard let elements, elements.count % stride == 0 else { return nil }
-        var fields: [KeyEntry.Field] = []
-        for index in Swift.stride(from: 0, to: elements.count, by: stride) {
-            guard let name = elements[index].bytes, let value = elements[index + 1].bytes else {
-                return nil
-            }
-            fields.append(KeyEntry.Field(name: name, value: value))
-        }
-        return fields
-    }
-}
-
-extension Failure {
-    init(key: Bytes, _ problem: String) {
-        self.init(.refused, "key '\(TextTable.shortened(PrintedKey.escaped(key)))': \(problem)")
-    }
-
-    init(unexpectedReplyTo command: String) {
-        self.init(.failure, "unexpected response to \(command) from the router")
     }
 }

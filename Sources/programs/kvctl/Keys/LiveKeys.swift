@@ -1,23 +1,42 @@
-// Reads the keys that match a pattern through a router, with the caller's permissions.
+// Reads the keys that match a pattern from a router or a Redis server, with the caller's permissions.
 
 import KVBase
 import RESP
 import RecordFiles
 
-/// Not a snapshot: it returns every key that exists throughout, as SCAN does.
+/// Not a snapshot: it returns every key that exists throughout, as SCAN does. Redis may return a key twice.
 final class LiveKeys: KeySource {
+    /// What a pipeline has read of a key.
+    private struct Beginning {
+        var cursor: ValueCursor
+        /// Nil if the first page was too large.
+        var page: KeyEntry.Content?
+        var expires: UInt64?
+        var lastID: StreamItem.ID?
+        var hasGroups = false
+    }
+
     /// Keys per pipeline. Their values must fit a router's output buffer.
     private static let batchKeys = 64
     /// For a key that changes while it is read.
     private static let attemptsMax = 50
 
-    private let connection: KeyspaceConnection
+    /// False for Redis before 7.0. Expiry times then come from TTLs, and vary between two reads.
+    private(set) var hasExpiryTimes = true
+    /// False for Redis before 7.4.
+    private var hasFieldTTLs = true
+
+    private let connection: any KeyServer
+    /// Nil for a Redis server.
+    private let router: KeyspaceConnection?
     private let pattern: Bytes
     private let signals = SignalWatch()
 
-    init(matching pattern: GlobPattern, _ connection: KeyspaceConnection) {
+    init(matching pattern: GlobPattern = GlobPattern(Bytes("*".utf8)), _ connection: any KeyServer)
+    {
         self.pattern = pattern.bytes
         self.connection = connection
+        router = connection as? KeyspaceConnection
     }
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
@@ -30,34 +49,46 @@ final class LiveKeys: KeySource {
                 let next = parts[0].text, let page = parts[1].elements
             else { throw Failure(unexpectedReplyTo: "SCAN") }
             cursor = next
-            // Pages are sorted, and may overlap.
-            var keys = page.compactMap(\.bytes).drop { key in
-                last.map { compareBytes(key, $0) <= 0 } ?? false
+            var keys = page.compactMap(\.bytes)
+            if router != nil {
+                // A router's pages are sorted, and may overlap.
+                keys = Array(keys.drop { key in last.map { compareBytes(key, $0) <= 0 } ?? false })
+                last = keys.last ?? last
+                keys.removeAll(where: CollectionWrites.isStaging)
             }
-            last = keys.last ?? last
-            while !keys.isEmpty {
-                try read(Array(keys.prefix(Self.batchKeys)), attempt: 1, emit)
-                keys = keys.dropFirst(Self.batchKeys)
-            }
+            try read(keys, emit)
         } while cursor != "0"
+    }
+
+    /// Passes those of `keys` that exist to `emit`, in order.
+    func read(_ keys: [Bytes], _ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
+        for start in stride(from: 0, to: keys.count, by: Self.batchKeys) {
+            try read(Array(keys[start...].prefix(Self.batchKeys)), attempt: 1, emit)
+        }
     }
 
     private func read(
         _ keys: [Bytes], attempt: Int, _ emit: (KeyItem) throws(Failure) -> Void
     ) throws(Failure) {
         let found = Array(zip(keys, try connection.kinds(of: keys)))
-        var entries = try entries(of: found.filter { $0.1 == .string || $0.1 == .inlineHash })[...]
-        for (key, kind) in found where kind != .missing {
-            if kind == .table {
-                if try readTable(key, emit) { continue }
-            } else if let entry = entries.removeFirst() {
-                try emit(.entry(entry))
+        var cursors: [ValueCursor] = []
+        for case (let key, .value(let type)) in found { cursors.append(ValueCursor(key, type)) }
+        var beginnings = try begin(cursors)[...]
+        for (key, kind) in found {
+            switch kind {
+            case .missing: continue
+            case .foreign(let type):
+                try emit(.foreign(key: key, type: type))
                 continue
+            case .table: if try readTable(key, emit) { continue }
+            case .value:
+                if let beginning = beginnings.removeFirst(), try finish(beginning, emit) {
+                    continue
+                }
             }
             guard attempt < Self.attemptsMax else {
                 throw Failure(key: key, "it changed during each of \(attempt) attempts to read it")
             }
-            // A hash that is being converted is briefly neither inline nor a table.
             if signals.waitForStop(milliseconds: 10 * (attempt - 1)) {
                 throw Failure(.interrupted, "stopped")
             }
@@ -65,45 +96,120 @@ final class LiveKeys: KeySource {
         }
     }
 
-    /// Nil for a key that was deleted or changed its type meanwhile.
-    private func entries(
-        of keys: [(Bytes, KeyspaceConnection.KeyKind)]
-    ) throws(Failure) -> [KeyEntry?] {
-        let (get, getAll, expiry) = (redis("GET"), redis("HGETALL"), redis("PEXPIRETIME"))
+    /// Reads the first page and the TTLs of each key. Nil for one that was deleted or changed its type meanwhile.
+    private func begin(_ cursors: [ValueCursor]) throws(Failure) -> [Beginning?] {
+        guard !cursors.isEmpty else { return [] }
+        let expiry = redis(hasExpiryTimes ? "PEXPIRETIME" : "PTTL")
+        // The clock is read next to each TTL, because the pages in between take time.
+        let clock = hasExpiryTimes ? [] : [redis("TIME")]
         let replies = try connection.replies(
-            to: keys.flatMap { key, kind in
-                [(kind == .string ? get : getAll) + [key], expiry + [key]]
-            })
-        let hashes = try withTTLs(
-            keys.indices.map { (keys[$0].0, replies[2 * $0].fields(stride: 2) ?? []) })
-        return keys.indices.map { index in
-            guard case .integer(let time) = replies[2 * index + 1], time != -2 else { return nil }
-            let (key, expires) = (keys[index].0, UInt64(exactly: time))
-            if let value = replies[2 * index].bytes {
-                return KeyEntry(key: key, .string(value), expires: expires)
-            }
-            guard let fields = hashes[index], !fields.isEmpty else { return nil }
-            let entry = KeyEntry(key: key, .hash(fields), expires: expires)
-            return entry.byteCount - key.count <= Limits.valueBytesMax ? entry : nil
+            to: cursors.flatMap { [$0.command, expiry + [$0.key]] + clock })
+        if hasExpiryTimes, replies[1].isUnknownCommand {
+            hasExpiryTimes = false
+            return try begin(cursors)
         }
+        var beginnings: [Beginning?] = []
+        for (index, var cursor) in cursors.enumerated() {
+            let first = index * (2 + clock.count)
+            let (reply, ttl) = (replies[first], replies[first + 1])
+            if case .error(let message) = ttl { throw Failure(key: cursor.key, message) }
+            guard let time = ttl.integer, time != -2, !reply.isError(beginning: "WRONGTYPE") else {
+                beginnings.append(nil)
+                continue
+            }
+            let origin = hasExpiryTimes ? 0 : try replies[first + 2].time()
+            let page = try cursor.advance(reply)
+            beginnings.append(
+                Beginning(
+                    cursor: cursor, page: page, expires: UInt64(exactly: time).map { origin + $0 }))
+        }
+        try addFieldTTLs(to: &beginnings)
+        try addStreamDetails(to: &beginnings)
+        return beginnings
+    }
+
+    private func addFieldTTLs(to beginnings: inout [Beginning?]) throws(Failure) {
+        var (indices, hashes) = ([Int](), [(key: Bytes, fields: [KeyEntry.Field])]())
+        for case (let index, let beginning?) in beginnings.enumerated() {
+            guard case .hash(let fields)? = beginning.page else { continue }
+            indices.append(index)
+            hashes.append((beginning.cursor.key, fields))
+        }
+        for (index, fields) in zip(indices, try withTTLs(hashes)) {
+            if let fields {
+                beginnings[index]?.page = .hash(fields)
+            } else {
+                beginnings[index] = nil
+            }
+        }
+    }
+
+    private func addStreamDetails(to beginnings: inout [Beginning?]) throws(Failure) {
+        let streams = beginnings.enumerated().compactMap { index, beginning in
+            beginning.flatMap {
+                $0.cursor.type == .stream ? (index: index, key: $0.cursor.key) : nil
+            }
+        }
+        let replies = try connection.replies(
+            to: streams.map { redis("XINFO", "STREAM") + [$0.key] })
+        for ((index, key), reply) in zip(streams, replies) {
+            if reply.isError(beginning: "ERR no such key") || reply.isError(beginning: "WRONGTYPE")
+            {
+                beginnings[index] = nil
+            } else if case .error(let message) = reply {
+                // Without XINFO, the last ID is unknown. A router has no consumer groups to overlook.
+                guard router != nil, message.hasPrefix("ERR") else {
+                    throw Failure(key: key, message)
+                }
+            } else {
+                beginnings[index]?.lastID = reply.member("last-generated-id")?.text.flatMap {
+                    StreamItem.ID($0)
+                }
+                beginnings[index]?.hasGroups = reply.member("groups")?.integer ?? 0 > 0
+            }
+        }
+    }
+
+    /// Reads the remaining pages and emits the key. False if it has no elements left.
+    private func finish(
+        _ beginning: Beginning, _ emit: (KeyItem) throws(Failure) -> Void
+    ) throws(Failure) -> Bool {
+        var (cursor, page) = (beginning.cursor, beginning.page)
+        let key = cursor.key
+        var parts = KeyAssembler(key: key, cursor.type, expires: beginning.expires)
+        if beginning.hasGroups { try emit(.consumerGroups(key: key)) }
+        while true {
+            if let page, let full = parts.add(page) { try emit(.entry(full)) }
+            if cursor.isAtEnd { break }
+            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            page = try cursor.advance(try connection.replies(to: [cursor.command])[0])
+            guard case .hash(let fields)? = page else { continue }
+            guard let timed = try withTTLs([(key, fields)])[0] else {
+                throw Failure(key: key, "its type changed while it was read")
+            }
+            page = .hash(timed)
+        }
+        guard let last = parts.finish(lastID: beginning.lastID) else { return false }
+        try emit(.entry(last))
+        return true
     }
 
     /// False if there is no such table.
     private func readTable(
         _ key: Bytes, _ emit: (KeyItem) throws(Failure) -> Void
     ) throws(Failure) -> Bool {
-        guard let table = try connection.describe(table: key) else { return false }
+        guard let router, let table = try router.describe(table: key) else { return false }
         guard !table.hasOptions else {
             try emit(.omitted(table: String(decoding: key, as: UTF8.self)))
             return true
         }
         var cursor: Bytes?
         repeat {
-            let page = try connection.list(table: key, cursor: &cursor)
+            let page = try router.list(table: key, cursor: &cursor)
             guard let fields = try withTTLs([(key, page)])[0],
-                try connection.describe(table: key)?.id == table.id
+                try router.describe(table: key)?.id == table.id
             else { throw Failure(key: key, "the table was dropped or replaced during the export") }
-            try emit(.entry(KeyEntry(key: key, .table(fields, hasMore: cursor != nil))))
+            try emit(.entry(KeyEntry(key: key, .table(fields), hasMore: cursor != nil)))
         } while cursor != nil
         return true
     }
@@ -112,6 +218,7 @@ final class LiveKeys: KeySource {
     private func withTTLs(
         _ hashes: [(key: Bytes, fields: [KeyEntry.Field])]
     ) throws(Failure) -> [[KeyEntry.Field]?] {
+        guard hasFieldTTLs else { return hashes.map(\.fields) }
         var chunks: [(hash: Int, fields: [KeyEntry.Field])] = []
         var commands: [[Bytes]] = []
         for (index, hash) in hashes.enumerated() {
@@ -124,6 +231,10 @@ final class LiveKeys: KeySource {
         }
         var result = [[KeyEntry.Field]?](repeating: [], count: hashes.count)
         for (chunk, reply) in zip(chunks, try connection.replies(to: commands)) {
+            if reply.isUnknownCommand {
+                hasFieldTTLs = false
+                return hashes.map(\.fields)
+            }
             if case .error(let line) = reply {
                 guard line.hasPrefix("WRONGTYPE") else {
                     throw Failure(key: hashes[chunk.hash].key, line)
@@ -131,9 +242,7 @@ final class LiveKeys: KeySource {
                 result[chunk.hash] = nil
                 continue
             }
-            let times = (reply.elements ?? []).compactMap { element -> Int64? in
-                if case .integer(let time) = element { time } else { nil }
-            }
+            let times = (reply.elements ?? []).compactMap(\.integer)
             guard times.count == chunk.fields.count else {
                 throw Failure(unexpectedReplyTo: "HPEXPIRETIME")
             }

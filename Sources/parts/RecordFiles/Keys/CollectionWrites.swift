@@ -1,0 +1,103 @@
+// The Redis commands that write a list, set, sorted set or stream.
+
+import KVBase
+
+public enum CollectionWrites {
+    /// Each element may change another page, and the changes of a transaction are limited.
+    public static let chunkElementsMax = 500
+
+    /// Ends the name under which a large collection is built. With the zero byte it sorts right after the collection's
+    /// own key, so both are in one shard.
+    public static let stagingSuffix = [0] + KeyWrites.marker
+
+    public static func isStaging(_ key: Bytes) -> Bool {
+        key.suffix(stagingSuffix.count).elementsEqual(stagingSuffix)
+    }
+
+    /// Commands that append `content` to `key`, grouped so that each group fits a transaction, with the number of
+    /// elements that each group adds.
+    public static func chunks(
+        _ content: KeyEntry.Content, of key: Bytes
+    ) -> [(commands: [[Bytes]], count: Int)] {
+        switch content {
+        case .list(let elements), .set(let elements):
+            let name = word(content.type == .list ? "RPUSH" : "SADD")
+            return split(elements, by: \.count).map { ([[name, key] + $0], $0.count) }
+        case .sortedSet(let members):
+            return split(members, by: \.member.count).map { chunk in
+                let arguments = chunk.flatMap { [word("\($0.score)"), $0.member] }
+                return ([[word("ZADD"), key] + arguments], chunk.count)
+            }
+        case .stream(let items, _):
+            return split(items) { key.count + $0.byteCount }.map { chunk in
+                let commands = chunk.map { item -> [Bytes] in
+                    [word("XADD"), key, word("\(item.id)")]
+                        + item.fields.flatMap { [$0.name, $0.value] }
+                }
+                return (commands, chunk.count)
+            }
+        case .string, .hash, .table:
+            preconditionFailure("internal error: a \(content.type) is not a collection")
+        }
+    }
+
+    /// What follows the last chunk. `isEmpty`: no part of the key had an element.
+    public static func ending(_ content: KeyEntry.Content, of key: Bytes, isEmpty: Bool)
+        -> [[Bytes]]
+    {
+        guard case .stream(let items, let lastID) = content else { return [] }
+        let setID = [word("XSETID"), key, word("\(lastID ?? .zero)")]
+        // Only XADD creates a stream.
+        if isEmpty {
+            return [[word("XADD"), key] + ["MAXLEN", "0", "0-1", "", ""].map(word), setID]
+        }
+        return lastID == nil || lastID == items.last?.id ? [] : [setID]
+    }
+
+    /// The command that adds elements, in lowercase as COMMAND LIST has it.
+    public static func commandName(for type: KeyType) -> String {
+        switch type {
+        case .string: "set"
+        case .hash: "hset"
+        case .list: "rpush"
+        case .set: "sadd"
+        case .sortedSet: "zadd"
+        case .stream: "xadd"
+        }
+    }
+
+    /// The command that returns the number of elements, or of bytes of a string.
+    public static func length(of key: Bytes, _ type: KeyType) -> [Bytes] {
+        let name =
+            switch type {
+            case .string: "STRLEN"
+            case .hash: "HLEN"
+            case .list: "LLEN"
+            case .set: "SCARD"
+            case .sortedSet: "ZCARD"
+            case .stream: "XLEN"
+            }
+        return [word(name), key]
+    }
+
+    private static func split<Element>(_ elements: [Element], by size: (Element) -> Int)
+        -> [[Element]]
+    {
+        var chunks: [[Element]] = []
+        var byteCount = 0
+        for element in elements {
+            let bytes = size(element)
+            if chunks.last?.count ?? .max >= chunkElementsMax
+                || byteCount + bytes > KeyWrites.chunkBytesMax
+            {
+                chunks.append([])
+                byteCount = 0
+            }
+            chunks[chunks.count - 1].append(element)
+            byteCount += bytes
+        }
+        return chunks
+    }
+
+    private static func word(_ text: String) -> Bytes { Bytes(text.utf8) }
+}

@@ -1,0 +1,49 @@
+// The sizes of values that routers accept.
+
+import KVBase
+
+public enum ElementLimits {
+    /// Of a member of a set or sorted set, and of the name of a hash field.
+    public static let memberBytesMax = 256 << 10
+    /// Of a list element, a hash field with its value, and a stream entry as stored.
+    public static let elementBytesMax = 1_000_000
+
+    /// Whether `entry` is a hash that does not fit one record as stored; see docs/internals/values.md.
+    public static func exceedsRecord(_ entry: KeyEntry) -> Bool {
+        guard case .hash(let fields) = entry.content else { return false }
+        var total = 0
+        for field in fields {
+            let value = field.value.count + (field.expires == nil ? 0 : 8)
+            total += varint(field.name.count) + field.name.count + varint(2 * value) + value
+        }
+        return total > Limits.valueBytesMax
+    }
+
+    /// The limit that `content` exceeds, as a noun phrase. Tables and inline hashes have the wider limits of records.
+    public static func excess(in content: KeyEntry.Content) -> String? {
+        func check(_ sizes: some Sequence<Int>, _ noun: String, _ limit: Int) -> String? {
+            sizes.contains { $0 > limit } ? "\(noun) of more than \(limit) bytes" : nil
+        }
+        return switch content {
+        case .string(let value): check([value.count], "a string", Limits.valueBytesMax)
+        case .table: nil
+        case .hash(let fields):
+            check(fields.lazy.map(\.name.count), "a field name", memberBytesMax)
+                ?? check(
+                    fields.lazy.map { $0.name.count + $0.value.count }, "a field", elementBytesMax)
+        case .list(let elements): check(elements.lazy.map(\.count), "an element", elementBytesMax)
+        case .set(let members): check(members.lazy.map(\.count), "a member", memberBytesMax)
+        case .sortedSet(let members):
+            check(members.lazy.map(\.member.count), "a member", memberBytesMax)
+        case .stream(let items, _): check(items.lazy.map(storedBytes), "an entry", elementBytesMax)
+        }
+    }
+
+    private static func storedBytes(of item: StreamItem) -> Int {
+        item.fields.reduce(item.byteCount) { $0 + varint($1.name.count) + varint($1.value.count) }
+    }
+
+    private static func varint(_ count: Int) -> Int {
+        max(1, (Int.bitWidth - count.leadingZeroBitCount + 6) / 7)
+    }
+}

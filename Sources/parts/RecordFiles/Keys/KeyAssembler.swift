@@ -1,0 +1,58 @@
+// Joins the pages in which a value is read into the parts in which it is written.
+
+import KVBase
+
+public struct KeyAssembler {
+    private var part: KeyEntry
+    private var byteCount = 0
+    /// Of the current part of a hash. HSCAN may repeat a field, and a line of a key file must not.
+    private var names: Set<Bytes> = []
+    private var isFirst = true
+    private var highestID = StreamItem.ID.zero
+
+    public init(key: Bytes, _ type: KeyType, expires: UInt64?) {
+        part = KeyEntry(key: key, KeyEntry.Content(empty: type), expires: expires)
+    }
+
+    /// Returns the previous part if it is full. Precondition: `page` has the key's type.
+    public mutating func add(_ page: KeyEntry.Content) -> KeyEntry? {
+        guard page.count > 0 else { return nil }
+        var full: KeyEntry?
+        if isFull {
+            let content = exchange(&part.content, with: KeyEntry.Content(empty: page.type))
+            full = KeyEntry(key: part.key, content, expires: part.expires, hasMore: true)
+            (byteCount, names, isFirst) = (0, [], false)
+        }
+        byteCount += page.byteCount
+        switch (part.content, page) {
+        case (.string, .string): part.content = page
+        case (.hash(let old), .hash(let new)):
+            part.content = .hash(old + new.filter { names.insert($0.name).inserted })
+        case (.list(let old), .list(let new)): part.content = .list(old + new)
+        case (.set(let old), .set(let new)): part.content = .set(old + new)
+        case (.sortedSet(let old), .sortedSet(let new)): part.content = .sortedSet(old + new)
+        case (.stream(let old, _), .stream(let new, _)):
+            part.content = .stream(old + new)
+            highestID = new.last?.id ?? highestID
+        default: preconditionFailure("internal error: a page has another type than its key")
+        }
+        return full
+    }
+
+    /// The last part; nil if the key has no elements, and so does not exist. A stream exists even then.
+    /// `lastID`: of a stream, which may have grown since that was read.
+    public func finish(lastID: StreamItem.ID? = nil) -> KeyEntry? {
+        guard case .stream(let items, _) = part.content else {
+            return isFirst && part.content.count == 0 ? nil : part
+        }
+        let content = KeyEntry.Content.stream(items, lastID: lastID.map { max($0, highestID) })
+        return KeyEntry(key: part.key, content, expires: part.expires)
+    }
+
+    private var isFull: Bool {
+        // A hash that fits one record stays on one line, which earlier releases can read.
+        guard part.content.isCollection else { return byteCount > Limits.valueBytesMax }
+        return part.content.count >= CollectionWrites.chunkElementsMax
+            || byteCount >= KeyWrites.chunkBytesMax
+    }
+}

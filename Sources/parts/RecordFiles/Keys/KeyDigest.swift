@@ -1,0 +1,95 @@
+// A summary of a key by which two copies are compared, however each was divided into parts.
+
+import KVBase
+
+public struct KeyDigest: Sendable {
+    /// Raw values are those of `kvctl import -o json`.
+    public enum Difference: String, Sendable {
+        case missing, type, value, ttl
+    }
+
+    public struct Builder {
+        private var digest: KeyDigest?
+        /// The elements so far, if they are unordered: a scan may return one twice.
+        private var seen: Set<UInt64> = []
+
+        public init() {}
+
+        /// Returns the digest after the last part of a key, and is then ready for the next key.
+        public mutating func add(_ part: KeyEntry) -> KeyDigest? {
+            var sum = digest.take() ?? KeyDigest(type: part.content.type, expires: part.expires)
+            switch part.content {
+            case .string(let value): sum.append(hash(value))
+            case .list(let elements): for element in elements { sum.append(hash(element)) }
+            case .set(let members): for member in members { insert(hash(member), into: &sum) }
+            case .sortedSet(let members):
+                for member in members {
+                    // Adding zero turns -0 into 0. Redis keeps the sign only in some encodings.
+                    insert(chain(hash(member.member), (member.score + 0).bitPattern), into: &sum)
+                }
+            case .hash(let fields), .table(let fields):
+                for field in fields where insert(hash(field), into: &sum) {
+                    if let time = field.expires { sum.fieldTTLs &+= chain(hash(field.name), time) }
+                }
+            case .stream(let items, let lastID):
+                for item in items {
+                    let id = chain(item.id.milliseconds, item.id.sequence)
+                    sum.append(item.fields.reduce(id) { chain($0, hash($1)) })
+                }
+                sum.lastID = lastID
+            }
+            if part.hasMore { digest = sum } else { seen = [] }
+            return part.hasMore ? nil : sum
+        }
+
+        @discardableResult
+        private mutating func insert(_ element: UInt64, into sum: inout KeyDigest) -> Bool {
+            guard seen.insert(element).inserted else { return false }
+            sum.count += 1
+            sum.content &+= element
+            return true
+        }
+
+        private func hash(_ bytes: Bytes) -> UInt64 {
+            SeededRandom.mix(bytes.withUnsafeBytes { stableHash($0) })
+        }
+
+        private func hash(_ field: KeyEntry.Field) -> UInt64 {
+            chain(hash(field.name), hash(field.value))
+        }
+    }
+
+    public let type: KeyType
+    public let expires: UInt64?
+    /// Of elements; 1 for a string.
+    public private(set) var count = 0
+    private var content: UInt64 = 0
+    private var fieldTTLs: UInt64 = 0
+    private var lastID: StreamItem.ID?
+
+    private init(type: KeyType, expires: UInt64?) {
+        self.type = type
+        self.expires = expires
+    }
+
+    /// Nil if `copy` is equal. `tolerance`: for the key's expiry time, in milliseconds.
+    public func difference(from copy: KeyDigest?, tolerance: UInt64 = 0) -> Difference? {
+        guard let copy else { return .missing }
+        guard type == copy.type else { return .type }
+        guard count == copy.count, content == copy.content else { return .value }
+        if let lastID, let other = copy.lastID, lastID != other { return .value }
+        let (own, other) = (expires ?? .max, copy.expires ?? .max)
+        return max(own, other) - min(own, other) <= tolerance && fieldTTLs == copy.fieldTTLs
+            ? nil : .ttl
+    }
+
+    private mutating func append(_ element: UInt64) {
+        count += 1
+        content = chain(content, element)
+    }
+}
+
+/// Depends on the order of its arguments.
+private func chain(_ first: UInt64, _ second: UInt64) -> UInt64 {
+    SeededRandom.mix(SeededRandom.mix(first &+ 1) &+ second)
+}

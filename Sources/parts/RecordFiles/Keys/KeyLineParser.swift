@@ -1,0 +1,238 @@
+// Parses and validates one line of a key file.
+
+import KVBase
+
+/// Rejects unknown members, because a misspelled `expires` would silently drop a TTL.
+struct KeyLineParser {
+    private typealias Member = JSONScanner.Member
+
+    private enum Name: String, CaseIterable {
+        case key, type, value, fields, elements, members, entries, lastId, expires, more
+    }
+
+    private static let keyMembers = Name.allCases.map { Bytes($0.rawValue.utf8) }
+    private static let fieldMembers = ["field", "value", "expires"].map { Bytes($0.utf8) }
+    private static let scoreMembers = ["member", "score"].map { Bytes($0.utf8) }
+    private static let itemMembers = ["id", "fields"].map { Bytes($0.utf8) }
+    /// The latest expiry time of a key that routers accept.
+    private static let keyExpiryMax = UInt64(Int64.max)
+
+    let text: Bytes
+    let line: Int
+
+    func entry() throws(FileProblem) -> KeyEntry {
+        if let fault = TextCheck.firstFault(in: text) {
+            throw problem(fault, "invalid UTF-8; write binary data as data:;base64,AAE=")
+        }
+        var end = 0
+        var found: [Name: Member] = [:]
+        for (name, member) in zip(Name.allCases, try object(Self.keyMembers, at: &end)) {
+            found[name] = member
+        }
+        guard text[end...].allSatisfy(JSONScanner.isSpace) else {
+            throw problem(end, "expected one JSON object per line")
+        }
+        // Each type takes the members that it allows.
+        func take(_ name: Name) -> Member? { found.removeValue(forKey: name) }
+        let key = try bytes(take(.key), "key", max: Limits.keyBytesMax)
+        let typeMember = take(.type)
+        let type = String(decoding: try bytes(typeMember, "type", max: 40), as: UTF8.self)
+        let content: KeyEntry.Content
+        switch type {
+        case "string":
+            content = .string(try bytes(take(.value), "value", max: Limits.valueBytesMax))
+        case "hash": content = .hash(try fields(take(.fields)))
+        case "table": content = .table(try fields(take(.fields)))
+        case "list": content = .list(try strings(take(.elements), "elements"))
+        case "set": content = .set(try strings(take(.members), "members"))
+        case "zset": content = .sortedSet(try scoredMembers(take(.members)))
+        case "stream":
+            let lastID = try take(.lastId).map { (member) throws(FileProblem) in
+                try streamID(member, "lastId")
+            }
+            content = .stream(try items(take(.entries)), lastID: lastID)
+        default:
+            throw problem(
+                typeMember?.place ?? 0,
+                "'type' must be string, hash, table, list, set, zset or stream, not '\(type)'")
+        }
+        var entry = KeyEntry(key: key, content)
+        if !content.isTable { entry.expires = try expiry(take(.expires), max: Self.keyExpiryMax) }
+        if content.type != .string { entry.hasMore = try flag(take(.more)) }
+        if let (name, member) = found.min(by: { $0.value.place < $1.value.place }) {
+            throw problem(member.place, "a \(type) cannot have '\(name.rawValue)'")
+        }
+        if content.isCollection, let excess = ElementLimits.excess(in: content) {
+            throw problem(0, "the \(type) has \(excess)")
+        }
+        return entry
+    }
+
+    // MARK: Arrays
+
+    private func fields(_ member: Member?, ofStream: Bool = false) throws(FileProblem) -> [KeyEntry
+        .Field]
+    {
+        var names: Set<Bytes> = []
+        return try array(member, "fields", like: #"{"field":"a","value":"1"}"#) {
+            (place) throws(FileProblem) in
+            let start = place
+            let found = try object(Self.fieldMembers, at: &place)
+            let field = KeyEntry.Field(
+                name: try bytes(found[0], "field", max: Limits.keyBytesMax, in: start),
+                value: try bytes(found[1], "value", max: Limits.valueBytesMax, in: start),
+                expires: try expiry(found[2], max: FieldReading.deadlineMax))
+            if ofStream {
+                guard field.expires == nil else {
+                    throw problem(start, "a field of a stream cannot have 'expires'")
+                }
+            } else if !names.insert(field.name).inserted {
+                throw problem(start, "duplicate field")
+            }
+            return field
+        }
+    }
+
+    private func strings(_ member: Member?, _ name: String) throws(FileProblem) -> [Bytes] {
+        try array(member, name, like: #""a","b""#) { (place) throws(FileProblem) in
+            var scanner = JSONScanner(text, from: place, isLast: false)
+            guard let value = try? scanner.value(), case .string = value else {
+                throw problem(place, "'\(name)' must contain only strings")
+            }
+            defer { place = scanner.place }
+            return try bytes(Member(place: place, value: value), name, max: .max)
+        }
+    }
+
+    private func scoredMembers(_ member: Member?) throws(FileProblem) -> [KeyEntry.ScoredMember] {
+        try array(member, "members", like: #"{"member":"a","score":1.5}"#) {
+            (place) throws(FileProblem) in
+            let start = place
+            let found = try object(Self.scoreMembers, at: &place)
+            return KeyEntry.ScoredMember(
+                member: try bytes(found[0], "member", max: .max, in: start),
+                score: try score(found[1], in: start))
+        }
+    }
+
+    private func items(_ member: Member?) throws(FileProblem) -> [StreamItem] {
+        try array(member, "entries", like: #"{"id":"1-0","fields":[{"field":"a","value":"1"}]}"#) {
+            (place) throws(FileProblem) in
+            let start = place
+            let found = try object(Self.itemMembers, at: &place)
+            let item = StreamItem(
+                id: try streamID(found[0], "id", in: start),
+                fields: try fields(found[1], ofStream: true))
+            guard !item.fields.isEmpty else {
+                throw problem(start, "a stream entry needs at least one field")
+            }
+            return item
+        }
+    }
+
+    /// `element` advances its argument past one element.
+    private func array<Element>(
+        _ member: Member?, _ name: String, like example: String,
+        _ element: (inout Int) throws(FileProblem) -> Element
+    ) throws(FileProblem) -> [Element] {
+        guard let member, text[member.place] == UInt8(ascii: "[") else {
+            throw problem(member?.place ?? 0, "'\(name)' must be an array such as [\(example)]")
+        }
+        var elements: [Element] = []
+        var place = member.place + 1
+        // The scanner has already validated the array's syntax.
+        while true {
+            while JSONScanner.isSpace(text[place]) || text[place] == UInt8(ascii: ",") {
+                place += 1
+            }
+            guard text[place] != UInt8(ascii: "]") else { return elements }
+            elements.append(try element(&place))
+        }
+    }
+
+    // MARK: Members
+
+    /// Advances `place` past the object. A null member counts as absent.
+    private func object(_ names: [Bytes], at place: inout Int) throws(FileProblem) -> [Member?] {
+        var scanner = JSONScanner(text, from: place, isLast: false)
+        let found: (members: [Member?], others: [Bytes])
+        do throws(JSONScanner.Stop) {
+            found = try scanner.object(names)
+        } catch {
+            if case .problem(let place, let message) = error { throw problem(place, message) }
+            throw problem(
+                text.count, "the JSON object does not end on this line: the file may be truncated")
+        }
+        if let other = found.others.first {
+            throw problem(
+                place, "unknown member '\(String(decoding: other.prefix(40), as: UTF8.self))'")
+        }
+        place = scanner.place
+        return found.members.map { if case .null? = $0?.value { nil } else { $0 } }
+    }
+
+    private func bytes(
+        _ member: Member?, _ name: String, max: Int, in object: Int = 0
+    ) throws(FileProblem) -> Bytes {
+        guard let member else { throw problem(object, "'\(name)' is missing") }
+        guard case .string(let text) = member.value else {
+            throw problem(member.place, "'\(name)' must be a string")
+        }
+        guard let bytes = FieldEncoding.mixed.decode(text) else {
+            throw problem(member.place, "'\(name)' is not valid base64")
+        }
+        guard bytes.count <= max else {
+            throw problem(member.place, "'\(name)' has \(bytes.count) bytes; the limit is \(max)")
+        }
+        return bytes
+    }
+
+    private func expiry(_ member: Member?, max: UInt64) throws(FileProblem) -> UInt64? {
+        guard let member else { return nil }
+        let min = FieldReading.deadlineMin
+        guard let time = literal(member).flatMap({ UInt64($0) }), min...max ~= time else {
+            throw problem(
+                member.place,
+                "'expires' must be a Unix time in milliseconds, from \(min) to \(max)")
+        }
+        return time
+    }
+
+    private func score(_ member: Member?, in object: Int) throws(FileProblem) -> Double {
+        guard let member else { throw problem(object, "'score' is missing") }
+        if let score = literal(member).flatMap({ Double($0) }), score.isFinite { return score }
+        if case .string(let word) = member.value {
+            if word.elementsEqual("inf".utf8) { return .infinity }
+            if word.elementsEqual("-inf".utf8) { return -.infinity }
+        }
+        throw problem(member.place, #"'score' must be a number, "inf" or "-inf""#)
+    }
+
+    private func streamID(_ member: Member?, _ name: String, in object: Int = 0) throws(FileProblem)
+        -> StreamItem.ID
+    {
+        let text = String(decoding: try bytes(member, name, max: 64, in: object), as: UTF8.self)
+        guard let id = StreamItem.ID(text) else {
+            throw problem(
+                member?.place ?? object, "'\(name)' must be a stream ID such as 1700000000000-0")
+        }
+        return id
+    }
+
+    private func flag(_ member: Member?) throws(FileProblem) -> Bool {
+        guard let member else { return false }
+        guard let flag = literal(member).flatMap({ Bool($0) }) else {
+            throw problem(member.place, "'more' must be true or false")
+        }
+        return flag
+    }
+
+    private func literal(_ member: Member) -> String? {
+        guard case .other(let bytes) = member.value else { return nil }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+
+    private func problem(_ place: Int, _ message: String) -> FileProblem {
+        FileProblem(line: line, column: place + 1, message: message)
+    }
+}

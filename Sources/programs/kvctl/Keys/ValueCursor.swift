@@ -1,0 +1,107 @@
+// The commands that read one value page by page, and their replies.
+
+import KVBase
+import RESP
+import RecordFiles
+
+struct ValueCursor {
+    /// Pages are sized to about this many bytes, judging by the previous one.
+    private static let pageBytes = 256 << 10
+
+    let key: Bytes
+    let type: KeyType
+    private(set) var isAtEnd = false
+    /// The elements to ask for.
+    private var count = 250
+    /// A scan's cursor, a list index or a stream ID.
+    private var position: Bytes
+    private var listIndex = 0
+
+    init(_ key: Bytes, _ type: KeyType) {
+        self.key = key
+        self.type = type
+        position = Bytes((type == .stream ? "-" : "0").utf8)
+    }
+
+    /// Reads the next page.
+    var command: [Bytes] {
+        switch type {
+        // One byte more than the limit shows that a string is too long, without fetching up to 512 MiB.
+        case .string: redis("GETRANGE") + [key] + redis("0", "\(Limits.valueBytesMax)")
+        case .list: redis("LRANGE") + [key] + redis("\(listIndex)", "\(listIndex + count - 1)")
+        case .hash: redis("HSCAN") + [key, position] + redis("COUNT", "\(count)")
+        case .set: redis("SSCAN") + [key, position] + redis("COUNT", "\(count)")
+        case .sortedSet: redis("ZSCAN") + [key, position] + redis("COUNT", "\(count)")
+        case .stream: redis("XRANGE") + [key, position] + redis("+", "COUNT", "\(count)")
+        }
+    }
+
+    /// Takes the reply to `command`. Nil if that was refused and a smaller page may succeed: routers limit replies.
+    mutating func advance(_ reply: RESPReply) throws(Failure) -> KeyEntry.Content? {
+        if case .error(let message) = reply {
+            guard count > 1, type != .string else { throw Failure(key: key, message) }
+            count = max(1, count / 8)
+            return nil
+        }
+        guard let page = parse(reply) else {
+            throw Failure(unexpectedReplyTo: String(decoding: command[0], as: UTF8.self))
+        }
+        if page.count > 0 {
+            let fitting = Self.pageBytes * page.count / max(1, page.byteCount)
+            count = max(1, min(fitting, CollectionWrites.chunkElementsMax))
+        }
+        return page
+    }
+
+    private mutating func parse(_ reply: RESPReply) -> KeyEntry.Content? {
+        switch type {
+        case .string:
+            isAtEnd = true
+            return reply.bytes.map(KeyEntry.Content.string)
+        case .list:
+            guard let elements = Self.strings(reply) else { return nil }
+            listIndex += elements.count
+            isAtEnd = elements.count < count
+            return .list(elements)
+        case .hash: return scanned(reply)?.fields(stride: 2).map(KeyEntry.Content.hash)
+        case .set: return scanned(reply).flatMap(Self.strings).map(KeyEntry.Content.set)
+        case .sortedSet:
+            guard let pairs = scanned(reply)?.fields(stride: 2) else { return nil }
+            let members = pairs.compactMap { pair -> KeyEntry.ScoredMember? in
+                guard let score = Double(String(decoding: pair.value, as: UTF8.self)), !score.isNaN
+                else { return nil }
+                return KeyEntry.ScoredMember(member: pair.name, score: score)
+            }
+            return members.count == pairs.count ? .sortedSet(members) : nil
+        case .stream:
+            guard let entries = reply.elements else { return nil }
+            let items = entries.compactMap(Self.item)
+            let next = items.last?.id.next
+            if let next { position = Bytes("\(next)".utf8) }
+            isAtEnd = items.count < count || next == nil
+            return items.count == entries.count ? .stream(items) : nil
+        }
+    }
+
+    private mutating func scanned(_ reply: RESPReply) -> RESPReply? {
+        guard let parts = reply.elements, parts.count == 2, let next = parts[0].text else {
+            return nil
+        }
+        position = Bytes(next.utf8)
+        isAtEnd = next == "0"
+        return parts[1]
+    }
+
+    private static func strings(_ reply: RESPReply) -> [Bytes]? {
+        let strings = reply.elements?.compactMap(\.bytes)
+        return strings?.count == reply.elements?.count ? strings : nil
+    }
+
+    private static func item(_ reply: RESPReply) -> StreamItem? {
+        guard let parts = reply.elements, parts.count == 2,
+            let id = parts[0].text.flatMap({ StreamItem.ID($0) }),
+            let fields = parts[1].fields(stride: 2)
+        else { return nil }
+        return StreamItem(id: id, fields: fields)
+    }
+}
