@@ -78,6 +78,8 @@ class Table:
         """Names nothing outside the test's own directory and cluster."""
         if value.startswith("http"):
             return f"http://{self.page}"
+        if value.startswith(("redis://", "rediss://")):
+            return f"{value.partition(':')[0]}://{self.page}"
         value = re.sub(r"\w+://[^ ,]*|(?<!\w)[/~][\w./-]+",
                        lambda path: str(self.directory / ("backup" if "backup" in path[0] else "drawn")), value)
         return re.sub(r"[\w.-]+:(\d{4,5})\b", lambda address: self.node if address[1] == "7400" else self.controller, value)

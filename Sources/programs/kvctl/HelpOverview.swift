@@ -23,7 +23,7 @@ extension HelpText {
           table*                   create, list, describe, swap and drop tables
           database*                list, declare (sharded) and drop Redis databases
           get, put, del, list      read and write records; compare-and-set with --if
-          import, export, keys*    load or dump tables (CSV, JSON Lines); dump or restore Redis keys
+          import, export, keys*    load or dump tables (CSV, JSON Lines) and Redis keys; copy from Redis
 
         Cluster management:
           cluster*                 install, change, restart and upgrade a cluster from one file, over SSH

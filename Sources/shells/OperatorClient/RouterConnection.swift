@@ -1,5 +1,6 @@
 // Talking to a router as any Redis client does.
 
+import Cryptography
 import KVBase
 import RESP
 
@@ -17,6 +18,15 @@ public final class RouterConnection {
         self.password = password
         socket = try BlockingSocket(
             address: address, security: identity?.context, checksHost: true, deadline: deadline)
+    }
+
+    /// Connects to a Redis server, which is no part of the cluster. The caller logs in.
+    public init(redis address: String, tls: TLSContext?, deadline: Deadline) throws(ClientError) {
+        password = nil
+        // The longest value that Redis accepts by default.
+        parser = ReplyParser(bulkBytesMax: 512 << 20)
+        socket = try BlockingSocket(
+            address: address, security: tls, checksHost: true, deadline: deadline)
     }
 
     /// Sends a command and waits for its reply. Throws `.answered` when that is an error: the

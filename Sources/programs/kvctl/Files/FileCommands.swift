@@ -53,15 +53,23 @@ extension Command {
             run: exportTable),
         Command(
             path: ["import"],
-            summary: "import a CSV, TSV or JSON Lines file into a table",
+            summary:
+                "import a CSV, TSV or JSON Lines file into a table, or the keys of a Redis server",
             details: """
                 The whole file is validated before the first record is written; a pipe (-) is streamed.
                 After a failure, the same command resumes the import. For duplicate keys, the last record wins.
                 Encodings: text, base64, hex, or mixed (text, with binary data after data:;base64,).
+
+                With --from instead of TABLE and FILE, it reports what would not work here, copies the keys of a Redis
+                server with their TTLs, and compares the copy. Stop the server's writers first. It only reads from it.
+                The password comes from --password-file, the URL or KVCTL_SOURCE_PASSWORD.
                 """,
-            positionals: [Positional(name: "TABLE", kind: .table), Positional(name: "FILE|-")],
+            positionals: [
+                Positional(name: "TABLE", isRequired: false, kind: .table),
+                Positional(name: "FILE|-", isRequired: false),
+            ],
             flags: formFlags + [
-                .toggle("dry-run", "validate the file and show what would be written"),
+                .toggle("dry-run", "run all checks and show what would be written"),
                 .toggle("anew", "start over instead of resuming an earlier run"),
                 .option(
                     "note", "FILE", "checkpoint file for resuming; default: FILE.import"),
@@ -86,13 +94,17 @@ extension Command {
                     choices: ReadingOptions.QuotedBreaks.allCases.map(\.rawValue),
                     "quoted CR LF in a file with CR LF line endings: keep it, or convert it to a line feed (lf)"
                 ),
-            ],
+            ] + RedisImport.flags,
             examples: [
                 "import stocks stocks.csv --dry-run --dir /tmp/rk",
                 "import stocks prices.tsv.gz --key symbol --value price --dir /tmp/rk",
                 "import stocks - --format jsonl --dir /tmp/rk < stocks.jsonl",
                 "import stocks prices.txt --separator ';' --dir /tmp/rk",
                 "import stocks prices.tsv --no-header --quoting none --dir /tmp/rk",
+                "import --from redis://127.0.0.1:6380 --dry-run --dir /tmp/rk",
+                "import --from redis://127.0.0.1:6380/0 --database 1 --dir /tmp/rk",
+                "import --from rediss://copier@127.0.0.1:6380 --password-file /etc/redis/password --from-ca /etc/redis/ca.pem "
+                    + "--from-cert /etc/redis/client.pem --from-key /etc/redis/client.key --dir /tmp/rk",
             ],
             run: importFile),
     ]
@@ -103,6 +115,26 @@ extension Command {
     }
 
     private static func importFile(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let redisFlags = RedisImport.flags.map(\.name)
+        if invocation.has("from") {
+            // The arguments are not echoed: one may be part of a URL with a password.
+            guard invocation.positionals.isEmpty else {
+                throw invocation.usage("--from takes the place of TABLE and FILE")
+            }
+            let allowed = redisFlags + ["dry-run"]
+            for flag in invocation.command.flags {
+                let name = flag.declaredName ?? flag.name
+                guard invocation.has(name), !allowed.contains(name) else { continue }
+                throw invocation.usage("--\(flag.name) applies only to files, not to --from")
+            }
+            return try RedisImport(invocation).run()
+        }
+        if let missing = invocation.command.positional(at: invocation.positionals.count) {
+            throw invocation.usage("\(missing.name) is missing")
+        }
+        if let flag = redisFlags.first(where: invocation.has) {
+            throw invocation.usage("--\(flag) needs --from")
+        }
         var work = try TableImport(invocation)
         return try work.run()
     }

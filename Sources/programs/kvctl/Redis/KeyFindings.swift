@@ -1,0 +1,53 @@
+// Keys that have something in common, counted, with examples.
+
+import AdminAPI
+import KVBase
+
+struct KeyFindings {
+    private struct Group {
+        var keys = 0
+        var examples: [String] = []
+    }
+
+    private static let examplesMax = 5
+
+    /// By code and description.
+    private var groups: [[String]: Group] = [:]
+
+    var count: Int { groups.values.reduce(0) { $0 + $1.keys } }
+
+    /// `code`: for scripts. `text`: for people.
+    mutating func add(_ key: Bytes, _ code: String, _ text: String) {
+        var group = groups[[code, text]] ?? Group()
+        group.keys += 1
+        if group.examples.count < Self.examplesMax {
+            group.examples.append(PrintedKey.escaped(key))
+        }
+        groups[[code, text]] = group
+    }
+
+    func lines(_ lead: String) -> [String] {
+        sorted.map { name, group in
+            let examples =
+                group.examples.map { "'\(TextTable.shortened($0))'" }
+                + (group.keys > group.examples.count ? ["..."] : [])
+            return
+                "  \(lead): \(TextTable.plain(name[1])): \(Quantity.of(group.keys, "key")) (\(examples.joined(separator: ", ")))"
+        }
+    }
+
+    var json: JSONValue {
+        .array(
+            sorted.map { name, group in
+                .object([
+                    "code": .string(name[0]), "text": .string(name[1]),
+                    "keys": .integer(Int64(group.keys)),
+                    "examples": .array(group.examples.map(JSONValue.string)),
+                ])
+            })
+    }
+
+    private var sorted: [(key: [String], value: Group)] {
+        groups.sorted { $0.key.lexicographicallyPrecedes($1.key) }
+    }
+}

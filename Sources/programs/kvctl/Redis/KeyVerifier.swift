@@ -1,0 +1,88 @@
+// Compares keys of a Redis server with their copies in the cluster.
+
+import KVBase
+import RecordFiles
+
+final class KeyVerifier {
+    private static let batchKeys = 256
+    /// Milliseconds by which an expiry time may differ if it was computed from a TTL.
+    private static let ttlTolerance: UInt64 = 1_000
+    /// Milliseconds. The second comparison ignores what expires so soon, since that may happen between its two reads.
+    private static let expiryMargin: UInt64 = 2_000
+
+    /// Keys that are equal.
+    private(set) var verified = 0
+    private(set) var mismatches = KeyFindings()
+
+    private let source: RedisSource
+    private let target: KeyspaceConnection
+    private let originals: LiveKeys
+    private let copies: LiveKeys
+    private var builder = KeyDigest.Builder()
+    private var batch: [(key: Bytes, digest: KeyDigest)] = []
+
+    /// `originals`: reads `source`.
+    init(_ originals: LiveKeys, of source: RedisSource, _ target: KeyspaceConnection) {
+        self.originals = originals
+        self.source = source
+        self.target = target
+        copies = LiveKeys(target)
+    }
+
+    /// Takes the next entry of the source.
+    func add(_ entry: KeyEntry) throws(Failure) {
+        guard let digest = builder.add(entry) else { return }
+        batch.append((entry.key, digest))
+        if batch.count >= Self.batchKeys { try flush() }
+    }
+
+    func flush() throws(Failure) {
+        let expected = exchange(&batch, with: [])
+        let found = try digests(of: expected.map(\.key), in: copies, at: 0)
+        let suspects = expected.filter { difference($0.digest, found[$0.key]) != nil }.map(\.key)
+        verified += expected.count - suspects.count
+        guard !suspects.isEmpty else { return }
+        // A key or field may have expired since it was read, or only by one of the two clocks.
+        let time = max(try source.time(), try target.time()) + Self.expiryMargin
+        let (copied, current) = (
+            try digests(of: suspects, in: copies, at: time),
+            try digests(of: suspects, in: originals, at: time)
+        )
+        for key in suspects {
+            guard let original = current[key] else { continue }
+            if let difference = difference(original, copied[key]) {
+                mismatches.add(key, difference.rawValue, Self.text(difference))
+            } else {
+                verified += 1
+            }
+        }
+    }
+
+    private func difference(_ original: KeyDigest, _ copy: KeyDigest?) -> KeyDigest.Difference? {
+        original.difference(from: copy, tolerance: originals.hasExpiryTimes ? 0 : Self.ttlTolerance)
+    }
+
+    /// Without the keys and fields that have expired by `time`.
+    private func digests(of keys: [Bytes], in server: LiveKeys, at time: UInt64) throws(Failure)
+        -> [Bytes: KeyDigest]
+    {
+        var (builder, digests) = (KeyDigest.Builder(), [Bytes: KeyDigest]())
+        try server.read(keys) { item in
+            guard case .entry(let entry) = item, time <= entry.expires ?? .max,
+                let digest = builder.add(entry.withoutFields(expiredAt: time)),
+                digest.count > 0 || digest.type != .hash
+            else { return }
+            digests[entry.key] = digest
+        }
+        return digests
+    }
+
+    private static func text(_ difference: KeyDigest.Difference) -> String {
+        switch difference {
+        case .missing: "missing in the cluster"
+        case .type: "another type"
+        case .value: "another value"
+        case .ttl: "another TTL"
+        }
+    }
+}

@@ -1,0 +1,124 @@
+// `import --from`: checks a running Redis server, copies its keys and verifies the copy.
+
+import AdminAPI
+import KVBase
+import ShardCore
+
+struct RedisImport {
+    static let flags: [Flag] = [
+        .option(
+            "from", "REDIS_URL",
+            "copy from redis[s]://[USER:PASSWORD@]HOST:PORT[/DB]; without DB, all databases"),
+        .option(
+            "database", "N", "with --from: the database to write to; default: the source's number"),
+        .toggle("replace", "with --from: overwrite existing keys; by default they are kept"),
+        .toggle("incomplete", "with --from: leave out what cannot be copied, and exit 5"),
+        .option(
+            "password-file", "FILE|-",
+            "with --from: read the source's password from a file; - is standard input"),
+        .option("from-ca", "FILE", "CA certificates of a rediss:// source; default: the system's"),
+        .option("from-cert", "FILE", "client certificate for a rediss:// source"),
+        .option("from-key", "FILE", "private key of --from-cert"),
+    ]
+
+    private let invocation: Invocation
+    private let source: RedisSource
+    private let usage: RedisUsage
+    private var databases: [DatabaseImport] = []
+
+    init(_ invocation: Invocation) throws(Failure) {
+        self.invocation = invocation
+        let chosen = invocation.has("database") ? try invocation.keyDatabase() : nil
+        source = try RedisSource(invocation)
+        let cluster = try Cluster(invocation)
+        usage = try RedisUsage(
+            of: source, supported: try KeyspaceConnection(cluster, .zero).commandNames())
+        guard let numbers = source.url.database.map({ [$0] }) ?? usage.databases else {
+            throw Failure(
+                .refused, "the source refuses INFO keyspace: name a database in the URL, such as /0"
+            )
+        }
+        guard chosen == nil || numbers.count <= 1 else {
+            throw Failure(
+                .refused,
+                "the source has keys in databases \(numbers.map(String.init).joined(separator: ", ")): "
+                    + "with --database, name one in the URL")
+        }
+        for number in numbers {
+            guard let target = chosen ?? DatabaseID(number) else {
+                throw Failure(
+                    .refused,
+                    "the source has database \(number), and a cluster has 0 to \(DatabaseID.count - 1): "
+                        + "import one database at a time, with its number in the URL and --database"
+                )
+            }
+            databases.append(
+                DatabaseImport(
+                    number, of: source, to: try KeyspaceConnection(cluster, target), invocation))
+        }
+    }
+
+    func run() throws(Failure) -> ExitCode {
+        show(usageLines)
+        for database in databases { show(try database.check()) }
+        let obstacles = databases.reduce(0) { $0 + $1.obstacleCount }
+        guard obstacles == 0 || invocation.has("incomplete") else {
+            report(hasCopied: false)
+            throw Failure(
+                .refused,
+                "not everything can be copied, so nothing was written; --incomplete leaves out what is listed"
+            )
+        }
+        let success: ExitCode = obstacles == 0 ? .ok : .unhealthy
+        guard !invocation.has("dry-run") else {
+            show(["dry run: nothing was written"])
+            report(hasCopied: false)
+            return success
+        }
+        for database in databases { show(try database.copy()) }
+        for database in databases { show(try database.verify()) }
+        report(hasCopied: true)
+        guard databases.contains(where: { $0.mismatchCount > 0 }) else { return success }
+        let hasKept = databases.contains { $0.counts.kept > 0 }
+        throw Failure(
+            .failure,
+            "the cluster differs from the source" + (hasKept ? ", and existing keys were kept" : "")
+                + "\nthe source's writers must be stopped; then run the command again with --replace"
+        )
+    }
+
+    private var usageLines: [String] {
+        var lines = ["source: \(source.url.shown)"]
+        if let commands = usage.unsupportedCommands {
+            lines.append(
+                commands.isEmpty
+                    ? "all commands in the source's statistics are supported"
+                    : "commands in the source's statistics that are not supported:")
+            lines += commands.map {
+                "  \(TextTable.plain($0.name).uppercased().replacing("|", with: " ")): \(Quantity.of($0.calls, "call"))"
+            }
+        }
+        return lines + usage.notes.map { "note: " + $0 }
+            + (databases.isEmpty ? ["the source has no keys"] : [])
+    }
+
+    private func show(_ lines: [String]) {
+        if !invocation.wantsJSON { Terminal.data(lines.joined(separator: "\n")) }
+    }
+
+    private func report(hasCopied: Bool) {
+        guard invocation.wantsJSON else { return }
+        var json: [String: JSONValue] = [
+            "source": .string(source.url.shown), "copied": .bool(hasCopied),
+            "notes": .array(usage.notes.map(JSONValue.string)),
+            "databases": .array(databases.map(\.json)),
+        ]
+        json["unsupportedCommands"] = usage.unsupportedCommands.map { commands in
+            .array(
+                commands.map {
+                    .object(["name": .string($0.name), "calls": .integer(Int64($0.calls))])
+                })
+        }
+        Terminal.data(JSONValue.object(json).encoded(pretty: true))
+    }
+}

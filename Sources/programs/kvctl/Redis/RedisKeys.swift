@@ -1,0 +1,121 @@
+// The keys of one database of a Redis server, without those that the cluster cannot hold.
+
+import KVBase
+import RecordFiles
+import ShardCore
+
+/// The first read is a survey, which decides what to leave out. Later reads fail on any further such key.
+final class RedisKeys: KeySource {
+    struct Survey {
+        /// Of the keys that can be copied.
+        var types: [KeyType: Int] = [:]
+        var bytes = 0
+        /// Keys that cannot be copied, and streams that would lose their consumer groups.
+        var obstacles = KeyFindings()
+        /// Keys that are copied, but behave differently here.
+        var warnings = KeyFindings()
+    }
+
+    private static let hyperLogLogMark = Bytes("HYLL".utf8)
+
+    let live: LiveKeys
+    private(set) var survey = Survey()
+    private(set) var skipped: Set<Bytes> = []
+
+    private let target: KeyspaceConnection
+    private var hasSurveyed = false
+    /// Of the current key's earlier parts; nil between keys.
+    private var openBytes: Int?
+
+    init(_ source: RedisSource, for target: KeyspaceConnection) {
+        live = LiveKeys(source)
+        self.target = target
+    }
+
+    func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
+        try live.read { (item) throws(Failure) in
+            switch item {
+            case .foreign(let key, let type):
+                if !skipped.contains(key) { try skip(key, ("module", "the module type \(type)")) }
+            case .consumerGroups(let key):
+                if !hasSurveyed {
+                    survey.obstacles.add(key, "consumer-groups", "the consumer groups of a stream")
+                }
+            case .entry(let entry) where skipped.contains(entry.key): break
+            case .entry(let entry):
+                guard let obstacle = try obstacle(in: entry) else {
+                    note(entry)
+                    return try emit(item)
+                }
+                try skip(entry.key, obstacle)
+                if openBytes.take() != nil { try emit(.withdrawn) }
+            case .omitted, .withdrawn: try emit(item)
+            }
+        }
+        hasSurveyed = true
+    }
+
+    private func skip(_ key: Bytes, _ obstacle: (code: String, text: String)) throws(Failure) {
+        guard !hasSurveyed else {
+            throw Failure(
+                key: key, "it changed after the check, and cannot be copied: \(obstacle.text)")
+        }
+        skipped.insert(key)
+        survey.obstacles.add(key, obstacle.code, obstacle.text)
+    }
+
+    private func obstacle(in entry: KeyEntry) throws(Failure) -> (code: String, text: String)? {
+        let (key, type) = (entry.key, entry.content.type)
+        guard try target.supports(type) else {
+            return ("type", "the type \(type.rawValue), which these routers lack")
+        }
+        // A large collection needs room for the name of its temporary key.
+        let keyBytesMax =
+            Limits.keyBytesMax - (entry.content.isCollection ? StagedCollection.keyOverheadMax : 0)
+        guard key.count <= keyBytesMax else {
+            return ("size", "a key of more than \(keyBytesMax) bytes")
+        }
+        if key.withUnsafeBytes(ReservedKey.isReserved) || CollectionWrites.isStaging(key)
+            || entry.fields.contains(where: { $0.name == KeyWrites.marker })
+        {
+            return ("reserved", "a reserved key or field name")
+        }
+        if let excess = ElementLimits.excess(in: entry.content) { return ("size", excess) }
+        guard ElementLimits.exceedsRecord(entry), !canBecomeTable(entry) else { return nil }
+        let text = "a hash of more than \(Limits.valueBytesMax) bytes"
+        guard try target.hasLargeHashes() else { return ("size", text) }
+        return target.database.hasTables
+            ? ("size", "\(text) that cannot become a table; use another --database than 0") : nil
+    }
+
+    private func canBecomeTable(_ entry: KeyEntry) -> Bool {
+        target.database.hasTables && entry.expires == nil
+            && entry.key.withUnsafeBytes(Limits.isValidTableName)
+    }
+
+    private func note(_ entry: KeyEntry) {
+        let bytes = (openBytes ?? 0) + entry.content.byteCount
+        openBytes = entry.hasMore ? bytes : nil
+        guard !hasSurveyed, !entry.hasMore else { return }
+        survey.types[entry.content.type, default: 0] += 1
+        survey.bytes += entry.key.count + bytes
+        switch entry.content {
+        case .string(let value) where value.starts(with: Self.hyperLogLogMark):
+            survey.warnings.add(
+                entry.key, "hyperloglog", "a HyperLogLog, which is only a string here")
+        case .hash where target.database.hasTables:
+            let advice = "; tables cannot expire, so consider another --database than 0"
+            if bytes > Limits.smallHashBytes, canBecomeTable(entry) {
+                survey.warnings.add(
+                    entry.key, "table", "a large hash, which becomes a table" + advice)
+            } else if !entry.key.contains(UInt8(ascii: ":")),
+                entry.key.withUnsafeBytes(Limits.isValidTableName)
+            {
+                survey.warnings.add(
+                    entry.key, "table",
+                    "a hash without a colon, which is a table if a client creates it" + advice)
+            }
+        default: break
+        }
+    }
+}
