@@ -246,7 +246,7 @@ package.targets += libraries(
             "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "Trust", "AdminHTTP", "Configuration", "SystemdSupport", "FleetCore", "OperatorClient",
             "CConsole", "BalanceCore", "AdminAPI", "RecordFiles", "ValueCore", "TelemetryCore",
-            "HealthCore", "RestoreCore", "ClusterReports",
+            "HealthCore", "RestoreCore", "ClusterReports", "CollectionCore",
         ],
         "Deployment": [
             "KVBase", "Threads", "DeployCore", "TopologyFile", "ChildProcess", "Cryptography",

@@ -38,6 +38,9 @@ struct ArchivedKeys {
 
     /// Of records per read, and of lines per page.
     private static let batchBytes = 256 << 10
+    /// Of the pages that are in memory: those of many collections, and those of one.
+    private static let sharedPagesBytesMax = 64 << 20
+    private static let ownPagesBytesMax = 512 << 20
 
     private let query: Query
     private let archive: DataArchive
@@ -48,6 +51,15 @@ struct ArchivedKeys {
     private var matches: ArraySlice<RecordChange> = []
     /// Tables to read before the next of `matches`.
     private var tables: [Scan] = []
+    /// The table of `keyspace`, also after that has ended.
+    private var home: Table?
+    /// Complete unless `pageScan` is loading them.
+    private var pages: ArchivedPages?
+    private var pageScan: Scan?
+    /// A range whose pages are too many to load at once.
+    private var crowded: KeyRange?
+    /// To finish before the next of `matches`.
+    private var collection: ArchivedCollection?
     /// The page being built.
     private var lines: Bytes = []
     private var omitted: [String] = []
@@ -67,7 +79,7 @@ struct ArchivedKeys {
             throw error
         }
         var page = KeyPageView()
-        page.isLast = keyspace == nil && matches.isEmpty && tables.isEmpty
+        page.isLast = keyspace == nil && matches.isEmpty && tables.isEmpty && collection == nil
         guard page.isLast || lines.count >= Self.batchBytes else { return nil }
         page.lines = String(decoding: exchange(&lines, with: []), as: UTF8.self)
         page.omitted = exchange(&omitted, with: [])
@@ -82,9 +94,14 @@ struct ArchivedKeys {
             hasBegun = true
         } else if !tables.isEmpty {
             try readTable(mayRead)
+        } else if collection != nil {
+            try readCollection(mayRead)
+        } else if pageScan != nil {
+            try loadPages()
         } else if let record = matches.first {
             if mayRead(record.key) { try add(record) }
-            matches.removeFirst()
+            // The record is added again when its pages are loaded.
+            if pageScan == nil { matches.removeFirst() }
         } else if var scan = keyspace.take() {
             var hasEnded = false
             defer { keyspace = hasEnded ? nil : scan }
@@ -93,7 +110,11 @@ struct ArchivedKeys {
             for index in records.indices {
                 records[index].key.removeFirst(scan.table.partitioning.prefixByteCount)
             }
-            matches = records.filter { query.pattern.matches($0.key) }[...]
+            matches =
+                records.filter {
+                    query.pattern.matches($0.key) && !$0.key.withUnsafeBytes(ReservedKey.isReserved)
+                        && !CollectionWrites.isStaging($0.key)
+                }[...]
         }
     }
 
@@ -101,6 +122,7 @@ struct ArchivedKeys {
         let catalog = try loadedCatalog()
         if let table = catalog.tables.first(where: { $0.database == query.database }) {
             let prefix = table.partitioning == .range ? Bytes(query.pattern.prefix) : []
+            home = table
             keyspace = Scan(table: table, range: Self.range(ofPrefix: prefix))
             return
         }
@@ -134,6 +156,7 @@ struct ArchivedKeys {
     private mutating func add(_ record: RecordChange) throws(DatabaseError) {
         let time = time
         var claim: TableID?
+        var root: (value: NewValue, owner: UInt64)?
         let entry = try Self.withValue(of: record) { (value) throws(DatabaseError) -> KeyEntry? in
             guard !value.isOver(at: time) else { return nil }
             switch value.kind {
@@ -150,9 +173,14 @@ struct ArchivedKeys {
             case .table:
                 claim = try value.table()
                 return nil
+            case .list, .set, .sortedSet, .stream, .pagedHash:
+                root = (NewValue(value), value.pageOwner)
+                return nil
+            case .page: return nil
             }
         }
         if let entry { KeyLine.append(entry, to: &lines) }
+        if let root { try open(root.value, owner: root.owner, key: record.key) }
         if let claim { try follow(claim, named: String(decoding: record.key, as: UTF8.self)) }
     }
 
@@ -194,7 +222,7 @@ struct ArchivedKeys {
             }
         }
         hasEnded = records.isEmpty
-        KeyLine.append(KeyEntry(key: key, .table(fields, hasMore: !hasEnded)), to: &lines)
+        KeyLine.append(KeyEntry(key: key, .table(fields), hasMore: !hasEnded), to: &lines)
     }
 
     /// Throws `.refused`, which is final: a retry would continue after the invalid record.
@@ -212,6 +240,76 @@ struct ArchivedKeys {
                 .refused,
                 "the backup has an invalid record of table \(record.table): \(error.message)")
         }
+    }
+
+    // MARK: Collections
+
+    /// Sets `collection`, or else `pageScan` if its pages are not in memory.
+    private mutating func open(_ value: NewValue, owner: UInt64, key: Bytes) throws(DatabaseError) {
+        guard let home else {
+            preconditionFailure("internal error: a key was read without its table")
+        }
+        var store = ArchivedPages(of: owner, key: key, in: home.partitioning, at: time)
+        if owner != 0 {
+            let shared = ArchivedPages(of: nil, key: key, in: home.partitioning, at: time)
+            guard let pages, pages.range == store.range || pages.range == shared.range else {
+                // Each scan looks through all recent changes, so from the second collection on, one serves many.
+                let next = pages == nil || crowded == shared.range ? store : shared
+                (pages, pageScan) = (next, Scan(table: home, range: next.range))
+                return
+            }
+            store = pages
+        }
+        do throws(DatabaseError) {
+            collection = try ArchivedCollection(value, key: key, in: store)
+        } catch {
+            throw Self.invalid(key, error)
+        }
+    }
+
+    private mutating func loadPages() throws(DatabaseError) {
+        guard let pages, var scan = pageScan.take() else { return }
+        var hasEnded = false
+        defer { pageScan = hasEnded ? nil : scan }
+        let records = try read(&scan)
+        for record in records {
+            let key = Bytes(record.key.dropFirst(scan.table.partitioning.prefixByteCount))
+            try Self.withValue(of: record) { pages.add($0, key: key) }
+        }
+        hasEnded = records.isEmpty
+        if pages.owner == nil, pages.byteCount > Self.sharedPagesBytesMax {
+            (crowded, self.pages, hasEnded) = (pages.range, nil, true)
+        } else if pages.byteCount > Self.ownPagesBytesMax {
+            throw DatabaseError(
+                .refused,
+                "key '\(Self.shown(matches.first?.key ?? []))' takes more than \(Self.ownPagesBytesMax >> 20) MiB: "
+                    + "restore its database under another number with kvctl restore-table, and export it from there"
+            )
+        }
+    }
+
+    private mutating func readCollection(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
+        guard var current = collection.take() else { return }
+        guard mayRead(current.key) else {
+            throw DatabaseError(
+                .refused, "read permission on \(Self.shown(current.key)) was revoked")
+        }
+        do throws(DatabaseError) {
+            if let entry = try current.advance() { KeyLine.append(entry, to: &lines) }
+        } catch {
+            throw Self.invalid(current.key, error)
+        }
+        if !current.isAtEnd { collection = current }
+    }
+
+    /// Final, as for `withValue`.
+    private static func invalid(_ key: Bytes, _ error: DatabaseError) -> DatabaseError {
+        DatabaseError(
+            .refused, "the backup has an invalid value for key '\(shown(key))': \(error.message)")
+    }
+
+    private static func shown(_ key: Bytes) -> String {
+        String(decoding: key.prefix(100), as: UTF8.self)
     }
 
     // MARK: Records
@@ -262,7 +360,8 @@ struct ArchivedKeys {
 }
 
 extension Timestamp {
-    fileprivate var finite: UInt64? { self == .never ? nil : milliseconds }
+    /// In Unix milliseconds; nil for never.
+    var finite: UInt64? { self == .never ? nil : milliseconds }
 }
 
 extension KeyEntry.Field {

@@ -1,0 +1,82 @@
+// Turns a stored collection into the entries of a key file.
+
+import CollectionCore
+import KVBase
+import RecordFiles
+import ValueCore
+
+struct ArchivedCollection {
+    /// Of the elements that one step reads, besides `CollectionWrites.chunkElementsMax`.
+    private static let stepBytes = 256 << 10
+
+    let key: Bytes
+    private(set) var isAtEnd = false
+    private let contents: CollectionContents
+    private var parts: KeyAssembler
+
+    /// Precondition: `value.kind.isCollection`.
+    init(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
+        guard let contents = try CollectionContents(value, key: key, in: store),
+            let type = KeyType(rawValue: "\(value.kind.typeName)")
+        else { preconditionFailure("internal error: a \(value.kind) is not a collection") }
+        self.key = key
+        self.contents = contents
+        parts = KeyAssembler(key: key, type, expires: value.deadline.finite)
+    }
+
+    /// Reads some elements, and returns the part that they complete.
+    mutating func advance() throws(DatabaseError) -> KeyEntry? {
+        let page = try nextPage()
+        guard page.count == 0 else { return parts.add(page) }
+        isAtEnd = true
+        guard case .stream(_, let history) = contents else { return parts.finish() }
+        return parts.finish(
+            lastID: StreamItem.ID(history.lastID.milliseconds, history.lastID.sequence))
+    }
+
+    private func nextPage() throws(DatabaseError) -> KeyEntry.Content {
+        switch contents {
+        case .list(let elements):
+            return .list(try Self.take(elements) { $0.count }.map { Bytes($0) })
+        case .set(let members): return .set(try Self.take(members) { $0.count }.map { Bytes($0) })
+        case .sortedSet(let members):
+            return .sortedSet(
+                try Self.take(members) { $0.member.count }.map { (element) throws(DatabaseError) in
+                    guard let score = Double(element.score.text) else {
+                        throw DatabaseError(.malformed, "invalid score \(element.score.text)")
+                    }
+                    return KeyEntry.ScoredMember(member: Bytes(element.member), score: score)
+                })
+        case .hash(let fields):
+            return .hash(
+                try Self.take(fields) { $0.name.count + $0.value.count }.map {
+                    KeyEntry.Field(
+                        name: Bytes($0.name), value: Bytes($0.value), expires: $0.deadline.finite)
+                })
+        case .stream(let entries, _):
+            return .stream(
+                try Self.take(entries) { $0.items.reduce(0) { $0 + $1.count } }.map(Self.item))
+        }
+    }
+
+    private static func item(_ entry: StreamEntry) -> StreamItem {
+        let fields = stride(from: 0, to: entry.items.count - 1, by: 2).map {
+            KeyEntry.Field(name: Bytes(entry.items[$0]), value: Bytes(entry.items[$0 + 1]))
+        }
+        return StreamItem(
+            id: StreamItem.ID(entry.id.milliseconds, entry.id.sequence), fields: fields)
+    }
+
+    private static func take<Element>(
+        _ elements: Elements<Element>, size: (Element) -> Int
+    ) throws(DatabaseError) -> [Element] {
+        var (taken, byteCount) = ([Element](), 0)
+        while taken.count < CollectionWrites.chunkElementsMax, byteCount < stepBytes,
+            let element = try elements.next()
+        {
+            taken.append(element)
+            byteCount += size(element)
+        }
+        return taken
+    }
+}
