@@ -94,7 +94,10 @@ public struct ProgramRunner {
             if try !host.isUnchanged(watched) { isUnchanged = false }
         }
         if workspace.failure == nil {
-            guard isUnchanged else { return output.result.ending = .conflict }
+            guard isUnchanged else {
+                output.result.ending = .conflict
+                return
+            }
             try CommandReader.forEach(in: program.commands) { command in
                 append(evaluate(command), to: command)
                 if replyBytes > Limits.programBytesMax { workspace.fail(Self.repliesTooLarge) }
@@ -103,7 +106,8 @@ public struct ProgramRunner {
         }
         checkLimits(replyBytes: replyBytes)
         guard workspace.failure != nil || host.isObstructed else {
-            return output.result.messages = scripts.takeMessages()
+            output.result.messages = scripts.takeMessages()
+            return
         }
         workspace.rollBack(to: start)
         output = Output()

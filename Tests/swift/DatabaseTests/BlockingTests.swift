@@ -23,7 +23,9 @@ import Testing
         let cluster = try SimulatedCluster.start(ClusterConfiguration(routers: 2))
         defer { cluster.shutDown() }
         try cluster.say("SET other v")
-        let clients = try (0..<3).map { try Blocked("BLPOP none q 0, PING", cluster, router: $0 % 2) }
+        let clients = try (0..<3).map {
+            try Blocked("BLPOP none q 0, PING", cluster, router: $0 % 2)
+        }
         try cluster.run(for: .milliseconds(6_500))
         try cluster.say("RPUSH q a b")
         try cluster.run(for: .milliseconds(100))

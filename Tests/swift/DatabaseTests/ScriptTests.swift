@@ -18,7 +18,9 @@ import Testing
         let (select, call) = ("SELECT \(database)", "EVALSHA \(Self.digest) 1 k")
         try cluster.expect("\(select), \(call), SCRIPT EXISTS \(Self.digest)", "OK NOSCRIPT [0]")
         let replies = try cluster.pipeline(
-            [["SELECT", "\(database)"], ["SCRIPT", "LOAD", "return 1"], ["SCRIPT", "LOAD", "?"]],
+            [
+                ["SELECT", "\(database)"], ["SCRIPT", "LOAD", "return 1"], ["SCRIPT", "LOAD", "?"],
+            ],
             on: cluster.connect())
         #expect(replies.map(\.brief) == ["OK", Self.digest, "ERR"])
         try cluster.expect("\(select), RPUSH k a, \(call), DBSIZE", "OK 1 1 1", router: 1)

@@ -50,7 +50,9 @@ struct ProgramExecutor: SessionComponent {
     var isEmpty: Bool { session.programState.queue.isEmpty }
     /// Commands wait to be sent.
     var isPending: Bool { !isEmpty && session.programState.sentCount == nil }
-    var isPlanning: Bool { session.transaction.isPlanning && session.programState.transaction != nil }
+    var isPlanning: Bool {
+        session.transaction.isPlanning && session.programState.transaction != nil
+    }
 
     func isWaiting(for destination: Destination) -> Bool {
         destination.part == Self.part && session.programState.sentCount != nil
@@ -194,7 +196,8 @@ struct ProgramExecutor: SessionComponent {
             }
         }
         let queue = session.programState.queue
-        let key = program.isTransaction
+        let key =
+            program.isTransaction
             ? program.watched.first?.key ?? queue.lazy.compactMap(\.key).first : queue.first?.key
         let route = route(of: key)
         var (count, isWrite, hasScript) = (0, !program.watched.isEmpty, false)
@@ -241,10 +244,13 @@ struct ProgramExecutor: SessionComponent {
             replies[destination.slot].opened = router.now
             let result = answer.error == nil ? try? ProgramResult(answer.payload) : nil
             if result?.ending != .blocked(retry: []) { session.programState.blocked!.wake() }
-            return session.programState.sentCount = nil
+            session.programState.sentCount = nil
+            return
         }
         do throws(DatabaseError) {
-            if answer.error == .staleEpoch { return retry(destination, after: answer.databaseError!) }
+            if answer.error == .staleEpoch {
+                return retry(destination, after: answer.databaseError!)
+            }
             if let error = answer.databaseError { throw error }
             let result = try ProgramResult(answer.payload)
             guard result.replies.count <= session.programState.sentCount! else {
@@ -256,7 +262,8 @@ struct ProgramExecutor: SessionComponent {
         }
     }
 
-    private func receive(_ result: ProgramResult, _ destination: Destination) throws(DatabaseError) {
+    private func receive(_ result: ProgramResult, _ destination: Destination) throws(DatabaseError)
+    {
         var answers = result.replies[...]
         switch result.ending {
         case .conflict: return session.endTransaction(nil)
@@ -347,7 +354,10 @@ struct ProgramExecutor: SessionComponent {
 
     /// The first command of the queue, or the transaction, has met the name of a table.
     private func resolveClaim(of table: TableID) {
-        guard let slot = nextSlot else { return session.programState.sentCount = nil }
+        guard let slot = nextSlot else {
+            session.programState.sentCount = nil
+            return
+        }
         let destination = Destination(session.client, slot, Self.part)
         session.programState.sentCount = 1
         func resume(_ session: ClientSession?, _ body: (ProgramExecutor) -> Void) {

@@ -20,7 +20,8 @@ struct QueuedCommand {
     init(_ command: ParsedCommand, _ id: CommandID) {
         let spec = id.definition.spec
         let position =
-            spec.findKeys.map { $0(command).first } ?? (spec.keyPosition > 0 ? spec.keyPosition : nil)
+            spec.findKeys.map { $0(command).first }
+            ?? (spec.keyPosition > 0 ? spec.keyPosition : nil)
         key = position.map(command.bytes)
         isWrite = id.traits.operationClass != .get && id.traits.operationClass != .list
         isScript = spec.group == .scripting
@@ -34,7 +35,9 @@ struct QueuedCommand {
         replace(with: ScriptCommands.lookup(digest))
     }
 
-    var byteCount: Int { encoded.count + (script.map { $0.head.count + $0.source.count + 16 } ?? 0) }
+    var byteCount: Int {
+        encoded.count + (script.map { $0.head.count + $0.source.count + 16 } ?? 0)
+    }
 
     mutating func replace(with arguments: [Bytes]) {
         encoded = []

@@ -77,7 +77,9 @@ struct DatabaseCommands: SessionComponent {
 
     /// False after an error reply.
     func admitsKeys(of command: ParsedCommand, _ id: CommandID) -> Bool {
-        guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil, isSharded else { return true }
+        guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil,
+            isSharded
+        else { return true }
         return admits(Self.slots(of: command, id))
     }
 

@@ -204,7 +204,10 @@ extension ClientSession {
         guard !isEvaluated || router.core.map.table(of: database) != nil else {
             return createNames(command)
         }
-        guard let watches = isEvaluated ? TransactionPlan() : transaction.watchPlan(in: router.core.map) else {
+        guard
+            let watches = isEvaluated
+                ? TransactionPlan() : transaction.watchPlan(in: router.core.map)
+        else {
             // The router has asked for the whole map again.
             return reject(Self.lacksTableOfNames)
         }

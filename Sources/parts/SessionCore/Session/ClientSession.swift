@@ -503,7 +503,9 @@ public final class ClientSession {
     func discardInput(_ error: DatabaseError) {
         reader.discard()
         setInputShare(InputBudget.Share())
-        guard mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else { return disconnect() }
+        guard mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else {
+            return disconnect()
+        }
         transaction.reset()
         fail(error)
         updateReading()

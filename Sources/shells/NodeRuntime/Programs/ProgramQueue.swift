@@ -89,7 +89,9 @@ final class ProgramQueue {
     /// `changedState`: shards may have left, so blocked clients look again.
     func didApply(changedState: Bool) {
         if changedState {
-            for waiter in blocked.removeAll() { respond(to: restarted(waiter), with: ProgramResult()) }
+            for waiter in blocked.removeAll() {
+                respond(to: restarted(waiter), with: ProgramResult())
+            }
         }
         unapplied.didApply(through: replica.store.state.applied.index)
         if replica.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
@@ -114,7 +116,8 @@ final class ProgramQueue {
         let waiters = jobs.map(\.waiter) + blocked.removeAll().map(restarted)
         (jobs, jobBytes, reserved) = ([], 0, [])
         (unapplied, former) = (UnappliedEffects(), FormerRecords())
-        unknownThrough = LogPosition(index: replica.core.lastPosition.index, term: replica.core.term)
+        unknownThrough = LogPosition(
+            index: replica.core.lastPosition.index, term: replica.core.term)
         for waiter in waiters { replica.answerNotLeader(waiter) }
     }
 
@@ -155,7 +158,8 @@ final class ProgramQueue {
             let owned = try replica.store.state.owned(job.shard, job.epoch)
             guard node.now < job.deadline else {
                 throw DatabaseError(
-                    .unavailable, "the command waited too long for earlier writes or a moving shard")
+                    .unavailable, "the command waited too long for earlier writes or a moving shard"
+                )
             }
             guard !session.isCongested,
                 !job.misses.contains(where: { former.isFetching($0, of: owned) }),
@@ -295,7 +299,8 @@ final class ProgramQueue {
             body.removeAll()
             if let value = record.value {
                 value.content.withUnsafeBytes {
-                    let stored = StoredValue(kind: value.kind, deadline: value.deadline, content: $0)
+                    let stored = StoredValue(
+                        kind: value.kind, deadline: value.deadline, content: $0)
                     body.write(stored.flags)
                     stored.write(into: &body)
                 }

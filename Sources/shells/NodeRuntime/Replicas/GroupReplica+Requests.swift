@@ -157,7 +157,8 @@ extension GroupReplica {
             return try takeRead(operation, owned, waiter, isOrdered: true)
         case .execute, .query, .wait, .store, .result:
             throw DatabaseError(
-                .invalidRequest, "protocol error: \(operation.code) is not an operation on a record")
+                .invalidRequest, "protocol error: \(operation.code) is not an operation on a record"
+            )
         }
     }
 
