@@ -136,7 +136,7 @@ def test_objects_and_counters(client, port, prefix):
 
 
 class Lock(redis.lock.Lock):
-    """As docs/clients.md has it."""
+    """Without a script, as earlier releases recommended."""
 
     def do_release(self, expected_token):
         def release(pipe):

@@ -30,7 +30,8 @@ LIMITS = {
     "boundary keys per group": "groupStateBytesMax", "node or controller name": "daemonNameBytesMax",
     "node zone or address": "nodeTextBytesMax", "data directories per node": "dataDirectoriesMax",
     "frame between daemons": "frameBytesMax", "metadata transaction": "transactionBytesMax",
-    "response to `kvctl`": "answerBytesMax",
+    "response to `kvctl`": "answerBytesMax", "command on [collections]": "programBytesMax",
+    "records and pages that it changes": "programWriteBytesMax", "records and pages that it reads": "programReadBytesMax",
 }
 #: The others, by their words there or in docs/redis-protocol.md.
 LIMITS_IN_WORDS = {

@@ -7,7 +7,7 @@ import ShardCore
 import SimulatedHosts
 import Testing
 
-@Suite struct ScriptTests {
+@Suite struct EvalTests {
     /// The SHA-1 of "return 1".
     private static let digest = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
 
