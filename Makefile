@@ -12,7 +12,7 @@ BUILD_PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicroh
 DEB_PACKAGES := debhelper chrpath python3
 PYTHON_PACKAGES := python3 python3-venv
 LINT_PACKAGES := nodejs node-typescript
-TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) $(LINT_PACKAGES) redis-tools curl gcc iproute2 openssl zstd \
+TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) $(LINT_PACKAGES) redis-tools redis-server curl gcc iproute2 openssl zstd \
     systemd-container lintian man-db bash-completion zsh fish prometheus prometheus-alertmanager \
     etcd-server etcd-client nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
     golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1 libgcrypt20 openssh-server sudo

@@ -182,7 +182,7 @@ package.targets += libraries(
         "SessionCore": [
             "PubSubCore",
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
-            "WireProtocol", "RedisCommands", "LeaderCommands", "Programs",
+            "WireProtocol", "RedisCommands", "CollectionCore", "LeaderCommands", "Programs",
         ],
         "AdminAPI": ["KVBase", "SecurityCore"],
         "ClusterReports": [

@@ -65,7 +65,8 @@ public struct ProgramRunner {
         try CommandReader.forEach(in: program.commands) { command in
             let start = workspace.beginUnit()
             var reply = evaluate(command)
-            checkLimits(replyBytes: reply.count)
+            let retryBytes = evaluation.wait?.retry?.reduce(0) { $0 + $1.count + 4 } ?? 0
+            checkLimits(replyBytes: reply.count + retryBytes)
             if workspace.failure != nil || host.isObstructed {
                 workspace.rollBack(to: start)
                 scripts.discardMessages()
@@ -91,7 +92,11 @@ public struct ProgramRunner {
             // Checks that the shard holds the key.
             _ = try? workspace.value(of: watched.key)
             if workspace.failure != nil { break }
-            if try !host.isUnchanged(watched) { isUnchanged = false }
+            do {
+                if try !host.isUnchanged(watched) { isUnchanged = false }
+            } catch {
+                workspace.fail(error)
+            }
         }
         if workspace.failure == nil {
             guard isUnchanged else {
@@ -137,7 +142,15 @@ public struct ProgramRunner {
     private mutating func append(_ reply: Bytes, to command: ParsedCommand) {
         replyBytes += reply.count + 4
         output.result.replies.append(reply)
-        if command.count > 1 { output.keys.append(command.bytes(1)) }
+        output.keys.append(Self.firstKey(of: command) ?? ReservedKey.script([]))
+    }
+
+    private static func firstKey(of command: ParsedCommand) -> Bytes? {
+        guard let spec = LeaderCommands.find(command)?.spec else {
+            guard command.count > 3, !command.argument(0, is: "SCRIPT") else { return nil }
+            return (try? ScriptCommands.keys(of: command))?.first.map(command.bytes)
+        }
+        return spec.accepts(command.count) ? spec.firstKey(of: command) : nil
     }
 
     private func evaluate(_ command: ParsedCommand) -> Bytes {

@@ -43,16 +43,31 @@ import Testing
         #expect(blocked.reply == "nil")
     }
 
-    @Test func aClientThatHasLeftTakesNothing() throws {
+    @Test(arguments: ["BLPOP q 0", "BLPOP q 0, PING"])
+    func aClientThatHasLeftTakesNothing(script: String) throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
         try cluster.say("SET other v")
-        try Blocked("BLPOP q 0", cluster).client.close()
+        try Blocked(script, cluster).client.close()
         let second = try Blocked("BLPOP q 0", cluster)
         try cluster.say("RPUSH q a b")
         try cluster.run(for: .seconds(2))
         #expect(second.reply == "[q a]")
         try cluster.expect("LRANGE q 0 -1", "[b]")
+    }
+
+    @Test func commandsBehindABlockedOneKeepTheirOrder() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let blocked = try Blocked("BLPOP q 0, SET n 1", cluster)
+        var later: [String] = []
+        for _ in 0..<2 {
+            blocked.client.send(commands("INCR n")) { later += $0?.map(\.brief) ?? [] }
+            try cluster.run(for: .milliseconds(50))
+        }
+        try cluster.say("RPUSH q a")
+        try cluster.run(for: .milliseconds(100))
+        #expect(blocked.reply == "[q a] OK" && later == ["2", "3"])
     }
 
     @Test func aReaderGetsOnlyNewEntries() throws {

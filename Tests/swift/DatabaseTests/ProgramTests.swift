@@ -121,6 +121,15 @@ import Testing
         try cluster.expect("LLEN a, LLEN z, RPOPLPUSH a z, LLEN a", "2 300 ERR 2")
     }
 
+    @Test func aReadCreatesNoDatabase() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.expect(
+            "SELECT 3, HGET h f, HGETALL h, LLEN l, ZRANGE z 0 -1, LRANGE l a b, SCRIPT EXISTS x",
+            "OK nil [] 0 [] ERR [0]")
+        #expect(cluster.shards(of: 3).isEmpty)
+    }
+
     @Test func reservedKeysAreRefused() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }

@@ -3,7 +3,9 @@
 // A connection has one program in flight, and nothing beside it. That keeps its commands in order through any retry.
 // Commands that arrive meanwhile form the next program, so a pipeline still needs few round trips.
 
+import CollectionCore
 import KVBase
+import LeaderCommands
 import Programs
 import RESP
 import RedisCommands
@@ -58,6 +60,8 @@ struct ProgramExecutor: SessionComponent {
         destination.part == Self.part && session.programState.sentCount != nil
     }
 
+    var hasBlocked: Bool { session.programState.blocked != nil }
+
     func isBlocked(_ slot: UInt32) -> Bool { session.programState.blocked?.slot == slot }
 
     /// For when all slots are dropped.
@@ -91,7 +95,8 @@ struct ProgramExecutor: SessionComponent {
     @inline(__always)
     private func isRequired(_ id: CommandID) -> Bool {
         id.traits.handler == .program
-            || id.traits.target == .fields && !session.database.hasTables && router.level >= .sixth
+            || id.traits.target == .fields && !session.database.hasTables
+                && router.core.map.table(of: session.database) != nil
     }
 
     private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
@@ -143,7 +148,7 @@ struct ProgramExecutor: SessionComponent {
             guard isEmpty || isPlanning else {
                 return session.postpone(command, .waitingForEarlier)
             }
-            return createNames(command)
+            return try answerWithoutDatabase(command, id)
         }
         var timeout: Nanoseconds?
         if case .command(let parse?) = id.program { timeout = try parse(command) }
@@ -157,6 +162,29 @@ struct ProgramExecutor: SessionComponent {
                 wallClock: router.host.wallClock)
         }
         append(queued)
+    }
+
+    /// A read must not create the database, since that would keep an operator from declaring it sharded.
+    private func answerWithoutDatabase(_ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError)
+    {
+        if case .scriptExists = id.program {
+            guard session.isMapConfirmed else { return session.confirmMap(command) }
+            return session.reply { writer in
+                writer.array(count: command.count - 2)
+                for _ in 2..<command.count { writer.integer(0) }
+            }
+        }
+        guard let definition = LeaderCommands.find(command), !definition.spec.isWrite,
+            try definition.timeout?(command) == nil
+        else { return createNames(command) }
+        guard session.isMapConfirmed else { return session.confirmMap(command) }
+        let evaluation = Evaluation(
+            store: MemoryRecordStore(), version: session.version, keepsHashesInline: false)
+        try definition.run(command, evaluation)
+        session.reply { writer in
+            evaluation.reply.bytes.withUnsafeBytes { writer.append(encoded: $0) }
+        }
     }
 
     func append(_ queued: QueuedCommand) {

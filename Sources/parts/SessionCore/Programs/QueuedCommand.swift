@@ -19,10 +19,7 @@ struct QueuedCommand {
 
     init(_ command: ParsedCommand, _ id: CommandID) {
         let spec = id.definition.spec
-        let position =
-            spec.findKeys.map { $0(command).first }
-            ?? (spec.keyPosition > 0 ? spec.keyPosition : nil)
-        key = position.map(command.bytes)
+        key = spec.firstKey(of: command)
         isWrite = id.traits.operationClass != .get && id.traits.operationClass != .list
         isScript = spec.group == .scripting
         lookup = nil

@@ -5,6 +5,7 @@ import Programs
 import RESP
 import RedisCommands
 import RouterCore
+import SecurityCore
 
 /// The scripts that this router has seen, by their digests in hexadecimal.
 struct ScriptCache {
@@ -58,7 +59,14 @@ struct ScriptResolver: SessionComponent {
             guard let source = source(for: command) else { return false }
             queued.substitute(source, in: command)
             return true
-        case .scriptLoad: remember(command[2])
+        case .scriptLoad:
+            let digest = remember(command[2])
+            // A user who cannot write gets no storage, and so must load the script at each router.
+            guard session.isFree || session.account?.rights.prefixes(of: .write).isEmpty == false
+            else {
+                session.reply { $0.bulk(digest) }
+                return false
+            }
         case .scriptFlush: router.scriptCache = ScriptCache()
         case .scriptExists: break
         }
@@ -67,11 +75,13 @@ struct ScriptResolver: SessionComponent {
         return true
     }
 
-    private func remember(_ source: UnsafeRawBufferPointer) {
+    @discardableResult
+    private func remember(_ source: UnsafeRawBufferPointer) -> Bytes {
         let digest = ScriptCommands.text(ofDigest: router.host.sha1(source))
         if router.scriptCache.source(of: digest) == nil {
             router.scriptCache.insert(Bytes(source), for: digest)
         }
+        return digest
     }
 
     private func source(for command: ParsedCommand) -> Bytes? {

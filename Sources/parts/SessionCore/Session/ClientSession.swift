@@ -24,6 +24,10 @@ public final class ClientSession {
 
     let replies = ReplyQueue()
     private var reader = CommandReader()
+    /// What arrived behind a blocked command, and follows the input in `reader`. Reading on is the only way to notice
+    /// that the client has left.
+    private var heldInput: Bytes = []
+    private static let heldInputBytesMax = 1 << 20
     // These never call back into the session, so accesses cannot overlap.
     @exclusivity(unchecked) private var lifecycle: SessionLifecycle
     @exclusivity(unchecked) private var flow = FlowControl()
@@ -87,7 +91,9 @@ public final class ClientSession {
     /// `fillsBuffer`: the read was cut short by the size of its buffer.
     public func receive(_ bytes: UnsafeRawBufferPointer, fillsBuffer: Bool) {
         // Reading is paused in every other mode, unless the connection is closing.
-        guard mode == .open else { return invariant(mode == .closing, "input was lost") }
+        guard mode == .open || mode == .waitingForEarlier else {
+            return invariant(mode == .closing, "input was lost")
+        }
         router.tick()
         router.statistics.receivedBytes += UInt64(bytes.count)
         profile.receivedBytes += UInt64(bytes.count)
@@ -98,7 +104,7 @@ public final class ClientSession {
         }
         authentication.countRead(of: bytes.count)
         do throws(DatabaseError) {
-            try reader.receive(bytes) { take($0) }
+            if mode == .open { try reader.receive(bytes) { take($0) } } else { heldInput += bytes }
         } catch {
             fail(error)
         }
@@ -282,6 +288,12 @@ public final class ClientSession {
                 deferred.resetAttempts()
                 try reader.resume { take($0) }
             }
+            if mode == .open, !heldInput.isEmpty {
+                try Swift.exchange(&heldInput, with: []).withRawBytes {
+                    (bytes) throws(DatabaseError) in
+                    try reader.receive(bytes) { take($0) }
+                }
+            }
         } catch {
             fail(error)
         }
@@ -303,7 +315,14 @@ public final class ClientSession {
 
     private func updateReading() {
         guard !isClosed else { return }
-        if lifecycle.wantsInput { transport.resumeReading() } else { transport.pauseReading() }
+        let holdsInput =
+            mode == .waitingForEarlier && programs.hasBlocked && !lifecycle.isDraining
+            && heldInput.count < Self.heldInputBytesMax
+        if lifecycle.wantsInput || holdsInput {
+            transport.resumeReading()
+        } else {
+            transport.pauseReading()
+        }
     }
 
     // MARK: Backpressure
@@ -347,6 +366,7 @@ public final class ClientSession {
         } else {
             share.unfinished =
                 reader.unfinishedBytes + deferred.command.count + transaction.bufferedBytes
+                + heldInput.count
         }
         if share != inputShare {
             setInputShare(share)
@@ -502,6 +522,7 @@ public final class ClientSession {
     /// allows it. Must not be called from a command.
     func discardInput(_ error: DatabaseError) {
         reader.discard()
+        heldInput = []
         setInputShare(InputBudget.Share())
         guard mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else {
             return disconnect()

@@ -7,52 +7,73 @@ import Programs
 
 /// Waking is only a hint: the router then sends the command again. A lost hint costs time, never an element.
 struct BlockedClients {
-    private struct Client {
-        let waiter: Waiter
-        let keys: [UnappliedEffects.Key]
-        let consumes: Bool
-        let since: UInt64
+    /// Unique, and lower for a client that has been blocked longer.
+    struct Ticket: Hashable, Comparable {
+        fileprivate let since: UInt64
+        fileprivate let serial: UInt64
+
+        static func < (left: Ticket, right: Ticket) -> Bool {
+            (left.since, left.serial) < (right.since, right.serial)
+        }
     }
 
-    private var clients: [UInt64: Client] = [:]
-    /// The IDs of the clients that wait for each key, the longest blocked first.
-    private var queues: [UnappliedEffects.Key: [UInt64]] = [:]
-    private var lastID: UInt64 = 0
+    private struct QueueID: Hashable {
+        let key: UnappliedEffects.Key
+        let consumes: Bool
+    }
+
+    private var clients: [Ticket: (waiter: Waiter, queues: Set<QueueID>)] = [:]
+    /// Each is sorted, and not empty.
+    private var queues: [QueueID: [Ticket]] = [:]
+    private var serial: UInt64 = 0
 
     var isEmpty: Bool { clients.isEmpty }
 
-    mutating func add(_ waiter: Waiter, _ wait: Wait, in table: TableID, since: UInt64) -> UInt64 {
-        lastID += 1
-        var seen: Set<UnappliedEffects.Key> = []
-        let keys = wait.keys.map { UnappliedEffects.Key(table, HashedBytes($0)) }
-            .filter { seen.insert($0).inserted }
-        clients[lastID] = Client(waiter: waiter, keys: keys, consumes: wait.consumes, since: since)
-        for key in keys {
-            let place = queues[key]?.lastIndex { clients[$0]!.since <= since }.map { $0 + 1 }
-            queues[key, default: []].insert(lastID, at: place ?? 0)
+    mutating func add(_ waiter: Waiter, _ wait: Wait, in table: TableID, since: UInt64) -> Ticket {
+        serial += 1
+        let ticket = Ticket(since: since, serial: serial)
+        let ids = Set(
+            wait.keys.map { QueueID(key: .init(table, HashedBytes($0)), consumes: wait.consumes) })
+        clients[ticket] = (waiter, ids)
+        for id in ids {
+            let place = queues[id]?.place(of: ticket) ?? 0
+            queues[id, default: []].insert(ticket, at: place)
         }
-        return lastID
+        return ticket
     }
 
     /// Nil if it was woken already.
-    mutating func remove(_ id: UInt64) -> Waiter? {
-        guard let client = clients.removeValue(forKey: id) else { return nil }
-        for key in client.keys {
-            queues[key]?.removeAll { $0 == id }
-            if queues[key]?.isEmpty == true { queues[key] = nil }
+    mutating func remove(_ ticket: Ticket) -> Waiter? {
+        guard let client = clients.removeValue(forKey: ticket) else { return nil }
+        for id in client.queues {
+            guard let place = queues[id]?.place(of: ticket) else { continue }
+            queues[id]!.remove(at: place)
+            if queues[id]!.isEmpty { queues[id] = nil }
         }
         return client.waiter
     }
 
     /// Removes all readers of the key, and the first consumer. If that one leaves elements, its write wakes the next.
     mutating func wake(_ key: UnappliedEffects.Key) -> [Waiter] {
-        guard let queue = queues[key] else { return [] }
-        let consumer = queue.first { clients[$0]!.consumes }
-        return queue.filter { $0 == consumer || !clients[$0]!.consumes }.compactMap { remove($0) }
+        var woken = queues.removeValue(forKey: QueueID(key: key, consumes: false)) ?? []
+        if let first = queues[QueueID(key: key, consumes: true)]?.first { woken.append(first) }
+        return woken.compactMap { remove($0) }
     }
 
     mutating func removeAll() -> [Waiter] {
         defer { (clients, queues) = ([:], [:]) }
         return clients.sortedByKey.map(\.value.waiter)
+    }
+}
+
+extension [BlockedClients.Ticket] {
+    /// The position of the first element that is not below `ticket`.
+    fileprivate func place(of ticket: Element) -> Int {
+        var (low, high) = (0, count)
+        while low < high {
+            let middle = (low + high) / 2
+            if self[middle] < ticket { low = middle + 1 } else { high = middle }
+        }
+        return low
     }
 }

@@ -67,7 +67,7 @@ final class PageSweep {
             .filter { $0.isLed && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot }
             .flatMap { replica in
                 replica.store.state.shards.elements
-                    .filter { tables.contains($0.shard.table) && $0.phase == .owned }
+                    .filter { tables.contains($0.shard.table) && $0.phase == .owned && $0.hasWholeSlots }
                     .map { (replica, $0) }
             }
             .sorted { $0.1.shard.id < $1.1.shard.id }
@@ -125,6 +125,9 @@ final class PageSweep {
 }
 
 extension OwnedShard {
+    /// A page is here only if the key of its collection is.
+    var hasWholeSlots: Bool { partitioning.usesSlots || shard.range == .all }
+
     /// The routed keys at which it may have pages, in order. Each range has an end.
     fileprivate var reservedRanges: [KeyRange] {
         let request = ListRequest(

@@ -28,6 +28,7 @@ final class ProgramQueue {
         /// What the last attempt ran into.
         var keyHashes: [UInt64] = []
         var misses: [Bytes] = []
+        var notBefore = Instant.origin
 
         var byteCount: Int { program.commands.count + 256 }
     }
@@ -113,8 +114,9 @@ final class ProgramQueue {
 
     /// The leadership has ended, or what was proposed was refused. Nothing that waits here has taken effect.
     func abandon() {
-        let waiters = jobs.map(\.waiter) + blocked.removeAll().map(restarted)
-        (jobs, jobBytes, reserved) = ([], 0, [])
+        let waiters =
+            jobs.map(\.waiter) + results.map(\.waiter) + blocked.removeAll().map(restarted)
+        (jobs, jobBytes, reserved, results, resultBytes) = ([], 0, [], [], 0)
         (unapplied, former) = (UnappliedEffects(), FormerRecords())
         unknownThrough = LogPosition(
             index: replica.core.lastPosition.index, term: replica.core.term)
@@ -132,11 +134,10 @@ final class ProgramQueue {
         var isOutOfTime = false
         var waiting: [Job] = []
         for var job in exchange(&jobs, with: []) {
-            isOutOfTime = isOutOfTime || node.now > end
+            // An error of the engine can end the replica at once.
+            isOutOfTime = isOutOfTime || node.now > end || replica.isFailed
             if isOutOfTime || !attempt(&job, at: time, isStateKnown: isStateKnown) {
                 waiting.append(job)
-            } else {
-                jobBytes -= job.byteCount
             }
             if unapplied.stagedBytes + resultBytes >= RequestQueue.entryBytes
                 || results.count >= RequestQueue.entryOperationsMax
@@ -146,6 +147,8 @@ final class ProgramQueue {
         }
         logStaged()
         jobs = waiting
+        guard !replica.isFailed else { return abandon() }
+        jobBytes = waiting.reduce(0) { $0 + $1.byteCount }
         reserved = waiting.reduce(into: []) { $0.formUnion($1.reserved) }
         if isOutOfTime { node.postpone(replica) }
         if hasWaiting { pollSoon() }
@@ -158,10 +161,11 @@ final class ProgramQueue {
             let owned = try replica.store.state.owned(job.shard, job.epoch)
             guard node.now < job.deadline else {
                 throw DatabaseError(
-                    .unavailable, "the command waited too long for earlier writes or a moving shard"
+                    .unavailable,
+                    "the command waited too long for earlier writes, the disk or a moving shard"
                 )
             }
-            guard !session.isCongested,
+            guard !session.isCongested, job.notBefore <= node.now,
                 !job.misses.contains(where: { former.isFetching($0, of: owned) }),
                 !job.keyHashes.contains(where: replica.requests.isWritten)
             else { return false }
@@ -210,6 +214,7 @@ final class ProgramQueue {
             if let request { replica.ask(request) }
         }
         guard output == nil else { return output }
+        if view.isDelayed { job.notBefore = node.now + Self.pollInterval }
         job.misses = view.misses
         job.keyHashes = view.hasPendingWrite ? view.keyHashes : []
         job.reserved.formUnion(job.keyHashes.map(RequestQueue.slot))
@@ -263,6 +268,11 @@ final class ProgramQueue {
         guard job.code.isWrite || output.effects.isEmpty else {
             throw DatabaseError(.invalidRequest, "protocol error: a query must not write")
         }
+        let result = output.result.encode()
+        // No replica could apply it.
+        guard result.count <= Limits.programBytesMax + (512 << 10) else {
+            throw DatabaseError(.tooLarge, "the replies are too large; nothing was applied")
+        }
         let (table, store) = (owned.shard.table, replica.store)
         for effect in output.effects {
             unapplied.stage(effect, of: table, in: job.shard, job.epoch)
@@ -279,7 +289,7 @@ final class ProgramQueue {
             }
         }
         var writer = ByteWriter()
-        output.result.encode().withUnsafeBytes {
+        result.withUnsafeBytes {
             writer.writeOperation(
                 group: replica.group, shard: job.shard, epoch: job.epoch, code: .result,
                 number: job.number, key: UnsafeRawBufferPointer(start: nil, count: 0), value: $0)

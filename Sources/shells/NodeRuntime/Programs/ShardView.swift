@@ -19,6 +19,10 @@ final class ShardView: ProgramHost {
     /// A script that continues on missing records asks for no more than this many at once.
     private static let missesMax = 256
 
+    /// A lookup that takes longer has waited for the disk.
+    private static let warmLookupMax = Nanoseconds.microseconds(100)
+    private static let diskWaitMax = Nanoseconds.milliseconds(40)
+
     let now: Timestamp
     /// The hashes of the storage keys that were read. Pages are left out: only programs write them.
     private(set) var keyHashes: [UInt64] = []
@@ -33,6 +37,7 @@ final class ShardView: ProgramHost {
     private let basis: Basis
     private let began: Instant
     private var generator: SeededRandom
+    private var diskWait = Nanoseconds.zero
 
     /// `seed` must be the same for each attempt, or a repeat would miss other records.
     init(
@@ -50,9 +55,11 @@ final class ShardView: ProgramHost {
 
     var loggedTime: Timestamp { basis == .applied ? Timestamp(replica.store.state.floor) : now }
     var partitioning: Partitioning { owned.partitioning }
-    var allowsPages: Bool { owned.partitioning.usesSlots || owned.shard.range == .all }
+    var allowsPages: Bool { owned.hasWholeSlots }
     var lackOfRoom: DatabaseError? { replica.disk.lackOfRoom }
-    var isObstructed: Bool { hasPendingWrite || !misses.isEmpty }
+    /// The loop has waited long enough for the disk. The next attempt finds what this one has read in the caches.
+    private(set) var isDelayed = false
+    var isObstructed: Bool { hasPendingWrite || !misses.isEmpty || isDelayed }
     var elapsed: Nanoseconds { replica.node.now - began }
 
     func nextRandom() -> UInt64 { generator.next() }
@@ -97,7 +104,15 @@ final class ShardView: ProgramHost {
 
     /// The record under `store.key`: the newer of this group's and, during a move, the former owner's.
     private func stored() throws(DatabaseError) -> (value: NewValue, sequencer: Sequencer)? {
-        let key = replica.store.key
+        guard diskWait <= Self.diskWaitMax else {
+            isDelayed = true
+            throw DatabaseError(.unavailable, "the disk is slow")
+        }
+        let (key, start) = (replica.store.key, replica.node.now)
+        defer {
+            let took = replica.node.now - start
+            if took > Self.warmLookupMax { diskWait = diskWait + took }
+        }
         var version: RecordVersion?
         var value: NewValue?
         let isValid = try replica.store.engine.get(key.bytes) { bytes in

@@ -149,8 +149,9 @@ extension GroupReplica {
         switch operation.code {
         case .put, .delete:
             if operation.code == .put, let lack = disk.lackOfRoom { throw lack }
-            try enqueue(
-                operation.bytes, keyHash: stableHash(store.key.bytes), waiter: waiter)
+            let hash = stableHash(store.key.bytes)
+            guard waiter.slot < 0 || !programs.isReserved(hash) else { return false }
+            try enqueue(operation.bytes, keyHash: hash, waiter: waiter)
             return true
         case .update, .updateName: return try takeUpdate(operation, waiter)
         case .get, .look, .list, .transact, .lookMany:

@@ -1,10 +1,17 @@
-// Permission checks that routers and scripts share.
+// The keys of a command and their permissions, as routers and leaders both need them.
 
+import KVBase
 import RESP
 import RedisCommands
 import SecurityCore
 
 extension CommandSpec {
+    /// The key that determines the command's shard.
+    public func firstKey(of command: ParsedCommand) -> Bytes? {
+        if let findKeys { return findKeys(command).first.map(command.bytes) }
+        return keyPosition > 0 ? command.bytes(keyPosition) : nil
+    }
+
     /// Includes the permission to read, if an option makes a write return the old value.
     public func rights(onName number: Int, of command: ParsedCommand) -> TablePermissions {
         // Options follow the required arguments.
