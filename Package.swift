@@ -392,7 +392,8 @@ package.targets += tests([
         "MetadataBackup", "WireProtocol", "RPC", "ReplicationCore", "MetadataCore",
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
         "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore", "AdminAPI", "OperatorClient",
-        "TelemetryCore", "HealthCore", "ClusterReports",
+        "TelemetryCore", "HealthCore", "ClusterReports", "CollectionCore", "RecordFiles",
+        "ValueCore",
     ],
     "RestoreCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore",

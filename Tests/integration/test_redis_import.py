@@ -46,7 +46,7 @@ def cluster(shared_cluster):
     yield shared_cluster
     for number in (0, 1, 2, SHARDED):
         client = shared_cluster.redis(db=number)
-        for key in client.keys():
+        for key in client.keys("*"):
             client.delete(key)
 
 
@@ -77,7 +77,7 @@ def state(client):
         b"string": client.get, b"hash": lambda key: dict(client.hscan_iter(key, count=500)),
         b"list": lambda key: client.lrange(key, 0, -1), b"set": client.smembers,
         b"zset": lambda key: client.zrange(key, 0, -1, withscores=True), b"stream": lambda key: stream(client, key)}
-    return {key: (readers[client.type(key)](key), client.pexpiretime(key)) for key in client.keys()}
+    return {key: (readers[client.type(key)](key), client.pexpiretime(key)) for key in client.keys("*")}
 
 
 def assert_equal(client, expected):

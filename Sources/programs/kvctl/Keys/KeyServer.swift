@@ -58,6 +58,7 @@ extension RESPReply {
 
     var isUnknownCommand: Bool { isError(beginning: "ERR unknown command") }
 
+    /// For the errors of Redis's own protocol, whose wording is their only code.
     func isError(beginning prefix: String) -> Bool {
         if case .error(let line) = self { line.hasPrefix(prefix) } else { false }
     }

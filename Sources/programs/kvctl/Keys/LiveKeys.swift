@@ -150,6 +150,8 @@ final class LiveKeys: KeySource {
                 $0.cursor.type == .stream ? (index: index, key: $0.cursor.key) : nil
             }
         }
+        // Without XINFO, the last ID is unknown. Such a router has no consumer groups to overlook.
+        if !streams.isEmpty, let router, try !router.commandNames().contains("xinfo") { return }
         let replies = try connection.replies(
             to: streams.map { redis("XINFO", "STREAM") + [$0.key] })
         for ((index, key), reply) in zip(streams, replies) {
@@ -157,10 +159,7 @@ final class LiveKeys: KeySource {
             {
                 beginnings[index] = nil
             } else if case .error(let message) = reply {
-                // Without XINFO, the last ID is unknown. A router has no consumer groups to overlook.
-                guard router != nil, message.hasPrefix("ERR") else {
-                    throw Failure(key: key, message)
-                }
+                throw Failure(key: key, message)
             } else {
                 beginnings[index]?.lastID = reply.member("last-generated-id")?.text.flatMap {
                     StreamItem.ID($0)

@@ -123,10 +123,10 @@ final class RedisSource: KeyServer {
                 replies.append(try connection.receive(deadline: Deadline(seconds: timeout)))
             } catch {
                 switch error.kind {
-                case .answered(.unauthenticated) where error.message.hasPrefix("NOAUTH"):
+                case .answered(.unauthenticated) where password == nil:
                     throw ClientError(
                         error.kind,
-                        "\(url.address) needs a password: use --password-file or KVCTL_SOURCE_PASSWORD"
+                        "\(error.message)\nif it needs a password, use --password-file or KVCTL_SOURCE_PASSWORD"
                     )
                 case .answered(.unauthenticated): throw error
                 case .answered: replies.append(.error(error.message))

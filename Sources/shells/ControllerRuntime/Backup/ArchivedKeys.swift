@@ -283,7 +283,7 @@ struct ArchivedKeys {
             throw DatabaseError(
                 .refused,
                 "key '\(Self.shown(matches.first?.key ?? []))' takes more than \(Self.ownPagesBytesMax >> 20) MiB: "
-                    + "restore its database under another number with kvctl restore-table, and export it from there"
+                    + "use a pattern without it, or restore its whole database with kvctl restore-table"
             )
         }
     }
