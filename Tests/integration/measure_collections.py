@@ -62,12 +62,12 @@ def main() -> None:
     parser.add_argument("--requests", type=int, default=20_000)
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory:
-        with running(Cluster(pathlib.Path(directory, "cluster"), "--nodes", "3", "--spares", "0")) as cluster:
-            cluster.wait_until_risen()
-            print("| elements | command | requests/s | relative to SET |\n|---|---|---|---|")
-            for size in options.sizes:
-                measure(cluster, options, size)
+    with (tempfile.TemporaryDirectory() as directory,
+          running(Cluster(pathlib.Path(directory, "cluster"), "--nodes", "3", "--spares", "0")) as cluster):
+        cluster.wait_until_risen()
+        print("| elements | command | requests/s | relative to SET |\n|---|---|---|---|")
+        for size in options.sizes:
+            measure(cluster, options, size)
 
 
 if __name__ == "__main__":
