@@ -27,6 +27,7 @@ import Testing
             try Blocked("BLPOP none q 0, PING", cluster, router: $0 % 2)
         }
         try cluster.run(for: .milliseconds(6_500))
+        #expect(try cluster.say("INFO clients").contains("blocked_clients:2"))
         try cluster.say("RPUSH q a b")
         try cluster.run(for: .milliseconds(100))
         #expect(clients.map(\.reply) == ["[q a] PONG", "[q b] PONG", nil])

@@ -62,6 +62,8 @@ struct ProgramExecutor: SessionComponent {
 
     var hasBlocked: Bool { session.programState.blocked != nil }
 
+    var isWaitingForWrite: Bool { session.programState.blocked?.timeoutReply != nil }
+
     func isBlocked(_ slot: UInt32) -> Bool { session.programState.blocked?.slot == slot }
 
     /// For when all slots are dropped.

@@ -143,7 +143,8 @@ extension Router {
         [
             ("connected_clients", String(clients.count)),
             ("maxclients", String(settings.clientsMax)),
-            ("blocked_clients", "0"), ("tracking_clients", "0"),
+            ("blocked_clients", "\(router.clients.all.count { $0.programs.isWaitingForWrite })"),
+            ("tracking_clients", "0"),
         ]
     }
 
