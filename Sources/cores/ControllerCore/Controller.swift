@@ -32,6 +32,8 @@ public struct Controller: Sendable {
     var otherDaemons: [FormatUpgrade.Daemon] = []
     /// The last look at levels, and the wall clock then in milliseconds since 1970.
     var levelsSeen: (at: Instant, clock: UInt64)?
+    /// The stored start of the upgrade's waiting period, and when this controller first saw it.
+    var upgradeWaitSeen: (since: UInt64, at: Instant)?
     /// When the metadata was restored last, in milliseconds since 1970; 0 for never.
     public let restoredAt: UInt64
     public internal(set) var nodes = Nodes()

@@ -234,6 +234,27 @@ import Testing
         #expect(look(after: 1, shown: 1) == .closing)
     }
 
+    @Test func aPredecessorWhoseClockWasAheadDoesNotProlongTheWait() throws {
+        let bench = try upgrading()
+        bench.step(.daemons([Self.controller]))
+        try #require(bench.controller.rise.since != nil)
+        bench.controller = try Controller(
+            settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
+            clusterCandidate: 1, now: bench.now)
+        bench.step(.start)
+        let takeOver: UInt64 = 1_700_000_000_000
+        bench.step(.clock(takeOver))
+        func look(after hours: UInt64) -> FormatUpgrade.Phase {
+            bench.now = bench.now + .seconds(hours * 3_600)
+            bench.step(.daemons([Self.controller]))
+            return bench.controller.rise.phase(isHeld: false)
+        }
+        #expect(look(after: 0) == .waiting)
+        #expect(look(after: 23) == .waiting)
+        #expect(bench.controller.risesAt == takeOver + 24 * 3_600_000)
+        #expect(look(after: 1) == .closing)
+    }
+
     /// A controller of the first release that acted in between took in whoever came.
     @Test(arguments: [false, true]) func onlyTimeThatWasWatchedCounts(hasGap: Bool) throws {
         let bench = try upgrading()

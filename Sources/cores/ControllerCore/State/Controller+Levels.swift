@@ -18,7 +18,17 @@ extension Controller {
 
     /// From then on the level rises by itself, in milliseconds since 1970; nil while it does not wait.
     public var risesAt: UInt64? {
-        rise.since.map { $0 + upgradeWait.count / 1_000_000 }
+        rise.since.map { $0 - upgradeWaitLead + upgradeWait.count / 1_000_000 }
+    }
+
+    /// How many milliseconds the stored start of the waiting period lies after this controller first saw it. A
+    /// predecessor whose clock was ahead would otherwise delay the upgrade by its error, which has no bound.
+    private var upgradeWaitLead: UInt64 {
+        guard let seen = upgradeWaitSeen, seen.since == rise.since, let look = levelsSeen else {
+            return 0
+        }
+        let watched = (look.at - seen.at).count / 1_000_000
+        return seen.since - min(seen.since, look.clock - min(look.clock, watched))
     }
 
     /// All that must be able to read a form before it is written, in the order in which they are upgraded.
@@ -53,11 +63,12 @@ extension Controller {
         let expected = levelsSeen.map { $0.clock + (now - $0.at).count / 1_000_000 } ?? clock
         levelsSeen = (now, clock)
         let isSet = max(clock, expected) - min(clock, expected) > Self.clockStepMax
+        if upgradeWaitSeen?.since != rise.since { upgradeWaitSeen = rise.since.map { ($0, now) } }
         // Held before its security is stored, a new cluster would pass for one that was founded open.
         let mustGoOn = rise.isFounding && level < .third && desk.founded != nil
         let next = (isSet ? rise.interrupted() : rise).next(
-            daemons, after: upgradeWait, isHeld: isRiseHeld && !mustGoOn, clock: clock,
-            revision: revision, term: term)
+            daemons, after: upgradeWait, isHeld: isRiseHeld && !mustGoOn,
+            clock: isSet ? clock : clock + upgradeWaitLead, revision: revision, term: term)
         if next != rise { store(next, nil, now: now, into: &effects) }
     }
 
