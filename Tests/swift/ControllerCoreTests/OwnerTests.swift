@@ -558,6 +558,49 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    /// Zone c has weight 0 when the table is created. Afterwards, hint stores get the first choice of its nodes.
+    @Test(arguments: ["aabbc", "aaabbcc"], [false, true])
+    func substitutesDoNotKeepOwnersInOneZone(zones: String, isSloppy: Bool) throws {
+        let simulation = Self.cluster(seed: 26, nodes: zones.count, isEmpty: true) {
+            $0.zones = zones.map(String.init)
+        }
+        simulation.operate(10, .configure(name: "rebalance", value: "off"))
+        let absent = zip(simulation.nodes, zones).filter { $1 == "c" }.map(\.0.name)
+        func setWeights(_ weight: UInt8, from request: UInt64) {
+            for (index, name) in absent.enumerated() {
+                simulation.operate(request + UInt64(index), .setWeight(node: name, weight: weight))
+            }
+            simulation.run(for: .seconds(2))
+        }
+        func groupsInTwoZones() throws -> Int {
+            let controller = try #require(simulation.controller)
+            return controller.groups.elements.count { group in
+                let zones = group.record.placements.map { controller.nodes[$0.node]?.record.zone }
+                return !group.record.isLed && Set(zones).count < 3
+            }
+        }
+        setWeights(0, from: 20)
+        // Few enough groups for the share of one node.
+        simulation.request(
+            1,
+            Self.create(
+                wish: QuorumTableOptions(isSloppy: isSloppy), partitioning: .hash(virtualRanges: 2))
+        )
+        simulation.run(for: .seconds(5))
+        try #require(try groupsInTwoZones() > 0)
+        simulation.operate(11, .configure(name: "repair", value: "off"))
+        setWeights(NodeStatus.defaultWeight, from: 30)
+        simulation.run(for: .seconds(30))
+        simulation.operate(12, .configure(name: "repair", value: "auto"))
+        simulation.run(for: .seconds(90))
+        #expect(try groupsInTwoZones() == 0, "\(simulation.store.durable.decisions.map(\.text))")
+        let settled = simulation.store.durable.groups.flatMap(\.others)
+        #expect(!settled.isEmpty)
+        simulation.run(for: .seconds(30))
+        #expect(simulation.store.durable.groups.flatMap(\.others) == settled)
+        #expect(simulation.violations == [])
+    }
+
     /// The first drain uses up the node that stayed free. The second one is asked for beside it, or after it.
     @Test(arguments: [0, 120] as [UInt64], [false, true])
     func substitutesMakeRoomForDrains(pause: UInt64, isSloppy: Bool) {

@@ -54,7 +54,8 @@ extension Controller {
         }
         var places = ReplicaPlacer(sites, reservedPercent: runtime[.disksReserved])
         for group in groups.elements.map(\.stored) + groups.planned {
-            for place in group.places { places.take(place) }
+            for place in group.group.placements { places.take(place) }
+            for place in group.others { places.take(extra: place) }
         }
         for status in operations.open where !status.isProposed {
             let record = status.record
@@ -91,7 +92,8 @@ extension Controller {
         let bytes = bytes ?? bytesToCopy(of: id)
         var wish = ReplicaPlacer.Wish(
             group: id, bytes: bytes, preference: preference,
-            beside: group.stored.places.filter { $0.replica != old.replica }.map(\.node),
+            beside: group.record.placements.filter { $0.replica != old.replica }.map(\.node),
+            hintStores: group.stored.others.filter { $0.replica != old.replica }.map(\.node),
             from: old.node, heir: heir ?? self.successor(of: old.node, avoiding: avoided),
             only: only,
             avoided: avoided, room: room)

@@ -70,6 +70,8 @@ struct ReplicaPlacer: Sendable {
         /// Groups of which an earlier replica is not deleted yet.
         var former: [GroupID] = []
         var disks: [Disk]
+        /// Those of its replicas that own nothing, such as hint stores. They take no part of its share.
+        var extras = 0
 
         var replicas: Int { disks.reduce(0) { $0 + $1.replicas } }
         var location: Location { Location(zone: zone, host: host) }
@@ -83,6 +85,8 @@ struct ReplicaPlacer: Sendable {
         var preference: Preference
         /// The nodes of the group's other replicas.
         var beside: [NodeID] = []
+        /// The nodes of the group's hint stores. They are taken, but no quorum depends on their failure domains.
+        var hintStores: [NodeID] = []
         /// The node that gives its place, and the spare that took over from it before.
         var from = NodeID.none
         var heir = NodeID.none
@@ -150,6 +154,12 @@ struct ReplicaPlacer: Sendable {
         if bytes > 0 { expect(bytes, at: place) }
     }
 
+    /// A replica that owns nothing is there.
+    mutating func take(extra place: Placement) {
+        take(place)
+        sites.update(place.node) { $0.extras += 1 }
+    }
+
     /// Records are on their way to a replica that is there.
     mutating func expect(_ bytes: UInt64, at place: Placement) {
         sites.update(place.node) { site in
@@ -187,7 +197,7 @@ struct ReplicaPlacer: Sendable {
         for site in candidates {
             let id = site.node
             guard id != wish.from, !kept.contains(id) else { continue }
-            if wish.beside.contains(id) {
+            if wish.beside.contains(id) || wish.hintStores.contains(id) {
                 if wish.only == id {
                     skipped.append((id, "holds another replica of group \(wish.group)"))
                 }
@@ -243,14 +253,14 @@ struct ReplicaPlacer: Sendable {
     /// share plus one. The extra one lets groups swap nodes to resolve zone conflicts.
     func withinShares() -> ReplicaPlacer {
         let usual = sites.elements.filter { !$0.isSpare && $0.objection == nil }
-        let replicas = usual.reduce(0) { $0 + $1.replicas }
+        let replicas = usual.reduce(0) { $0 + $1.replicas - $1.extras }
         let weight = usual.reduce(0) { $0 + Int($1.weight) }
         var places = self
         for site in sites.elements where site.isLastResort {
             places.sites.update(site.node) { $0.isLastResort = false }
         }
         for site in sites.elements where site.objection == nil {
-            let hasShare = (site.replicas - 1) * weight >= replicas * Int(site.weight)
+            let hasShare = (site.replicas - site.extras - 1) * weight >= replicas * Int(site.weight)
             guard site.isSpare || hasShare else { continue }
             places.sites.update(site.node) { site in
                 site.objection = site.isSpare ? "is a spare" : "has its share of replicas"

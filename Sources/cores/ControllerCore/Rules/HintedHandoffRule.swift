@@ -48,9 +48,11 @@ struct HintedHandoffRule: Rule {
         if group.stored.others.count < Self.substitutesMax {
             // One node stays free for the next owner, and one for each that lacks.
             let free = search.best(2 + group.lacking, for: group)
-            if free.count > 1 + group.lacking {
+            if free.count > 1 + group.lacking,
+                let place = free.first(where: { !search.isReserved($0.node, for: group) })
+            {
                 return Proposal(
-                    action: .substitutes(id, .add(free[0])),
+                    action: .substitutes(id, .add(place)),
                     reason: "stores hints for unavailable replicas")
             }
         }
@@ -85,6 +87,7 @@ struct HintedHandoffRule: Rule {
         let isUnwanted =
             node.isHeld || node.record.isSpare || node.weight == 0
             || isSubstituteInTheWay(of: group, &search, in: cluster)
+            || areOwnersUp && search.isReserved(place.node, for: group)
         if isSloppy {
             // Unless it says so it may keep something; and it may have taken more since its last report.
             let keepsNothing =
@@ -151,6 +154,38 @@ private struct FreeNodeSearch {
             }
         }
         return found
+    }
+
+    /// Whether `node` is the best place for an owner that shares a failure domain with another. It must stay free, or
+    /// the owners could never be separated.
+    mutating func isReserved(_ node: NodeID, for group: GroupStatus) -> Bool {
+        let owners = group.record.placements.map(\.node)
+        guard overlapRemoved(by: node, among: owners) > 0 else { return false }
+        var best: (rank: (Int, Int, Int), node: NodeID)?
+        for (id, replicas) in eligible where !owners.contains(id) {
+            // Hint stores only break ties, so moving one does not change the choice.
+            let rank = (
+                -overlapRemoved(by: id, among: owners),
+                replicas * 1_000 / max(1, Int(cluster.nodes[id]?.weight ?? 0)),
+                group.stored.others.contains { $0.node == id } ? 1 : 0
+            )
+            // Without the group, because a hint store that is still being deleted is no lasting obstacle.
+            if best.map({ rank < $0.rank }) ?? true, place(on: id, for: .none, beside: []) != nil {
+                best = (rank, id)
+            }
+        }
+        return best?.node == node
+    }
+
+    /// The most by which the overlap of `owners` falls if `node` replaces one of them.
+    private func overlapRemoved(by node: NodeID, among owners: [NodeID]) -> Int {
+        guard let new = cluster.nodes[node]?.location else { return 0 }
+        let locations = owners.compactMap { cluster.nodes[$0]?.location }
+        return locations.indices.map { index in
+            var others = locations
+            let old = others.remove(at: index)
+            return old.overlap(with: others) - new.overlap(with: others)
+        }.max() ?? 0
     }
 
     private mutating func place(on node: NodeID, for group: GroupID, beside others: [NodeID])
