@@ -173,8 +173,18 @@ public final class SeededRun {
     private func waitForService(and problem: () -> String?) throws {
         workload.pace = .slow
         workload.resetProgress()
-        try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
-            problem() ?? workload.unservedClient.map { "client \($0) is not served" }
+        let convergence = Convergence(cluster)
+        let deadline = cluster.world.now + SimulatedCluster.settleTimeout
+        var isExtended = false
+        try cluster.waitUntilResolved(
+            timeout: SimulatedCluster.settleTimeout + Convergence.antiEntropyTakeOver
+        ) {
+            let text = problem() ?? workload.unservedClient.map { "client \($0) is not served" }
+            if let text, !isExtended, cluster.world.now >= deadline {
+                if !convergence.awaitsAntiEntropyTakeOver { try cluster.fail(.progress, text) }
+                isExtended = true
+            }
+            return text
         }
     }
 
