@@ -42,7 +42,7 @@ import Testing
         }
         expected += [
             "GET", "SET", "EXEC", "WATCH", "HPEXPIRE", "KV.LIST", "KV.GET.QUORUM", "KV.GET.STALE",
-            "KV.PUT.leader", "KV.PUT.all",
+            "KV.PUT.leader", "KV.PUT.all", "RPUSH", "BLPOP", "SADD", "ZADD", "EVAL", "SELECT",
         ].map { "request.\($0)" }
         expected += ["snapshots", "importSteps", "laneReads", "expiredRecords"].map { "node.\($0)" }
         expected += ["clock.jump", "controller.fencedTransaction", "ending.pausedWork"]

@@ -1,4 +1,4 @@
-/// Inline hashes as whole Redis keys, which can be watched, renamed, expired and overwritten. A cell has one item per
+/// Hashes as whole Redis keys, which can be watched, renamed, expired and overwritten. A cell has one item per
 /// name in `names`, empty for a missing field.
 enum Hashes: DataType {
     private static let names = ["a", "b", "c"]
@@ -6,6 +6,11 @@ enum Hashes: DataType {
     static func draw(_ target: Target) -> Command? {
         let (mix, key) = (target.mix, target.key)
         let fields = mix.some(Array(names.indices))
+        // Outside database 0, a hash above 4 KiB has pages.
+        func value() -> String {
+            let isLong = key.database != 0 && !mix.oneIn(3)
+            return mix.value() + String(repeating: "x", count: isLong ? 2_100 : 0)
+        }
         return mix.command([
             "HGETALL": { getAll(key) },
             "HLEN": { read("HLEN", key, []) { .integer($0.count { !$0.isEmpty }) } },
@@ -14,7 +19,7 @@ enum Hashes: DataType {
                     .array(fields.map { values[$0].isEmpty ? .null : .bulk(values[$0]) })
                 }
             },
-            "HSET": { set(key, fields.map { ($0, mix.value()) }) },
+            "HSET": { set(key, fields.map { ($0, value()) }) },
             "HDEL": { delete(key, fields) },
             "HINCRBY": { increment(key, fields[0], by: mix.number(1...999)) },
         ])

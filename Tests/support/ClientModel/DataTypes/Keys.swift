@@ -13,11 +13,19 @@ enum Keys: DataType {
             "EXISTS": { several("EXISTS", exists) },
             "TYPE": { .read(["TYPE", key.name], key) { store, _ in .status(store[key].type) } },
             "PTTL": { remainingLifetime(key) },
-            "PEXPIRE": { expire(key, after: mix.lifetime()) },
+            "PEXPIRE": {
+                let lifetime = mix.lifetime()
+                guard target.family.hasPrograms, mix.oneIn(4) else {
+                    return expire(key, after: lifetime)
+                }
+                let seconds = 1 + lifetime / 1_000
+                return expire(key, after: seconds * 1_000).with(
+                    \.words, ["EXPIRE", key.name, "\(seconds)"])
+            },
             "PERSIST": { persist(key) },
             "RENAME": {
                 let other = target.someKeys()[0]
-                return target.isInTransaction || other == key ? nil : rename(key, to: other)
+                return !target.allowsBarriers || other == key ? nil : rename(key, to: other)
             },
         ])
     }
@@ -37,7 +45,7 @@ enum Keys: DataType {
         .read(["PTTL", key.name], key) { $0.remainingLifetime(of: key, observed: $1) }
     }
 
-    private static func expire(_ key: Key, after milliseconds: Int) -> Command {
+    static func expire(_ key: Key, after milliseconds: Int) -> Command {
         .write(["PEXPIRE", key.name, "\(milliseconds)"], key) { store, _ in
             store.setLifetime(key, .milliseconds(milliseconds))
             return .flag(store[key].exists)
@@ -59,4 +67,9 @@ enum Keys: DataType {
             return .ok
         }.with(\.keys, [source, target]).with(\.isBarrier, true)
     }
+}
+
+/// Frees keys that another type has taken, even in seeds that give `DEL` little weight.
+enum Deletions: DataType {
+    static func draw(_ target: Target) -> Command? { Keys.delete(target.key) }
 }

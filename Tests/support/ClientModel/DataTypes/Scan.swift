@@ -10,7 +10,7 @@ final class Scan {
         /// `HGETALL`.
         case whole(table: String)
         /// `SCAN`.
-        case keyspace
+        case keyspace(database: Int)
     }
 
     private static let pagesMax = 10_000
@@ -42,7 +42,8 @@ final class Scan {
         case .whole(let table): words = ["HGETALL", table]
         case .keyspace: words = ["SCAN", cursor ?? "0", "MATCH", "{*}:?", "COUNT", "\(pageSize)"]
         }
-        return Command(words: words, followUp: receive)
+        let database = if case .keyspace(let database) = method { database } else { 0 }
+        return Command(words: words, defaultDatabase: database, followUp: receive)
     }
 
     private func receive(_ page: Exchange) throws(ClientViolation) -> Command? {

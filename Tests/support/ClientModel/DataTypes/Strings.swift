@@ -16,7 +16,7 @@ enum Strings: DataType {
             "MGET": { get(target.someKeys(), isAtomic: isAtomic) },
             "MSET": { set(target.someKeys().map { ($0, mix.value()) }, isAtomic: isAtomic) },
             "MSETNX": {
-                target.isInTransaction ? nil : create(target.someKeys().map { ($0, mix.value()) })
+                target.allowsBarriers ? create(target.someKeys().map { ($0, mix.value()) }) : nil
             },
         ])
     }

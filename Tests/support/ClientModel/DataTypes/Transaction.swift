@@ -37,11 +37,22 @@ final class Transaction {
                     watched.contains {
                         store[$0].watchers & (1 << client) == 0
                             || (observed == .null && !store[$0].exists)
+                            || (observed == .null
+                                && store[$0].doubtfulWatchers & (1 << client) != 0)
                     }
                 }
             return aborts ? .null : body.model(&store, observed)
         }
         return command
+    }
+
+    /// The leader evaluates `commands`, so adding one on a table fails them all. The error is `ERR` if the table's name
+    /// is in another shard of `_keys`.
+    func execute(_ commands: [Command], andRead table: String) -> Command {
+        var command = execute(commands)
+        command.preamble.append(["HGET", table, "field"])
+        command.refusal = "ERR"
+        return command.with(\.model) { _, _ in .wrongType }
     }
 
     func discard(_ commands: [Command]) -> Command {

@@ -30,6 +30,8 @@ struct Command {
 
     var words: [String]
     var keys: [Key] = []
+    /// For a command without `keys`.
+    var defaultDatabase = 0
     var isWrite = false
     var model: Model = { _, observed in observed ?? .null }
     var level = Level.linearizable
@@ -44,6 +46,9 @@ struct Command {
     var independentParts: (commands: [Command], combination: Combination)?
     /// Called once with the outcome. Returns a command that the client sends next.
     var followUp: ((Exchange) throws(ClientViolation) -> Command?)?
+
+    var database: Int { keys.first?.database ?? defaultDatabase }
+    var isSelect: Bool { words.first == "SELECT" }
 
     static func read(_ words: [String], _ key: Key, _ model: @escaping Model) -> Command {
         Command(words: words, keys: [key], model: model)

@@ -11,7 +11,10 @@ struct Key: Equatable {
     /// Nil for a Redis key.
     var table: String?
     let name: String
+    var database = 0
 
+    /// The table that stores it, as operators name it.
+    var container: String { table ?? Features.tableName(ofDatabase: database) }
     /// The arguments that name it.
     var words: [String] { table.map { [$0, name] } ?? [name] }
     /// A field of a hash that starts inline, where all fields are one record.
@@ -30,6 +33,8 @@ struct Cell: Hashable {
     fileprivate var isSequencerCurrent = false
     /// One bit for each client that has watched the key since its last change.
     var watchers: UInt64 = 0
+    /// The watchers whose transactions may abort although it has not changed.
+    var doubtfulWatchers: UInt64 = 0
 
     var exists: Bool { !items.isEmpty }
     var value: String? { items.first }
@@ -77,6 +82,7 @@ struct Store {
         case .milliseconds(let count): cell.expiry = expiry(after: count)
         }
         (cell.type, cell.items, cell.watchers) = (items.isEmpty ? "none" : type, items, 0)
+        cell.doubtfulWatchers = 0
         if written & (1 << key.slot) == 0 { cell.isSequencerCurrent = false }
         written |= 1 << key.slot
         cells[key.slot] = cell
@@ -103,7 +109,14 @@ struct Store {
         remove(source)
     }
 
-    mutating func watch(_ key: Key, by client: Int) { cells[key.slot].watchers |= 1 << client }
+    mutating func watch(_ key: Key, by client: Int) {
+        cells[key.slot].watchers |= 1 << client
+        cells[key.slot].doubtfulWatchers &= ~(1 << client)
+    }
+
+    mutating func allowConflict(on key: Key) {
+        cells[key.slot].doubtfulWatchers = self[key].watchers
+    }
 
     /// The first reply after a write defines its sequencer, which must exceed the previous one.
     mutating func sequencer(of key: Key, observed: Reply?) -> Reply {

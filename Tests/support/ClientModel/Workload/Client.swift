@@ -36,6 +36,8 @@ final class Client {
     private let mix: Mix
     private var connection: Int
     private var serial = 0
+    /// Selected once the pipeline has been sent.
+    private var database = 0
     /// Of the latest write, at most 40 ms.
     private var writeLatency = Nanoseconds.milliseconds(1)
     private var parser = ReplyParser()
@@ -57,12 +59,20 @@ final class Client {
         precondition(!isBusy && !commands.isEmpty)
         var bytes: [UInt8] = []
         unsent =
-            commands.map { command in
+            selectingDatabases(for: commands).map { command in
                 for words in command.preamble + [command.words] { bytes += encode(command: words) }
                 return (command, bytes.count)
             }[...]
         (output, self.delivery) = (bytes[...], delivery)
         sendMore()
+    }
+
+    private func selectingDatabases(for commands: [Command]) -> [Command] {
+        commands.flatMap { command in
+            guard command.database != database else { return [command] }
+            database = command.database
+            return [Command(words: ["SELECT", "\(database)"]), command]
+        }
     }
 
     private func sendMore() {
@@ -106,6 +116,9 @@ final class Client {
             sent[answered].end = lastActivity
             sent[answered].reply = reply
             try finishPreamble(of: &sent[answered])
+            if sent[answered].command.isSelect, reply != .ok {
+                throw sent[answered].violation("later commands ran in the wrong database")
+            }
             if sent[answered].command.isWrite {
                 writeLatency = min(lastActivity - sent[answered].start, .milliseconds(40))
             }
@@ -131,7 +144,7 @@ final class Client {
     /// Returns the commands that were sent completely.
     func didDisconnect() -> [Exchange] {
         connection += Self.countMax
-        (parser, preambleReplies, unsent) = (ReplyParser(), [], [])
+        (parser, preambleReplies, unsent, database) = (ReplyParser(), [], [], 0)
         for index in answered..<sent.count { sent[index].end = host.now }
         return takePipeline()
     }

@@ -39,6 +39,8 @@ final class Family {
     enum Layout {
         /// Redis keys with one `{tag}`, of any data type.
         case keys
+        /// Like `keys`, with collections and scripts.
+        case programs(database: Int)
         case records(Table)
         /// Fields of a hash that starts inline, and a Redis key with the same tag.
         case fields(mayGrow: Bool)
@@ -54,10 +56,14 @@ final class Family {
     let number: Int
     let layout: Layout
     let keys: [Key]
+    /// What most commands use in a family with programs.
+    private(set) var mainType: (any DataType.Type)?
     /// The number of commands after which it is replaced.
     var remainingCommands: Int
     /// By slot.
     var versions: [Int: Version] = [:]
+    /// By slot: a value that was recently sent, for scripts to compare.
+    var tokens: [Int: String] = [:]
 
     init(_ layout: Layout, _ history: History, _ mix: Mix) {
         let table: Table? = if case .records(let table) = layout { table } else { nil }
@@ -65,12 +71,21 @@ final class Family {
         // The random prefix spreads new families over all shards.
         let tag = "\(mix.number(10...99))-\(number)"
         let count = mix.choose(["one key": 1, "two keys": 2, "three keys": 3])
-        func key(_ slot: Int) -> Key { Key(family: number, slot: slot, name: "{\(tag)}:\(slot)") }
+        let database = if case .programs(let database) = layout { database } else { 0 }
+        func key(_ slot: Int) -> Key {
+            Key(family: number, slot: slot, name: "{\(tag)}:\(slot)", database: database)
+        }
         func records(of table: String) -> [Key] {
             (0..<count).map { Key(family: number, slot: $0, table: table, name: "\(tag)-\($0)") }
         }
         switch layout {
         case .keys: keys = (0..<count).map(key)
+        case .programs:
+            keys = (0..<count).map(key)
+            let types: [any DataType.Type] = [
+                Lists.self, Lists.self, Sets.self, SortedSets.self, Scripts.self,
+            ]
+            mainType = mix.any(database == 0 ? types : types + [Hashes.self])
         case .records(let table): keys = records(of: table.name)
         case .fields: keys = records(of: "{\(tag)}:hash") + [key(count)]
         }
@@ -80,6 +95,8 @@ final class Family {
     }
 
     var table: Table? { if case .records(let table) = layout { table } else { nil } }
+    var hasPrograms: Bool { mainType != nil }
+    var database: Int { keys[0].database }
     var mayGrow: Bool { if case .fields(mayGrow: true) = layout { true } else { false } }
     /// Whether commands on several of its fields are atomic.
     var staysInline: Bool { table == nil && !mayGrow }

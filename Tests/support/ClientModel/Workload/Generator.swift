@@ -17,16 +17,18 @@ final class Generator {
     private static let uncertainWritesMax = 3
 
     let tables: [Table]
+    let features: Features
     var formatVersion: Int
     private(set) var families: [Family] = []
     private let mix: Mix
     private let history: History
     private var active: [Family] = []
     private var growingHashes = 0
-    /// By table; nil for Redis keys.
-    private var keys: [String?: [Key]] = [:]
+    /// By `Key.container`.
+    private var keys: [String: [Key]] = [:]
 
-    init(formatVersion: Int, _ mix: Mix, _ history: History) {
+    init(formatVersion: Int, _ features: Features, _ mix: Mix, _ history: History) {
+        self.features = features
         (self.formatVersion, self.mix, self.history) = (formatVersion, mix, history)
         tables = (0..<mix.number(1...3)).map {
             Table(number: $0, formatVersion: formatVersion, mix)
@@ -38,7 +40,7 @@ final class Generator {
         switch mix.number(0...2) {
         case 0 where formatVersion >= 2:
             let layouts = [Family.Layout.keys] + tables.filter(\.hasLeader).map { .records($0) }
-            return .hotCounter(addFamily(mix.any(layouts)).keys[0])
+            return .hotCounter(addFamily(drawProgramLayout() ?? mix.any(layouts)).keys[0])
         case 1:
             let table = mix.any(tables)
             let hasAcks = table.hasLeader && formatVersion >= 4
@@ -53,7 +55,9 @@ final class Generator {
             let quorum = Records.get(key).with(\.words, ["KV.GET"] + key.words + ["QUORUM"])
             let reads = key.table == nil ? [Strings.get(key)] : [Fields.get(key), quorum]
             return (0..<mix.number(2...12)).map { _ in
-                mix.oneIn(3) ? Strings.increment(key, by: 1) : mix.any(reads)
+                guard mix.oneIn(3) else { return mix.any(reads) }
+                let isScript = families[key.family].hasPrograms && mix.oneIn(2)
+                return isScript ? Scripts.increment(key, by: 1) : Strings.increment(key, by: 1)
             }
         case .ingest(let table, let acks):
             return addFamily(.records(table)).keys.map { key in
@@ -72,20 +76,22 @@ final class Generator {
         var commands: [Command] = []
         for _ in 0..<mix.number(1...length) {
             if !isFocused {
-                family = nextFamily()
+                // `SELECT` waits for earlier commands, so most pipelines stay in one database.
+                let next = nextFamily()
+                if next.database == family.database || mix.oneIn(4) { family = next }
                 key = mix.any(family.keys)
             }
             let isTransaction = mix.oneIn(3) && mix.choose(["MULTI": true, "no MULTI": false])
             if isTransaction, family.hasLeader, formatVersion >= 2 {
                 commands += transaction(in: family, for: client)
-            } else if key.table == nil, mix.oneIn(30) {
+            } else if key.table == nil, key.database != Features.shardedDatabase, mix.oneIn(30) {
                 commands.append(acrossFamilies(key))
             } else {
                 commands.append(command(family, key))
             }
         }
         // The cost of a scan grows with the table.
-        let size = keys[key.table]?.count ?? 0
+        let size = keys[key.container]?.count ?? 0
         if mix.oneIn(mix.choose(["few scans": 300, "many scans": 30]) + size / 8) {
             commands.append(scan(family, key))
         }
@@ -94,11 +100,18 @@ final class Generator {
 
     /// Point reads of every key, and a scan of every table.
     func readsOfEverything() -> [Command] {
-        let reads = families.flatMap(\.keys).flatMap {
-            $0.table == nil ? [Strings.get($0), Hashes.getAll($0)] : [Records.get($0)]
+        var reads = families.flatMap(\.keys).flatMap { key in
+            guard key.table == nil else { return [Records.get(key)] }
+            let reads = [Strings.get(key), Hashes.getAll(key)]
+            guard families[key.family].hasPrograms else { return reads }
+            return reads + [Lists.getAll(key), Sets.getAll(key), SortedSets.getAll(key)]
         }
-        return reads + tables.map { scan(.whole(table: $0.name), of: $0.name) }
-            + (keys[nil] == nil ? [] : [scan(.keyspace, of: nil)])
+        reads += tables.map { scan(.whole(table: $0.name), of: $0.name) }
+        for database in 0...Features.shardedDatabase {
+            let name = Features.tableName(ofDatabase: database)
+            if keys[name] != nil { reads.append(scan(.keyspace(database: database), of: name)) }
+        }
+        return reads
     }
 
     private func command(_ family: Family, _ key: Key, isInTransaction: Bool = false) -> Command {
@@ -120,6 +133,10 @@ final class Generator {
         let queued = (0..<mix.number(1...4)).map { _ in
             command(family, mix.any(family.keys), isInTransaction: true)
         }
+        if family.hasPrograms, family.database == 0, commands.isEmpty, mix.oneIn(20) {
+            let push = Lists.push(family.keys[0], .right, [mix.name()])
+            return [transaction.execute(queued + [push], andRead: mix.any(tables).name)]
+        }
         var last = mix.oneIn(20) ? transaction.discard(queued) : transaction.execute(queued)
         // Records of a table may be in different groups.
         if !family.staysInline, last.keys.contains(where: { $0 != last.keys[0] }) {
@@ -130,7 +147,7 @@ final class Generator {
 
     /// The keys may be in different shards, so the command need not be atomic.
     private func acrossFamilies(_ key: Key) -> Command {
-        let other = mix.any(keys[nil] ?? [key])
+        let other = mix.any(keys[key.container] ?? [key])
         let both = other == key ? [key] : [key, other]
         return mix.oneIn(2)
             ? Strings.get(both, isAtomic: false)
@@ -138,7 +155,9 @@ final class Generator {
     }
 
     private func scan(_ family: Family, _ key: Key) -> Command {
-        guard let table = key.table else { return scan(.keyspace, of: nil) }
+        guard let table = key.table else {
+            return scan(.keyspace(database: key.database), of: key.container)
+        }
         let other = "\(mix.number(10...99))"
         let range = mix.oneIn(4) ? nil : min(key.name, other)..<max(key.name, other)
         let method: Scan.Method = mix.choose([
@@ -149,7 +168,7 @@ final class Generator {
         return scan(method, of: table)
     }
 
-    private func scan(_ method: Scan.Method, of table: String?) -> Command {
+    private func scan(_ method: Scan.Method, of table: String) -> Command {
         let pageSize = 1 + keys[table, default: []].count / mix.number(1...8)
         return Scan(method, pageSize: min(pageSize, 1_000), history) { [unowned self] in
             keys[table] ?? []
@@ -170,7 +189,14 @@ final class Generator {
         history.uncertainWrites(in: family.number) >= Self.uncertainWritesMax
     }
 
+    /// Nil for half of the families, or for all if the seed or the format version has no programs.
+    private func drawProgramLayout() -> Family.Layout? {
+        guard features.hasPrograms, formatVersion >= 6, mix.oneIn(2) else { return nil }
+        return .programs(database: mix.any(features.databases))
+    }
+
     private func addFamily() -> Family {
+        if let layout = drawProgramLayout() { return addFamily(layout) }
         var layout = Family.Layout.records(mix.choose(tables) { $0.name })
         if formatVersion >= 2, !mix.oneIn(4) {
             let mayGrow = growingHashes < Self.growingHashesMax && mix.oneIn(4)
@@ -185,7 +211,7 @@ final class Generator {
         let family = Family(layout, history, mix)
         if family.mayGrow { growingHashes += 1 }
         families.append(family)
-        for key in family.keys { keys[key.table, default: []].append(key) }
+        for key in family.keys { keys[key.container, default: []].append(key) }
         return family
     }
 }

@@ -61,6 +61,12 @@ final class Mix {
         return "\(valueCount)00000" + String(repeating: "x", count: padding)
     }
 
+    /// Unique and short.
+    func name() -> String {
+        valueCount += 1
+        return "e\(valueCount)"
+    }
+
     /// In milliseconds. It ends within two seconds, or after the run.
     func lifetime() -> Int {
         oneIn(4) ? 86_400_000 : Int(duration(upTo: .seconds(2)).millisecondsRoundedUp)

@@ -41,7 +41,7 @@ public final class Workload {
     /// The first one. Clients stop after it.
     public private(set) var violation: ClientViolation?
     public private(set) var statistics = WorkloadStatistics()
-    /// What `readEverything` found, by table and key. Redis keys are in `_keys`.
+    /// What `readEverything` found, by table and key. Redis keys are in `_keys` or `_dbN`.
     public private(set) var contents: [String: [String: String]] = [:]
 
     private unowned let host: any ClientHost
@@ -62,7 +62,8 @@ public final class Workload {
     public init(host: any ClientHost, seed: UInt64, options: WorkloadOptions) {
         let mix = Mix(seed: seed)
         (self.host, self.mix) = (host, mix)
-        generator = Generator(formatVersion: options.formatVersion, mix, history)
+        let features = Features(seed: seed, formatVersion: options.formatVersion)
+        generator = Generator(formatVersion: options.formatVersion, features, mix, history)
         clients = (0..<options.clients).map { Client($0, host, mix) }
         pacer = Pacer(clients: options.clients, mix)
         successes = clients.map { _ in 0 }
@@ -82,6 +83,12 @@ public final class Workload {
     public var formatVersion: Int {
         get { generator.formatVersion }
         set { generator.formatVersion = newValue }
+    }
+
+    /// The table of a database that must be declared as sharded before `start`.
+    public var shardedDatabase: String? {
+        generator.features.databases.first { $0 == Features.shardedDatabase }.map(
+            Features.tableName)
     }
 
     /// Whether the tables exist.
@@ -118,12 +125,12 @@ public final class Workload {
     /// A key in use, for an operator to work on: the hot one, if there is one.
     public func splitPoint(_ random: inout SeededRandom) -> (table: String, key: String)? {
         if case .hotCounter(let key) = burstPattern, pacer.isInBurst {
-            return (key.table ?? "_keys", key.name)
+            return (key.container, key.name)
         }
         let family = generator.families.randomElement(using: &random)
         guard let key = family?.keys.randomElement(using: &random) else { return nil }
         guard let table = key.table, family?.staysInline == false else {
-            return ("_keys", key.words[0])
+            return (Features.tableName(ofDatabase: key.database), key.words[0])
         }
         return (table, key.name)
     }
@@ -136,7 +143,7 @@ public final class Workload {
                 guard let key = command.keys.first, let reply = exchange.reply,
                     ![.null, .array([]), .wrongType].contains(reply)
                 else { return }
-                contents[key.table ?? "_keys", default: [:]][key.name] = reply.description
+                contents[key.container, default: [:]][key.name] = reply.description
             }
         }
         wakeClients()
@@ -233,10 +240,10 @@ public final class Workload {
         host.schedule(after: .seconds(1)) { [weak self] in self?.enforceTimeouts() }
     }
 
-    private func finish(_ pipeline: [Exchange], of client: Client, _ ending: Ending) {
+    private func finish(_ exchanges: [Exchange], of client: Client, _ ending: Ending) {
         var followUps: [Command] = []
         do {
-            for var exchange in pipeline {
+            for var exchange in exchanges {
                 exchange.reply?.add(to: &statistics.digest)
                 host.didComplete(exchange.command.label, error: exchange.reply?.errorCode) {
                     exchange.text
@@ -245,8 +252,10 @@ public final class Workload {
                 try history.record(exchange)
                 if let next = try exchange.command.followUp?(exchange) { followUps.append(next) }
             }
-            if ending != .abandoned { try AvailabilityChecker.check(pipeline, history.faults) }
+            if ending != .abandoned { try AvailabilityChecker.check(exchanges, history.faults) }
         } catch { return report(error) }
+        // A router answers `SELECT` even if it can serve nothing else.
+        let pipeline = exchanges.filter { !$0.command.isSelect }
         let served = pipeline.filter { $0.result != nil }
         successes[client.number] += served.count
         statistics.writes += served.count(where: \.command.isWrite)
