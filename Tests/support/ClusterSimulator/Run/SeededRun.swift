@@ -106,6 +106,9 @@ public final class SeededRun {
         workload.acknowledgesEarly = options.canary == .hastyAnswers
         try cluster.start()
         recorder.trace("node ids: \(cluster.nodes.map { "\($0.name) is \($0.id)" })")
+        if let name = workload.shardedDatabase {
+            try cluster.admin(API.CreateTable(name: name, partitioning: "SLOT", virtualRanges: 4))
+        }
         workload.start()
         try cluster.wait("the clients' tables") { workload.isReady }
         try cluster.waitUntilSettled()
