@@ -317,7 +317,7 @@ package.targets += libraries(
             "Threads", "ReplicationCore", "NodeCore", "ReplicatedLog", "StorageAPI",
             "StorageOverlay", "LSMEngine", "BTreeEngine", "NodeRuntime", "SimulationKit",
             "AdminAPI", "ControllerCore", "ControllerRuntime", "MetadataCore", "MetadataStore",
-            "RPC", "WireProtocol", "OperatorClient", "ValueCore",
+            "RPC", "WireProtocol", "OperatorClient", "ValueCore", "QuorumCore",
         ],
     ])
 

@@ -2,6 +2,7 @@
 
 import ControllerCore
 import KVBase
+import QuorumCore
 import RPC
 import ShardCore
 import SimulatedHosts
