@@ -1,5 +1,6 @@
 """Commands for a router, drawn from what it says that there are (COMMAND DOCS, COMMAND INFO): what is added is drawn from then on."""
 
+import hashlib
 import random
 import re
 from collections.abc import Callable, Iterator
@@ -15,10 +16,24 @@ WORDS = [b"k", b"l", b"m", b"1", b"41", b"v", b"", b"\xff\0\r\n", b"-0.5", b"f" 
 #: Numbers in the form that is asked for, and in others.
 NUMBERS = [b"0", b"-1", b"4", b"100", b"9223372036854775807", b"9223372036854775808", b"-9223372036854775808", b"2147483648",
            b"4294967296", b"+1", b"01", b" 1", b"1.0", b"0x10", b"1e3", b"nan", "٣".encode(), b""]
+SCRIPTS = [b"return #ARGV", b"return KEYS[1] and redis.call('type', KEYS[1])", b"return KEYS[1] and redis.call('append', KEYS[1], 1)"]
+INDEXES, SCORES = [b"0", b"1", b"-1"], [b"1", b"2", b"-0.5"]
+#: The shortest timeout of a blocking pop, in seconds, and of XREAD, in milliseconds.
+SHORT_SECONDS, SHORT_MILLISECONDS = b"0.001", b"1"
 #: By name of the argument: where only some words are right, and no answer shows them.
 RIGHT = {
     b"age": [b"100ms", b"5s"], b"category": [b"read", b"hash"], b"command": [b"get", b"type"], b"type": [b"normal", b"string"],
     b"sequencer": [b"0000000000000001-00000000-00000001"], b"cursor": [b"0"], b"replicas": [b"1", b"3"], b"n": [b"3", b"4"],
+    b"bit": [b"0", b"1"], b"length": [b"0", b"2"], b"limit": [b"0", b"2"], b"threshold": [b"0", b"2"], b"rank": [b"1", b"-1"],
+    b"score": SCORES, b"weight": SCORES, b"nosort": [b"nosort"], b"timeout": [SHORT_SECONDS], b"script": SCRIPTS,
+    b"sha1": [hashlib.sha1(script).hexdigest().encode() for script in SCRIPTS],
+    **{name: [*INDEXES, b"-", b"+"] for name in (b"start", b"stop", b"end")},
+    **{name: [b"1", b"(2", b"-inf", b"-", b"+", b"[k"] for name in (b"min", b"max")},
+}
+#: By the beginning of a command's name: arguments that mean something else there.
+RIGHT_IN = {
+    b"bit": {b"type": [b"u8", b"i5", b"i64"], b"value": INDEXES, b"start": INDEXES, b"end": INDEXES},
+    b"setbit": {b"value": [b"0", b"1"]},
 }
 
 
@@ -48,13 +63,15 @@ class Argument:
     is_optional: bool
     is_multiple: bool
     parts: list["Argument"]
+    #: None: any word of its type.
+    right: list[bytes] | None
 
     @classmethod
-    def read(cls, told: list[Any]) -> "Argument":
+    def read(cls, told: list[Any], right: dict[bytes, list[bytes]]) -> "Argument":
         argument = fields(told)
         flags = argument.get(b"flags", [])
         return cls(argument[b"name"], argument[b"type"], argument.get(b"token"), b"optional" in flags, b"multiple" in flags,
-                   [cls.read(part) for part in argument.get(b"arguments", [])])
+                   [cls.read(part, right) for part in argument.get(b"arguments", [])], right.get(argument[b"name"]))
 
     def tokens(self) -> Iterator[bytes]:
         if self.token:
@@ -81,12 +98,12 @@ class Argument:
             case b"block":
                 return [word for part in self.parts for word in part.draw(source, wanted)]
             case b"integer" | b"double":
-                usual = RIGHT.get(self.name, [b"1", b"2", b"3"])
+                usual = self.right or [b"1", b"2", b"3"]
                 return [source.choice(usual if source.random() < 0.8 else NUMBERS)]
             case b"pattern":
                 return [source.choice([b"*", b"a:*", b"[a-", b"?", b"\\", b"*" * 30 + b"b"])]
             case b"string":
-                return [source.choice(RIGHT.get(self.name, WORDS) if source.random() < 0.9 else NUMBERS)]
+                return [source.choice((self.right or WORDS) if source.random() < 0.9 else NUMBERS)]
             case other:
                 raise AssertionError(f"nobody knows what to write for a {other!r}: {self}")
 
@@ -95,11 +112,14 @@ class Argument:
 class Command:
     #: `[b"client", b"id"]`
     path: list[bytes]
+    group: bytes
     summary: bytes
     arguments: list[Argument]
     arity: int
     is_write: bool
     keys: tuple[int, int, int]
+    #: Its arguments determine where its keys are.
+    has_movable_keys: bool
     #: None: the command without any option.
     options: list[bytes | None] = field(default_factory=list)
 
@@ -117,22 +137,64 @@ class Command:
     @property
     def is_refused(self) -> bool:
         """It is there for its error."""
-        return self.summary.startswith(b"not supported")
+        return self.summary.startswith(b"not supported") or self.name == "script kill"
+
+    @property
+    def has_keys(self) -> bool:
+        return bool(self.keys[0]) or self.has_movable_keys
+
+    @property
+    def is_subscription(self) -> bool:
+        """It gets a confirmation for each name instead of one reply, and may restrict the connection."""
+        return self.name.endswith("subscribe")
 
     def draw(self, source: random.Random, wanted: bytes | None = None, times: int | None = None) -> list[bytes]:
-        words, times = [*self.path], times or source.randint(1, 3)
+        drawn, times = [], times or source.randint(1, 3)
         for argument, following in zip(self.arguments, [*self.arguments[1:], None]):
             # It says how many come.
             counts = argument.name == b"count" and following is not None and following.is_multiple
-            words += [b"%d" % times] if counts and source.random() < 0.9 else argument.draw(source, wanted, times)
+            drawn.append([b"%d" % times] if counts and source.random() < 0.9 else argument.draw(source, wanted, times))
+        if (index := self._index(b"numkeys")) is not None and source.random() < 0.9:
+            drawn[index] = [b"%d" % len(drawn[index + 1])]
+        words = [*self.path, *(word for part in drawn for word in part)]
         for place in self.names(words):
             words[place] = source.choice(NAMES)
-        return words
+        return self.with_short_timeout(words)
 
-    def names(self, words: list[bytes]) -> range:
-        """Where names of keys and tables stand."""
+    def with_short_timeout(self, words: list[bytes]) -> list[bytes]:
+        """Call again after changing the words of a command that may block."""
+        index = self._index(b"timeout")
+        if self.name == "xread":
+            return [SHORT_MILLISECONDS if before == b"BLOCK" and word.isdigit() else word for before, word in zip([b"", *words], words)]
+        if index is None or self.group not in (b"list", b"sorted-set") or len(words) < 2:
+            return words
+        place = 1 if index == 0 else len(words) - 1
+        # The rest are invalid timeouts.
+        is_number = re.search(rb"\d", words[place]) and words[place] not in (b"-1", b"-0.5")
+        return [*words[:place], SHORT_SECONDS, *words[place + 1:]] if is_number else words
+
+    def names(self, words: list[bytes]) -> list[int]:
+        """Where names of keys, tables and channels stand."""
         first, last, step = self.keys
-        return range(first, min(len(words), (len(words) + last if last < 0 else last) + 1), step) if first else range(0)
+        fixed = range(first, min(len(words), (len(words) + last if last < 0 else last) + 1), step) if first else []
+        return sorted({*fixed, *self._movable_names(words)})
+
+    def _movable_names(self, words: list[bytes]) -> range:
+        if (index := self._index(b"numkeys")) is not None:
+            first = len(self.path) + index + 1
+            count = int(words[first - 1]) if first <= len(words) and re.fullmatch(rb"[1-9]\d{0,8}", words[first - 1]) else 0
+            return range(first, first + count) if first + count <= len(words) else range(0)
+        if self.name == "bitop":
+            return range(2, len(words))
+        if self.name == "sort" and b"STORE" in words[:-1]:
+            return range(words.index(b"STORE") + 1, words.index(b"STORE") + 2)
+        if self.name == "xread" and b"STREAMS" in words:
+            first = words.index(b"STREAMS") + 1
+            return range(first, (first + len(words)) // 2)
+        return range(0)
+
+    def _index(self, name: bytes) -> int | None:
+        return next((index for index, argument in enumerate(self.arguments) if argument.name == name), None)
 
 
 class CommandTable:
@@ -148,9 +210,11 @@ class CommandTable:
                 self._read(fields(told[b"subcommands"]), subcommands)
             # What only holds others together is an error without them.
             if not subcommands or int(arity) == -1:
+                right = RIGHT | next((own for start, own in RIGHT_IN.items() if name.startswith(start)), {})
                 self.commands.append(Command(
-                    name.split(b"|"), told[b"summary"], [Argument.read(one) for one in told[b"arguments"]], int(arity),
-                    b"write" in flags, (int(first), int(last), int(step))))
+                    name.split(b"|"), told[b"group"], told[b"summary"], [Argument.read(one, right) for one in told[b"arguments"]],
+                    int(arity), b"write" in flags and told[b"group"] != b"pubsub", (int(first), int(last), int(step)),
+                    b"movablekeys" in flags))
 
     def named(self, words: list[bytes]) -> Command | None:
         path = [word.lower() for word in words[:2]]

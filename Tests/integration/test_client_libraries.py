@@ -136,7 +136,7 @@ def test_objects_and_counters(client, port, prefix):
 
 
 class Lock(redis.lock.Lock):
-    """As docs/clients.md has it."""
+    """Needs no script, and so works below format version 6."""
 
     def do_release(self, expected_token):
         def release(pipe):
@@ -149,14 +149,18 @@ class Lock(redis.lock.Lock):
             raise redis.exceptions.LockNotOwnedError("the lock is another's by now")
 
 
+lock_classes = pytest.mark.parametrize("lock_class", [Lock, redis.lock.Lock], ids=["watch", "script"])
+
+
+@lock_classes
 @pytest.mark.parametrize("is_text", [False, True])
-def test_a_lock_has_one_holder(is_text, port, prefix):
+def test_a_lock_has_one_holder(is_text, lock_class, port, prefix):
     """What is read and written under it loses nothing, whatever form answers have."""
     client = redis.Redis(port=port, decode_responses=is_text)
 
     def count():
         for _ in range(10):
-            with client.lock(f"{prefix}:lock", timeout=5, sleep=0.01, blocking_timeout=10, lock_class=Lock):
+            with client.lock(f"{prefix}:lock", timeout=5, sleep=0.01, blocking_timeout=10, lock_class=lock_class):
                 client.set(prefix, int(client.get(prefix) or 0) + 1)
 
     workers = [threading.Thread(target=count) for _ in range(4)]
@@ -167,8 +171,9 @@ def test_a_lock_has_one_holder(is_text, port, prefix):
     assert int(client.get(prefix)) == 40
 
 
-def test_a_lock_is_given_back_by_its_holder_only(client, prefix):
-    held = client.lock(prefix, timeout=5, lock_class=Lock)
+@lock_classes
+def test_a_lock_is_given_back_by_its_holder_only(lock_class, client, prefix):
+    held = client.lock(prefix, timeout=5, lock_class=lock_class)
     assert held.acquire() and not client.lock(prefix).acquire(blocking=False)
     client.set(prefix, "another's")
     with pytest.raises(redis.exceptions.LockNotOwnedError):

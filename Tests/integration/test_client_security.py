@@ -1,5 +1,6 @@
 """Clients of a router: who they are by password, certificate or neither, what they may do, and over which connections."""
 
+import itertools
 import json
 import random
 import re
@@ -28,7 +29,7 @@ from fake_security import (
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from test_balancer import HAPROXY, PAGE
-from test_redis_protocol import FORMS, REFUSED, forms, read_reply
+from test_redis_protocol import FORMS, NEWER_FORMS, REFUSED, forms, read_reply
 from test_router import Router, encode, read_until
 
 pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="no openssl to make certificates with")
@@ -132,8 +133,39 @@ def test_every_command_wants_what_the_table_says(fake, start):
             is_refused = isinstance(reply, redis.ResponseError) and str(reply).startswith("NOPERM ")
             assert is_refused == bool(wanted & right), (form, name, reply)
             seen += is_refused
-    assert seen > 80
+    assert seen > 200
     wait_for(lambda: refusals(router, "rights") == seen, what="the refusals in the metrics")
+
+
+#: What the manual requires on the first key or channel, and on the others. Commands that are not listed only read.
+NEWER_RIGHTS = {name: rights for rights, names in {
+    (WRITE, WRITE): "LPUSH RPUSH LPUSHX RPUSHX LSET LINSERT LREM LTRIM SADD SREM ZADD ZREM ZREMRANGEBYRANK ZREMRANGEBYSCORE "
+                    "ZREMRANGEBYLEX XADD XDEL XTRIM XSETID PUBLISH SPUBLISH",
+    (READ | WRITE, READ | WRITE): "LPOP RPOP LMPOP BLPOP BRPOP BLMPOP SPOP ZINCRBY ZPOPMIN ZPOPMAX ZMPOP BZPOPMIN BZPOPMAX BZMPOP "
+                                  "SETBIT BITFIELD EVAL EVALSHA",
+    (READ | WRITE, WRITE): "LMOVE BLMOVE RPOPLPUSH BRPOPLPUSH SMOVE",
+    (WRITE, READ): "SUNIONSTORE SINTERSTORE SDIFFSTORE ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZRANGESTORE BITOP",
+    (READ, WRITE): "SORT",
+    (0, 0): "UNSUBSCRIBE",
+}.items() for name in names.split()}
+
+
+def test_newer_commands_check_each_key_before_the_format_version(start):
+    """Each key in turn gets every combination of rights, while the others have exactly what they need."""
+    keys = {0: "none", READ: "read", WRITE: "write", READ | WRITE: "both"}
+    router = start(users=[User("carl", "x", {key: rights for rights, key in keys.items() if rights})])
+    line = Line(router, "carl", "x")
+    for form in forms(NEWER_FORMS):
+        words = form.split()
+        first, others = NEWER_RIGHTS.get(words[0], (READ, READ))
+        places = [place for place, word in enumerate(words) if ":" in word]
+        wanted = {place: first if place == places[0] else others for place in places}
+        for varied, given in itertools.product(places, keys):
+            granted = wanted | {varied: given}
+            reply = str(line.say(*(keys[granted[place]] if place in granted else word for place, word in enumerate(words))))
+            assert reply.startswith("NOPERM ") == bool(wanted[varied] & ~given), (form, varied, keys[given], reply)
+            assert reply.startswith("NOPERM ") or "format version 6" in reply or not first, (form, reply)
+    assert str(line.say("SCRIPT", "FLUSH")).startswith("NOPERM ")
 
 
 def test_a_user_sees_its_own_names_only(fake, start):

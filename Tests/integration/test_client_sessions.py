@@ -6,6 +6,7 @@ RANGEKEEPER_SEED (1) draws other sessions.
 """
 
 import contextlib
+import itertools
 import os
 import random
 import re
@@ -14,7 +15,7 @@ import socket
 import pytest
 import redis
 from conftest import REPOSITORY, is_alive
-from drawn_commands import NAMES, CommandTable, accepted_limits, resp
+from drawn_commands import NAMES, SCRIPTS, CommandTable, accepted_limits, resp
 from test_redis_protocol import read_reply
 from value_model import ANY, VALUE_MAX, foresee
 
@@ -31,6 +32,21 @@ ERRORS = set(re.findall(r"`([A-Z]+)`", "".join(re.findall(
 PASSING = ("TRYAGAIN", "UNAVAILABLE", "UNKNOWN")
 #: The command came, and no answer was to come.
 SILENCE = object()
+#: By TYPE: the command that reads all of it, and the form in which the model holds it.
+COLLECTIONS = {
+    b"list": (b"LRANGE 0 -1", list), b"set": (b"SMEMBERS", frozenset),
+    b"zset": (b"ZRANGE 0 -1 WITHSCORES", tuple), b"stream": (b"XRANGE - +", tuple),
+}
+#: By group of commands: one that creates a key on which they work.
+CREATORS = {
+    b"list": b"RPUSH 1 2 3 4", b"set": b"SADD 1 k l", b"sorted-set": b"ZADD 1 k 2 l", b"stream": b"XADD 1-0 k v",
+    b"string": b"SET 1", b"generic": b"RPUSH 1 2", b"scripting": b"SET 1", b"pubsub": b"SET 1",
+}
+
+
+def on_key(text, name):
+    command, *rest = text.split()
+    return [command, name, *rest]
 
 
 def is_error(answer):
@@ -92,6 +108,14 @@ class Session:
         self.connect()
         return answers
 
+    def confirmations(self, words):
+        """All replies to a command of the SUBSCRIBE family, in RESP2."""
+        self.socket.sendall(resp(words) + resp([b"PING", b"end"]))
+        replies = []
+        while (reply := read_reply(self.stream)) not in (b"end", [b"pong", b"end"]):
+            replies.append(reply)
+        return replies
+
     def settle(self):
         """Until all that was sent has taken effect: the connection is as good as before."""
         if self.is_queueing:
@@ -133,14 +157,18 @@ class Judge:
         # What only the leader had when it was answered is listed once a majority has it. A read of its key waits for that.
         observer.send([[b"HMGET", *words[1:10]] for words in commands if len(words) > 2 and words[1] in NAMES])
         answers = iter(observer.send(
-            [words for name in NAMES for words in ([b"PEXPIRETIME", name], [b"GET", name], [b"HGETALL", name])]))
+            [words for name in NAMES for words in ([b"PEXPIRETIME", name], [b"TYPE", name], [b"GET", name], [b"HGETALL", name])]))
         values = {}
         for name in NAMES:
-            deadline, text, flat = (next(answers) for _ in range(3))
+            deadline, kind, text, flat = (next(answers) for _ in range(4))
             if deadline == b"-2":
                 values[name] = None
             elif deadline != b"-1":
                 values[name] = ANY
+            elif kind in COLLECTIONS:
+                read, form = COLLECTIONS[kind]
+                assert str(text).startswith("WRONGTYPE ") and str(flat).startswith("WRONGTYPE "), (name, kind, text, flat)
+                values[name] = form(observer.ask(*on_key(read, name)))
             elif not is_error(text):
                 values[name] = text
             else:
@@ -168,7 +196,7 @@ class Judge:
             if words[0].upper() in (b"FLUSHDB", b"FLUSHALL"):
                 is_flushed = answer == b"OK" and not may_be_elsewhere
                 # A hash stays if it is a table.
-                values = {name: None if value is None or is_flushed and isinstance(value, bytes) else ANY
+                values = {name: None if value is None or is_flushed and value is not ANY and not isinstance(value, dict) else ANY
                           for name, value in values.items()}
             foreseen = None if may_be_elsewhere else foresee(words, values)
             is_open = is_error(answer) and str(answer).startswith(PASSING)
@@ -259,7 +287,8 @@ def judge(fresh_cluster):
 
 def test_whatever_is_in_the_table_is_answered_as_documented(fresh_cluster, judge):
     source = random.Random(SEED)
-    commands = judge.table.commands
+    # The others have a test of their own.
+    commands = [command for command in judge.table.commands if not command.is_subscription]
     missing = {(command.name, option) for command in commands for option in command.options}
     for attempt in range(60):
         for command in commands:
@@ -268,8 +297,9 @@ def test_whatever_is_in_the_table_is_answered_as_documented(fresh_cluster, judge
                     continue
                 drawn = [command.draw(source, option)]
                 for _ in range(source.randrange(6)):
-                    words = source.choice(commands).draw(source)
-                    drawn.append(disturbed(source, words) if source.random() < 0.2 else words)
+                    other = source.choice(commands)
+                    words = other.draw(source)
+                    drawn.append(other.with_short_timeout(disturbed(source, words)) if source.random() < 0.2 else words)
                 source.shuffle(drawn)
                 session = Session(fresh_cluster.resp_port)
                 sent = exchange(source, drawn)
@@ -282,19 +312,67 @@ def test_whatever_is_in_the_table_is_answered_as_documented(fresh_cluster, judge
     assert missing <= judge.reached, f"never taken, seed {SEED}: {sorted(missing - judge.reached, key=str)}"
 
 
+def test_forms_are_accepted_and_show_where_the_keys_are(cluster):
+    """Each option gets a reply that is not an error, on keys that are missing or of the right type."""
+    source, session = random.Random(SEED), Session(cluster.resp_port)
+    session.send([[b"SCRIPT", b"LOAD", script] for script in SCRIPTS])
+
+    def accepted(command, option):
+        for _ in range(500):
+            words = command.draw(source, option)
+            names = [words[place] for place in command.names(words)]
+            creations = [on_key(CREATORS[command.group], name) for name in dict.fromkeys(names) if source.random() < 0.7]
+            *_, answer, keys = session.send([[b"DEL", *NAMES], *creations, words, [b"COMMAND", b"GETKEYS", *words]])
+            if not is_error(answer) and names and option in [None, *words]:
+                assert keys == names, shortened(words)
+                return True
+        return False
+
+    commands = [command for command in CommandTable(session.ask).commands
+                if command.has_keys and command.group in CREATORS and not command.is_subscription and not command.is_refused]
+    assert {command.group for command in commands} == set(CREATORS)
+    assert not [(command.name, option) for command in commands for option in command.options if not accepted(command, option)]
+    session.close()
+
+
+def test_subscriptions_are_confirmed_name_by_name(cluster):
+    source, session = random.Random(SEED), Session(cluster.resp_port)
+    commands = [command for command in CommandTable(session.ask).commands if command.is_subscription] * 30
+    assert len(commands) == 6 * 30
+    held = {b"": set(), b"p": set(), b"s": set()}
+    for command in source.sample(commands, len(commands)):
+        verb, *names = words = command.draw(source)
+        kind, is_leaving = re.fullmatch(rb"([ps]?)(un)?subscribe", verb).groups()
+        replies = session.confirmations(words)
+        assert not any(map(is_error, replies)), (words, replies)
+        confirmed = [name for _, name, _ in replies]
+        if names:
+            assert confirmed == names, words
+        else:
+            assert sorted(confirmed) == (sorted(held[kind]) or [None]), words
+        for reply, name in zip(replies, confirmed):
+            (held[kind].discard if is_leaving else held[kind].add)(name)
+            count = len(held[b"s"]) if kind == b"s" else len(held[b""]) + len(held[b"p"])
+            assert reply == [verb, name, b"%d" % count], words
+        assert is_error(session.ask(b"ECHO", b"here")) == any(held.values())
+    session.close()
+
+
 def test_at_and_around_every_limit(fresh_cluster, judge):
     """As the size of a word, as a number, and as how many there are."""
     source = random.Random(SEED)
-    plain = [command for command in judge.table.commands if command.keys[0]]
-    several = [command for command in judge.table.commands if command.takes_many]
-    for most in dict.fromkeys(LIMITS.values()):
+    commands = [command for command in judge.table.commands if not command.is_subscription]
+    newer = (b"list", b"set", b"sorted-set", b"stream", b"scripting", b"pubsub")
+    for most, is_newer in itertools.product(dict.fromkeys(LIMITS.values()), (False, True)):
+        plain = [command for command in commands if command.has_keys and (command.group in newer) == is_newer]
+        several = [command for command in commands if command.takes_many and (command.group in newer) == is_newer]
         for size in (most - 1, most, most + 1):
             drawn = []
             for word in [b"%d" % size, *[b"x" * size] * (3 if size <= WORD_MAX else 0)]:
                 command = source.choice(plain)
                 words = command.draw(source)
                 words[source.randrange(len(command.path), len(words))] = word
-                drawn.append(words)
+                drawn.append(command.with_short_timeout(words))
             if size <= WORDS_MAX:
                 drawn.append(source.choice(several).draw(source, times=size))
             session = Session(fresh_cluster.resp_port)

@@ -27,6 +27,8 @@ PEER_MESSAGES, SNAPSHOT_CHUNK, SNAPSHOT_ACK = 4, 5, 6
 QUOTA_USAGE = 63
 REGISTER, REGISTERED, HEARTBEAT, COMMANDS, OUTCOMES = 7, 8, 9, 10, 11
 ADMIN_REQUEST, ADMIN_RESPONSE, LEADER_NOTICE = 14, 15, 20
+EXECUTE, QUERY, STORE, RESULT, WAIT = 10, 11, 12, 13, 14
+HUB_INPUT = 70
 MOST = 0xFFFF_FFFF_FFFF_FFFF
 
 
@@ -94,6 +96,29 @@ def node_bodies(group, sender, receiver, shard):
     yield SNAPSHOT_CHUNK, snapshot_chunk(group, sender, receiver, 5, 3)
     yield SNAPSHOT_ACK, struct.pack("<IIIQIB", group, sender, receiver, 99, 1, 0)
     yield COMMANDS, struct.pack("<QQI", 1, 1, 0)
+
+
+def program(text, is_transaction=False, blocks=False):
+    """`text`: commands, separated by `|`."""
+    rules = b"\x01" + wire.sequence([wire.blob("*:*") + b"\x03"])
+    watched = wire.sequence([wire.blob("w:1") + bytes(16)] if is_transaction else [])
+    blocking = struct.pack("<BQQ", 1, 1, 1_000_000) if blocks else b"\0"
+    commands = b"".join(resp(command.split()) for command in text.split(b"|"))
+    return struct.pack("<BBBI", 2, is_transaction, 1, 0) + rules + watched + blocking + wire.blob(commands)
+
+
+def program_and_hub_bodies(group, term, shard, epoch):
+    writes = b"RPUSH l:1 a b|ZADD z:1 1 a|XADD x:1 * f v|SPOP s:1|EVAL return(redis.call('lpop',KEYS[1])) 1 l:1"
+    for code, value in ((QUERY, program(b"LRANGE l:1 0 -1|ZRANK z:1 a")), (EXECUTE, program(writes)),
+                        (EXECUTE, program(writes, is_transaction=True)), (WAIT, program(b"BLPOP l:2 1", blocks=True)),
+                        (STORE, b"\0v"), (RESULT, b"")):
+        yield wire.REQUESTS, operation(group, shard, code, key=b"", value=value, epoch=epoch)
+    names = wire.sequence([wire.blob("news"), wire.blob("n*")])
+    requests = [*(struct.pack("<BIB", 1, 1, kind) + names for kind in range(3)),
+                b"\0\0" + wire.blob("news") + wire.blob("text"), struct.pack("<BIB", 2, 1, 0) + names,
+                b"\x03\0" + wire.blob("*"), b"\x04\0" + names, b"\x05"]
+    yield HUB_INPUT, struct.pack("<BQIQII", 0, 1, group, term, shard, epoch) + wire.sequence(requests)
+    yield HUB_INPUT, b"\x01" + wire.sequence([struct.pack("<I", 1)])
 
 
 def registration(name, node=0):
@@ -274,6 +299,21 @@ def test_mutated_frames_at_a_node(target):
 
 @pytest.mark.rules
 @pytest.mark.real_timers
+def test_mutated_programs_and_subscriptions_at_a_node(target):
+    target.cluster.wait_until_risen()
+    client = target.cluster.redis()
+    client.sadd("s:1", *range(1_000))
+    shard = target.cluster.json("shards", "_keys")["shards"][0]
+    group = target.cluster.group_of("_keys")
+    bodies = list(program_and_hub_bodies(group["id"], group["term"], shard["id"], shard["epoch"]))
+    throw(random.Random(SEED), target, target.address(group["leader"]), [hello(ROUTER)], bodies)
+    target.check_service()
+    assert client.scard("s:1") < 1_000, "no program was evaluated"
+    assert client.rpush("after:1", "a") == 1 and client.publish("after", "text") >= 0
+
+
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_messages_of_a_peer_with_extreme_numbers(target):
     """A broken peer may cost one replica its place, never a process."""
     name = next(replica["node"] for replica in target.group["replicas"]
@@ -373,6 +413,7 @@ def test_mutated_frames_at_the_controller(target):
 def test_mutated_commands_at_the_router(target):
     generator = random.Random(SEED)
     address = target.cluster.daemons["router-1"]["resp"]
+    target.cluster.wait_until_risen()
     commands = CommandTable(Session(target.cluster.resp_port).ask).commands
     end, sent = time.monotonic() + SECONDS, 0
     while time.monotonic() < end:

@@ -32,11 +32,13 @@ LIMITS = {
     "frame between daemons": "frameBytesMax", "metadata transaction": "transactionBytesMax",
     "response to `kvctl`": "answerBytesMax",
 }
-#: The others, by their words there or in docs/redis-protocol.md.
+#: The others, by their words there, in docs/redis-protocol.md or in docs/collections.md.
 LIMITS_IN_WORDS = {
     "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
     "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {},",
     "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "record in etcd | {}",
+    "programBytesMax": "| reply | {} |", "programWriteBytesMax": "transaction or script changes | {} |",
+    "programReadBytesMax": "a charge for other work | {} |",
 }
 
 
@@ -239,8 +241,8 @@ def test_limits_are_those_of_the_sources():
             return f"{value >> 20} MiB"
         return f"{value >> 10} KiB" if "Bytes" in limit and value > 1_024 else f"{value:,}"
 
-    both = page + (REPOSITORY / "docs/redis-protocol.md").read_text()
-    assert not [limit for limit, words in LIMITS_IN_WORDS.items() if words.format(written(limit)) not in both]
+    pages = page + "".join((REPOSITORY / "docs" / path).read_text() for path in ("redis-protocol.md", "collections.md"))
+    assert not [limit for limit, words in LIMITS_IN_WORDS.items() if words.format(written(limit)) not in pages]
     for row, limit in LIMITS.items():
         shown = written(limit)
         assert re.search(rf"^\| {re.escape(row)}[^|]* \| {shown}\b", page, re.MULTILINE), (row, shown)

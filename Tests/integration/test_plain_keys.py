@@ -222,7 +222,7 @@ DEL :h :i :f -> 3
 EXISTS :h :i -> 0
 """
 
-#: With COMMAND INFO: arity, first and last key, step.
+#: With COMMAND INFO: arity, first and last key, step. Redis has other key positions for BITOP, PUBLISH, SUBSCRIBE and SUNSUBSCRIBE.
 SHAPES = """
 get 2 1 1 1|set -3 1 1 1|setnx 3 1 1 1|setex 4 1 1 1|psetex 4 1 1 1|getset 3 1 1 1|getdel 2 1 1 1|getex -2 1 1 1
 mget -2 1 -1 1|mset -3 1 -1 2|msetnx -3 1 -1 2|append 3 1 1 1|strlen 2 1 1 1|setrange 4 1 1 1|getrange 4 1 1 1
@@ -234,6 +234,21 @@ hincrbyfloat 4 1 1 1|hexpire -6 1 1 1|hpexpire -6 1 1 1|hexpireat -6 1 1 1|hpexp
 httl -5 1 1 1|hpttl -5 1 1 1|hexpiretime -5 1 1 1|hpexpiretime -5 1 1 1|hrandfield -2 1 1 1|hgetdel -5 1 1 1
 hgetex -5 1 1 1|hsetex -6 1 1 1|multi 1 0 0 0|exec 1 0 0 0
 discard 1 0 0 0|watch -2 1 -1 1|unwatch 1 0 0 0
+rpush -3 1 1 1|lpush -3 1 1 1|lpushx -3 1 1 1|rpushx -3 1 1 1|llen 2 1 1 1|lindex 3 1 1 1|lrange 4 1 1 1|lpos -3 1 1 1
+lset 4 1 1 1|linsert 5 1 1 1|lrem 4 1 1 1|ltrim 4 1 1 1|sort -2 1 1 1|sort_ro -2 1 1 1|lpop -2 1 1 1|rpop -2 1 1 1
+lmpop -4 0 0 0|lmove 5 1 2 1|rpoplpush 3 1 2 1|blpop -3 1 -2 1|brpop -3 1 -2 1|blmpop -5 0 0 0|blmove 6 1 2 1
+brpoplpush 4 1 2 1|sadd -3 1 1 1|srem -3 1 1 1|scard 2 1 1 1|sismember 3 1 1 1|smismember -3 1 1 1|smembers 2 1 1 1
+smove 4 1 2 1|spop -2 1 1 1|srandmember -2 1 1 1|sscan -3 1 1 1|sintercard -3 0 0 0|sunion -2 1 -1 1|sinter -2 1 -1 1
+sdiff -2 1 -1 1|sunionstore -3 1 -1 1|sinterstore -3 1 -1 1|sdiffstore -3 1 -1 1|zadd -4 1 1 1|zincrby 4 1 1 1|zrem -3 1 1 1
+zcard 2 1 1 1|zscore 3 1 1 1|zmscore -3 1 1 1|zrank 3 1 1 1|zrevrank 3 1 1 1|zrandmember -2 1 1 1|zscan -3 1 1 1
+zrange -4 1 1 1|zrangestore -5 1 2 1|zrevrange -4 1 1 1|zrangebyscore -4 1 1 1|zrevrangebyscore -4 1 1 1|zrangebylex -4 1 1 1
+zrevrangebylex -4 1 1 1|zcount 4 1 1 1|zlexcount 4 1 1 1|zintercard -3 0 0 0|zunion -3 0 0 0|zinter -3 0 0 0|zdiff -3 0 0 0
+zunionstore -4 1 1 1|zinterstore -4 1 1 1|zdiffstore -4 1 1 1|zpopmin -2 1 1 1|zpopmax -2 1 1 1|zmpop -4 0 0 0
+bzpopmin -3 1 -2 1|bzpopmax -3 1 -2 1|bzmpop -5 0 0 0|zremrangebyrank 4 1 1 1|zremrangebyscore 4 1 1 1|zremrangebylex 4 1 1 1
+xadd -5 1 1 1|xsetid -3 1 1 1|xlen 2 1 1 1|xrange -4 1 1 1|xrevrange -4 1 1 1|xread -4 0 0 0|xdel -3 1 1 1|xtrim -4 1 1 1
+setbit 4 1 1 1|getbit 3 1 1 1|bitcount -2 1 1 1|bitpos -3 1 1 1|bitfield -2 1 1 1|bitfield_ro -2 1 1 1|lcs -3 1 2 1
+eval -3 0 0 0|eval_ro -3 0 0 0|script -2 0 0 0|evalsha -3 0 0 0|evalsha_ro -3 0 0 0|unsubscribe -1 0 0 0|psubscribe -2 0 0 0
+punsubscribe -1 0 0 0|ssubscribe -2 1 -1 1|spublish 3 1 1 1|pubsub -2 0 0 0
 """
 
 
@@ -330,7 +345,7 @@ def test_all_commands_in_one_pipeline(port, protocol, prefix):
 
 
 def test_all_strings_in_one_transaction(port, protocol, prefix):
-    """Commands that look at names before they change them are not part of any."""
+    """Without those commands that make the leader evaluate the whole transaction."""
     alone = ("MSETNX", "RENAME", "RENAMENX", "COPY", "H", "DEL :h", "TYPE :h", "GET :h", "INCR :h",
              "MGET :h", "TTL :h", "PERSIST :h", "EXISTS :h")
     text = "\n".join(line for line in TRANSCRIPT.strip().split("\n") if not line.startswith(alone))
@@ -345,6 +360,27 @@ def test_all_strings_in_one_transaction(port, protocol, prefix):
         assert connection.stream.readline() == b"*%d\r\n" % len(script)
         for command, answer in script:
             assert connection.read() == answer, command
+
+
+def test_all_commands_in_one_evaluated_transaction(port, protocol, prefix):
+    """With MSETNX, RENAME, RENAMENX and COPY."""
+    script = [(command, answer) for command, answer in lines(TRANSCRIPT, prefix) if "wrong number" not in answer]
+    with Connection(port, protocol) as connection:
+        assert connection.ask("MULTI") == "OK"
+        connection.send(*(command for command, _ in script), "EXEC")
+        assert [connection.read() for _ in script] == ["QUEUED"] * len(script)
+        assert connection.stream.readline() == b"*%d\r\n" % len(script)
+        for command, answer in script:
+            assert connection.read() == answer, command
+
+
+def test_a_transaction_that_renames_cannot_use_a_table(client, prefix):
+    source, target = f"{prefix}:a", f"{prefix}:b"
+    client.hset(prefix, "k", "v")
+    client.set(source, "1")
+    with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
+        client.pipeline().rename(source, target).hset(prefix, "k", "w").execute()
+    assert client.mget(source, target) == ["1", None] and client.hget(prefix, "k") == "v"
 
 
 def test_arguments_are_counted_as_in_redis(port):
@@ -453,6 +489,13 @@ def test_sizes_up_to_the_limit(client, prefix):
             call()
     assert client.memory_usage(prefix) >= 1 << 20
     assert client.object("encoding", prefix) == "raw"
+
+
+@pytest.mark.parametrize("words", ["SSCAN :s 0 MATCH", "ZSCAN :z 0 MATCH", "PSUBSCRIBE", "PUBSUB CHANNELS", "PUBSUB SHARDCHANNELS"])
+def test_patterns_of_members_and_channels_are_limited(port, prefix, words):
+    with Connection(port) as connection:
+        for command, answer in lines(f"SADD :s a -> 1\nZADD :z 1 a -> 1\n{words} *{'a' * 255}b* -> TOOLARGE a pattern", prefix):
+            assert connection.ask(command).startswith(answer)
 
 
 # Small hashes
@@ -614,7 +657,7 @@ EXEC -> [9]
 def test_lists_are_no_part_of_a_transaction(port, prefix):
     with Connection(port) as connection:
         connection.ask(f"HSET {prefix} k v")
-        for command in (f"HGETALL {prefix}", "KEYS *", "RENAME a b", "KV.CREATE t"):
+        for command in (f"HGETALL {prefix}", "KEYS *", "DBSIZE", "SUBSCRIBE a", "KV.CREATE t"):
             assert connection.ask("MULTI") == "OK"
             assert "before MULTI or after EXEC" in connection.ask(command)
             assert connection.ask("EXEC").startswith("EXECABORT ")

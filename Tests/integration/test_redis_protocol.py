@@ -276,8 +276,8 @@ def test_auth_without_a_password_answers_as_redis_does(client):
 
 
 @pytest.mark.parametrize("command,advice", [
-    ("LPUSH a b", "KV.LIST"), ("SADD a b", "HSETNX"), ("ZADD a 1 b", "sorted by key"),
-    ("XADD a * b c", "begin with the time"), ("EVAL x 0", "KV.PUT"), ("SUBSCRIBE a", "message broker"),
+    ("XACK a b 1", "BLMOVE"), ("PFADD a b", "HLEN"), ("GEOADD a 1 1 b", "sorted set"),
+    ("XGROUP CREATE a b $", "XREAD"), ("FCALL x 0", "EVAL"), ("MONITOR", "SLOWLOG GET"),
     ("MOVE k 1", "COPY"), ("NONSENSE", "COMMAND LIST")])
 def test_missing_commands_tell_what_to_use_instead(client, command, advice):
     message = error_of(lambda: client.execute_command(*command.split()))
@@ -428,9 +428,35 @@ def test_a_transaction_ends_as_in_redis(cluster, ending):
 # Connections
 
 
+#: Those of format version 6. Words with a colon are keys or channels. Each form gets exactly one reply.
+NEWER_FORMS = """
+RPUSH l:1 1 2 3 4 5 6 7 8 9 10 11 12 13 14|LPUSH l:1 0|LPUSHX l:1 0|RPUSHX l:1 0|LLEN l:1|LINDEX l:1 -1|LRANGE l:1 0 -1
+LPOS l:1 1|LPOS l:1 1 RANK -1 COUNT 2 MAXLEN 50|LSET l:1 0 7|LINSERT l:1 BEFORE 2 8|LREM l:1 1 8|LTRIM l:1 0 50
+SORT l:1|SORT l:1 BY nosort LIMIT 0 5 GET # DESC ALPHA STORE l:2|SORT_RO l:1 ASC|LPOP l:1|RPOP l:1 2
+LMPOP 2 l:1 l:2 LEFT COUNT 2|LMOVE l:1 l:2 LEFT RIGHT|RPOPLPUSH l:1 l:2|BLPOP l:1 l:2 0.01|BRPOP l:3 0.01
+BLMPOP 0.01 2 l:1 l:2 RIGHT|BLMOVE l:1 l:2 RIGHT LEFT 0.01|BRPOPLPUSH l:1 l:2 0.01
+SADD s:1 a b c d e|SREM s:1 e|SCARD s:1|SISMEMBER s:1 a|SMISMEMBER s:1 a x|SMEMBERS s:1|SMOVE s:1 s:2 a|SPOP s:1|SPOP s:1 1
+SRANDMEMBER s:1 -3|SSCAN s:1 0 MATCH * COUNT 5|SINTERCARD 2 s:1 s:2 LIMIT 1|SUNION s:1 s:2|SINTER s:1 s:2|SDIFF s:1 s:2
+SUNIONSTORE s:3 s:1 s:2|SINTERSTORE s:3 s:1 s:2|SDIFFSTORE s:3 s:1 s:2
+ZADD z:1 1 a 2 b 3 c 4 d 5 e 6 f 7 g 8 h|ZADD z:1 XX GT CH 9 h|ZINCRBY z:1 0.5 a|ZREM z:1 x|ZCARD z:1|ZSCORE z:1 a|ZMSCORE z:1 a x
+ZRANK z:1 a|ZREVRANK z:1 a|ZRANDMEMBER z:1 2 WITHSCORES|ZSCAN z:1 0 MATCH * COUNT 5|ZRANGE z:1 0 -1 WITHSCORES
+ZRANGE z:1 +inf (1 BYSCORE REV LIMIT 0 2|ZRANGESTORE z:2 z:1 - + BYLEX|ZREVRANGE z:1 0 1|ZRANGEBYSCORE z:1 1 2|ZREVRANGEBYSCORE z:1 2 1
+ZRANGEBYLEX z:1 [a (c|ZREVRANGEBYLEX z:1 + -|ZCOUNT z:1 -inf +inf|ZLEXCOUNT z:1 - +|ZINTERCARD 2 z:1 z:2 LIMIT 1
+ZUNION 2 z:1 z:2 WEIGHTS 1 2 AGGREGATE MAX WITHSCORES|ZINTER 2 z:1 z:2|ZDIFF 2 z:1 z:2|ZUNIONSTORE z:3 2 z:1 z:2
+ZINTERSTORE z:3 2 z:1 z:2|ZDIFFSTORE z:3 2 z:1 z:2|ZPOPMIN z:1|ZPOPMAX z:1 2|ZMPOP 2 z:1 z:2 MIN COUNT 2|BZPOPMIN z:1 z:2 0.01
+BZPOPMAX z:3 0.01|BZMPOP 0.01 2 z:1 z:2 MAX|ZREMRANGEBYRANK z:2 0 0|ZREMRANGEBYSCORE z:2 2 3|ZREMRANGEBYLEX z:2 - +
+XADD x:1 1-1 f v|XSETID x:1 5-0 ENTRIESADDED 3 MAXDELETEDID 2-0|XADD x:1 NOMKSTREAM MAXLEN ~ 10 LIMIT 5 * f v|XLEN x:1
+XRANGE x:1 - + COUNT 5|XREVRANGE x:1 + -|XREAD COUNT 1 STREAMS x:1 x:2 0 0|XREAD BLOCK 10 STREAMS x:1 $|XDEL x:1 1-1|XTRIM x:1 MINID 2
+SETBIT b:1 7 1|GETBIT b:1 7|BITCOUNT b:1|BITCOUNT b:1 0 7 BIT|BITPOS b:1 1 0 -1 BYTE|BITOP XOR b:3 b:1 b:2
+BITFIELD b:1 GET u8 0 OVERFLOW SAT SET i4 8 3 INCRBY u8 0 1|BITFIELD_RO b:1 GET u8 0|LCS b:1 b:3|LCS b:1 b:3 IDX MINMATCHLEN 1 WITHMATCHLEN
+EVAL return(KEYS[1]) 2 b:1 b:2 x|EVAL_RO return(KEYS[1]) 1 b:1|SCRIPT LOAD return(KEYS[1])
+EVALSHA c25612b82607a58c0a27b966f5ea53f2556fcb4e 1 b:1|EVALSHA_RO c25612b82607a58c0a27b966f5ea53f2556fcb4e 1 b:1
+SCRIPT EXISTS c25612b82607a58c0a27b966f5ea53f2556fcb4e|SCRIPT FLUSH|SCRIPT FLUSH ASYNC|SCRIPT HELP
+SUBSCRIBE c:1|UNSUBSCRIBE c:1|PSUBSCRIBE c*|PUNSUBSCRIBE c*|SSUBSCRIBE c:1|SUNSUBSCRIBE|PUBLISH c:1 text|SPUBLISH c:1 text
+PUBSUB CHANNELS|PUBSUB NUMSUB c:1 c:2|PUBSUB NUMPAT|PUBSUB SHARDCHANNELS c*|PUBSUB SHARDNUMSUB c:1|PUBSUB HELP"""
 #: Every command that docs/redis-protocol.md names, with each of its forms. T is a table with the
 #: record k, S the record's sequencer, K a plain key.
-FORMS = """
+FORMS = NEWER_FORMS + """
 SET K 1|SET K 2 XX GET EX 100|SET K 3 PX 9999|SET K 4 EXAT 4000000000|SET K 5 PXAT 4000000000000|SET K 6 KEEPTTL|SETNX K 1
 SETEX K 100 1|PSETEX K 100000 1|GET K|GETSET K 1|GETDEL K|MSET K 1 K2 2|MGET K K2|MSETNX K 1 K2 2|GETEX K|GETEX K EX 100
 GETEX K PERSIST|INCR K|DECR K|INCRBY K 5|DECRBY K 5|INCRBYFLOAT K 0.5|APPEND K x|STRLEN K|SETRANGE K 1 x|GETRANGE K 0 -1
@@ -468,7 +494,7 @@ FLUSHDB|FLUSHALL SYNC|MULTI|EXEC|MULTI|DISCARD|RESET
 REFUSED = """
 CLIENT CACHING YES|CLIENT PAUSE 10|CONFIG SET save x|CONFIG REWRITE|CONFIG RESETSTAT
 OBJECT FREQ T|LATENCY GRAPH x|CLUSTER INFO|READONLY|READWRITE|ASKING
-ACL SETUSER x on|ACL DELUSER x
+ACL SETUSER x on|ACL DELUSER x|SCRIPT KILL
 """
 
 
@@ -487,7 +513,7 @@ def read_reply(stream):
         return stream.read(int(rest) + 2)[:-2] if int(rest) >= 0 else None
     if kind in b"*~%":
         return [read_reply(stream) for _ in range(int(rest) * (2 if kind == b"%" else 1))]
-    return {b"+": rest, b":": rest, b"_": None}[kind]
+    return {b"+": rest, b":": rest, b",": rest, b"_": None}[kind]
 
 
 def test_every_documented_command_answers_through_one_session(client, table):
@@ -683,6 +709,16 @@ def test_redis_cli_knows_the_commands(cluster):
     shown = cli(cluster, input="help hset\nhelp kv.list\n")
     assert "table key value [key value ...]" in shown and "write records" in shown
     assert "[FROM key]" in shown
+
+
+@needs_cli
+def test_all_default_tests_of_redis_benchmark(cluster):
+    result = subprocess.run(
+        ["redis-benchmark", "-p", str(cluster.resp_port), "--dbnum", "1", "-n", "200", "-c", "4", "--csv"],
+        capture_output=True, text=True, timeout=120)
+    assert result.returncode == 0 and "Error" not in result.stdout + result.stderr, result.stdout + result.stderr
+    assert {"LPUSH", "RPOP", "SADD", "SPOP", "ZADD", "ZPOPMIN", "LRANGE_600"} <= set(re.findall(r'^"(\w+)', result.stdout, re.M))
+    assert cli(cluster, "-n", "1", "FLUSHDB") == "OK\n"
 
 
 @needs_cli

@@ -52,7 +52,7 @@ def figures(text):
 def test_no_word_of_any_command_breaks_a_report(cluster, session):
     source = random.Random(SEED)
     for command in CommandTable(session.ask).commands:
-        if command.keys[0] or command.name in ENDING:
+        if command.has_keys and not command.is_subscription or command.name in ENDING:
             continue
         for option in command.options * 3:
             words = command.draw(source, option)
@@ -60,7 +60,12 @@ def test_no_word_of_any_command_breaks_a_report(cluster, session):
                 sent = [*words[:place], awkward(source, SEPARATORS), *words[place + 1:]]
                 print(shortened(sent))
                 other = Session(cluster.resp_port)
-                other.send([sent])
+                if command.is_subscription:
+                    other.confirmations(sent)
+                    clients(session.ask(b"CLIENT", b"LIST"))
+                    other.ask(b"RESET")
+                else:
+                    other.send([sent])
                 other.settle()
                 number = other.ask(b"CLIENT", b"ID")
                 assert list(clients(other.ask(b"CLIENT", b"INFO"))) == [number]
@@ -93,13 +98,16 @@ def test_info_has_what_is_there(cluster, session):
 def test_lists_of_clients_have_what_is_asked_for(cluster, session):
     source = random.Random(SEED)
     others = [Session(cluster.resp_port) for _ in range(6)]
-    ours = {other.ask(b"CLIENT", b"ID") for other in others}
+    numbers = [other.ask(b"CLIENT", b"ID") for other in others]
+    ours, by_kind = set(numbers), {b"pubsub": set(numbers[:2]), b"normal": set(numbers[2:])}
+    for other, command in zip(others, (b"subscribe", b"psubscribe")):
+        assert other.confirmations([command, b"news"]) == [[command, b"news", b"1"]]
     everybody = clients(session.ask(b"CLIENT", b"LIST"))
     for _ in range(50):
         some = source.sample(sorted(ours), source.randint(1, 3))
         kind = source.choice([b"normal", b"master", b"replica", b"pubsub"])
         filters = source.sample([
-            ([b"ID", *some], set(some)), ([b"TYPE", kind], ours if kind == b"normal" else set()),
+            ([b"ID", *some], set(some)), ([b"TYPE", kind], by_kind.get(kind, set())),
             ([b"ADDR", everybody[some[0]][b"addr"]], {some[0]})], source.randint(1, 2))
         words = [b"CLIENT", b"LIST", *(word for given, _ in filters for word in given)]
         assert clients(session.ask(*words)).keys() & ours == ours.intersection(*(meant for _, meant in filters)), words

@@ -128,10 +128,12 @@ def send(port, commands):
 
 
 def can_be_wrong(session, words):
-    """Whether it answers ERR in peace, with its names free, strings or tables."""
+    """Whether it answers ERR in peace, with its names free, tables or keys of any type."""
     fields = [word for field in WORDS + NUMBERS for word in (field, b"text")]
     names = [name for name in NAMES if name in words]
-    for states in itertools.product([[b"DEL"], [b"SET", b"text"], [b"HSET", *fields]], repeat=len(names)):
+    kinds = [[b"DEL"], [b"SET", b"text"], [b"HSET", *fields], [b"RPUSH", b"text"], [b"SADD", b"text"], [b"ZADD", b"1", b"text"],
+             [b"XADD", b"%d" % ((1 << 64) - 1), b"k", b"v"]]
+    for states in itertools.product(kinds, repeat=len(names)):
         for name, (command, *rest) in zip(names, states):
             surely(session, b"DEL", name)
             surely(session, command, name, *rest)
@@ -151,7 +153,8 @@ def cluster(tmp_path_factory):
 @pytest.mark.parametrize("trouble", [dropped_tables, paused_operation, no_controller, no_majority])
 def test_errors_keep_their_meaning_and_their_time(cluster, trouble):
     source, session = random.Random(f"{SEED} {trouble.__name__}"), Session(cluster.resp_port)
-    commands = [command for command in CommandTable(session.ask).commands if command.keys[0]]
+    # A subscriber is disconnected by some of these troubles.
+    commands = [command for command in CommandTable(session.ask).commands if command.has_keys and not command.is_subscription]
     surely(session, b"DEL", *NAMES)
     surely(session, b"HSET", NAMES[0], b"k", b"v")
     wrong = {}

@@ -1,4 +1,6 @@
-"""What a few commands of Redis answer and do, for tests that draw commands. A value is None, bytes, or a dict of fields."""
+"""What a few commands of Redis answer and do, for tests that draw commands. A value is None, bytes, a dict of fields, a list,
+a frozenset, or a tuple with what was read of another type.
+"""
 
 import re
 
@@ -9,6 +11,8 @@ ANY = object()
 #: Errors, by their first word.
 ERROR, WRONG_TYPE, TOO_LARGE = "ERR", "WRONGTYPE", "TOOLARGE"
 VALUE_MAX, FIELDS_MAX = (accepted_limits()[name] for name in ("valueBytesMax", "commandFieldsMax"))
+#: Of a set; docs/collections.md.
+MEMBER_MAX = 256 << 10
 
 
 def number(count):
@@ -35,6 +39,17 @@ def hdel(value, *names):
     return number(gone), (left or ANY) if gone else value
 
 
+def push(left, value, right):
+    after = [*reversed(left), *(value or []), *right]
+    return number(len(after)), after
+
+
+def change_set(value, change, members):
+    before = value or frozenset()
+    after = change(before, members)
+    return number(abs(len(after) - len(before))), after or None
+
+
 #: By name: the words that it has without options, and its answer with the value that is there then.
 STRINGS = {
     "get": (2, lambda value: (value, value)),
@@ -55,6 +70,17 @@ HASHES = {
     "hset": (-4, hset),
     "hdel": (-3, hdel),
 }
+LISTS = {
+    "llen": (2, lambda value: (number(len(value or [])), value)),
+    "lpush": (-3, lambda value, *elements: push(elements, value, [])),
+    "rpush": (-3, lambda value, *elements: push([], value, elements)),
+}
+SETS = {
+    "scard": (2, lambda value: (number(len(value or ())), value)),
+    "sismember": (3, lambda value, member: (number(member in (value or ())), value)),
+    "sadd": (-3, lambda value, *members: change_set(value, frozenset.union, members)),
+    "srem": (-3, lambda value, *members: change_set(value, frozenset.difference, members)),
+}
 
 
 def foresee(words, values):
@@ -65,12 +91,14 @@ def foresee(words, values):
     value = values[words[1]]
     if name == "set" and len(words) == 3 and not isinstance(value, dict):
         return b"OK", {words[1]: words[2]}
-    for commands, kind in ((STRINGS, bytes), (HASHES, dict)):
+    for commands, kind in ((STRINGS, bytes), (HASHES, dict), (LISTS, list), (SETS, frozenset)):
         if name not in commands:
             continue
         count, act = commands[name]
         if len(words) != count if count > 0 else len(words) < -count or name == "hset" and len(words) % 2:
             return ERROR, {}
+        if kind in (list, frozenset) and (len(words) > 2_000 or any(len(word) > MEMBER_MAX for word in words)):
+            return None
         if (len(words) - 2) // (2 if name == "hset" else 1) > FIELDS_MAX:
             return TOO_LARGE, {}
         # Whether so much fits depends on what kind of hash it is.
