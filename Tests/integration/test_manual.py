@@ -201,6 +201,8 @@ def test_settings_exist(cluster):
              for flag in re.findall(r"^ +--([a-z-]+)", run(program, "--help").stdout, re.MULTILINE)}
     verbs = "".join(path.read_text() for path in (REPOSITORY / "Sources/parts/AdminAPI").rglob("*.swift"))
     known |= set(re.findall(r'Endpoint\(\s*"([a-z.-]+)"', verbs))
+    audit = (REPOSITORY / "Sources/shells/ControllerRuntime/Verbs/ControllerServer+Audit.swift").read_text()
+    known |= set(re.findall(r'\(verb, arguments\) = \(\s*"([a-z.-]+)"', audit))
     known |= {alias for program in ("kvnode", "kvrouter", "kvcontrollerd")
               for alias in re.findall(r"\[alias: (.*?)\]", run(program, "--help").stdout)}
     aliases = (REPOSITORY / "Sources/cores/ControllerCore/State/RuntimeSettingAliases.swift").read_text()
