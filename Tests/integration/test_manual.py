@@ -33,11 +33,13 @@ LIMITS = {
     "response to `kvctl`": "answerBytesMax", "command on [collections]": "programBytesMax",
     "records and pages that it changes": "programWriteBytesMax", "records and pages that it reads": "programReadBytesMax",
 }
-#: The others, by their words there or in docs/redis-protocol.md.
+#: The others, by their words there, in docs/redis-protocol.md or in docs/collections.md.
 LIMITS_IN_WORDS = {
     "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
     "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {},",
     "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "record in etcd | {}",
+    "programBytesMax": "| reply | {} |", "programWriteBytesMax": "transaction or script changes | {} |",
+    "programReadBytesMax": "a charge for other work | {} |",
 }
 
 
@@ -200,6 +202,8 @@ def test_settings_exist(cluster):
              for flag in re.findall(r"^ +--([a-z-]+)", run(program, "--help").stdout, re.MULTILINE)}
     verbs = "".join(path.read_text() for path in (REPOSITORY / "Sources/parts/AdminAPI").rglob("*.swift"))
     known |= set(re.findall(r'Endpoint\(\s*"([a-z.-]+)"', verbs))
+    audit = (REPOSITORY / "Sources/shells/ControllerRuntime/Verbs/ControllerServer+Audit.swift").read_text()
+    known |= set(re.findall(r'\(verb, arguments\) = \(\s*"([a-z.-]+)"', audit))
     known |= {alias for program in ("kvnode", "kvrouter", "kvcontrollerd")
               for alias in re.findall(r"\[alias: (.*?)\]", run(program, "--help").stdout)}
     aliases = (REPOSITORY / "Sources/cores/ControllerCore/State/RuntimeSettingAliases.swift").read_text()
@@ -240,8 +244,8 @@ def test_limits_are_those_of_the_sources():
             return f"{value >> 20} MiB"
         return f"{value >> 10} KiB" if "Bytes" in limit and value > 1_024 else f"{value:,}"
 
-    both = page + (REPOSITORY / "docs/redis-protocol.md").read_text()
-    assert not [limit for limit, words in LIMITS_IN_WORDS.items() if words.format(written(limit)) not in both]
+    pages = page + "".join((REPOSITORY / "docs" / path).read_text() for path in ("redis-protocol.md", "collections.md"))
+    assert not [limit for limit, words in LIMITS_IN_WORDS.items() if words.format(written(limit)) not in pages]
     for row, limit in LIMITS.items():
         shown = written(limit)
         assert re.search(rf"^\| {re.escape(row)}[^|]* \| {shown}\b", page, re.MULTILINE), (row, shown)
