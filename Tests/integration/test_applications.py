@@ -189,4 +189,6 @@ def test_a_script_has_the_permissions_of_its_user(secure_cluster):
                  "'lmove', 'app:list', 'other', 'left', 'left'", "'sunionstore', 'app:set', 'other'"):
         assert "NOPERM" in str(app.say("EVAL", f"return redis.call({call})", "0")), call
     assert "NOPERM" in str(app.say("EVAL", "return 1", "1", "other"))
+    assert int(app.say("ZADD", "log:z", "1", "INCR", "2", "m")) == 2
+    assert "NOPERM" in str(app.say("ZADD", "log:z", "CH", "INCR", "0", "m"))
     assert int(app.say("LLEN", "app:list")) == 1

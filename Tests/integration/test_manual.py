@@ -38,8 +38,6 @@ LIMITS_IN_WORDS = {
     "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
     "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {},",
     "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "record in etcd | {}",
-    "programBytesMax": "| reply | {} |", "programWriteBytesMax": "transaction or script changes | {} |",
-    "programReadBytesMax": "a charge for other work | {} |",
 }
 
 

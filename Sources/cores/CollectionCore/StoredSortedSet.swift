@@ -53,11 +53,16 @@ public struct StoredSortedSet {
         try record.secondary.seek(ByteSlice(ordered: score.ordered + (orEqual ? 1 : 0))).position
     }
 
-    /// Meaningful only if all scores are equal, as in Redis.
+    /// Meaningful only if the members are sorted too, as they are when all scores are equal.
     public func count(belowMember member: ByteSlice, orEqual: Bool) throws(DatabaseError) -> Int {
-        guard count > 0, let first = try elements(0..<1).next() else { return 0 }
-        let cursor = try record.secondary.seek(ByteSlice(ordered: first.score.ordered, member))
-        return cursor.position + (orEqual && cursor.isMatch ? 1 : 0)
+        var (low, high) = (0, count)
+        while low < high {
+            let middle = (low + high) / 2
+            guard let found = try elements(middle..<middle + 1).next()?.member else { break }
+            let isBelow = orEqual ? !member.sorts(before: found) : found.sorts(before: member)
+            if isBelow { low = middle + 1 } else { high = middle }
+        }
+        return low
     }
 
     public func elements(_ ranks: Range<Int>? = nil, reversed: Bool = false) -> Elements<

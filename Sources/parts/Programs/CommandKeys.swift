@@ -14,11 +14,7 @@ extension CommandSpec {
 
     /// Includes the permission to read, if an option makes a write return the old value.
     public func rights(onName number: Int, of command: ParsedCommand) -> TablePermissions {
-        // Options follow the required arguments.
-        guard let readOption,
-            (abs(arity)..<command.count).contains(where: { command.argument($0, is: readOption) })
-        else { return rights(onName: number) }
-        return rights(onName: number).union(.read)
+        rights(onName: number).union(alsoReads?(command) == true ? .read : [])
     }
 }
 

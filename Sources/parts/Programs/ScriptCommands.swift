@@ -60,7 +60,7 @@ public enum ScriptCommands {
     ) -> CommandSpec {
         var spec = CommandSpec(
             name: name, arity: -3, group: .scripting, access: .names(rights),
-            form: "\(first) numkeys [key ...] [arg ...]", summary: summary)
+            form: "\(first) numkeys [key [key ...]] [arg [arg ...]]", summary: summary)
         spec.findKeys = { (try? keys(of: $0)).map(Array.init) ?? [] }
         return spec
     }

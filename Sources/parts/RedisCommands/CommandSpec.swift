@@ -51,8 +51,8 @@ public struct CommandSpec: Sendable {
     /// The syntax: capitals are literal, `[x]` is optional, `x [x ...]` repeats.
     public var form: String
     public var summary: String
-    /// An option with which a write also reads its key, for COMMAND GETKEYSANDFLAGS.
-    public var readOption: StaticString?
+    /// Whether the options make a write return data of its key.
+    public var alsoReads: (@Sendable (ParsedCommand) -> Bool)?
 
     public init(
         name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
@@ -72,7 +72,11 @@ public struct CommandSpec: Sendable {
         self.isOpen = isOpen
         self.form = form
         self.summary = summary
-        self.readOption = readOption
+        guard let readOption else { return }
+        // Options follow the required arguments.
+        alsoReads = { command in
+            (abs(arity)..<command.count).contains { command.argument($0, is: readOption) }
+        }
     }
 
     public var isSubcommand: Bool { name.contains("|") }

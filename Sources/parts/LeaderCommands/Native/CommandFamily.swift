@@ -24,11 +24,13 @@ struct CommandFamily {
 
     func command(
         _ name: String, _ arity: Int, _ access: CommandAccess, keys: Keys = .first, _ form: String,
-        _ summary: String, timeout: LeaderCommand.Timeout? = nil, run: @escaping LeaderCommand.Body
+        _ summary: String, timeout: LeaderCommand.Timeout? = nil,
+        alsoReads: (@Sendable (ParsedCommand) -> Bool)? = nil, run: @escaping LeaderCommand.Body
     ) -> LeaderCommand {
         var spec = CommandSpec(
             name: name, arity: arity, group: group, access: access, keyPosition: 1, form: form,
             summary: summary)
+        spec.alsoReads = alsoReads
         switch keys {
         case .first: break
         case .through(let last): spec.lastKeyPosition = last

@@ -12,7 +12,14 @@ enum SortedSetCommands {
     static let all: [LeaderCommand] = [
         sortedSet.command(
             "zadd", -4, .writes, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
-            "add members to a sorted set, or change their scores", run: add(increments: false)),
+            "add members to a sorted set, or change their scores",
+            // Options precede the first score.
+            alsoReads: { command in
+                (2..<command.count - 2).prefix { Score(command.slice($0)) == nil }.contains {
+                    command.argument($0, is: "INCR")
+                }
+            },
+            run: add(increments: false)),
         sortedSet.command(
             "zincrby", 4, .takes, "key increment member",
             "increment the score of a member; returns the result", run: add(increments: true)),

@@ -244,7 +244,12 @@ extension ClientSession {
             return isFree
                 || id.definition.spec.keyPositions(of: command).enumerated().allSatisfy {
                     number, place in
-                    checkPermissions(id.definition.spec.rights(onName: number), on: command[place])
+                    // The dispatcher checks the variants of a data command.
+                    let rights =
+                        id.traits.handler == .program
+                        ? id.definition.spec.rights(onName: number, of: command)
+                        : id.definition.spec.rights(onName: number)
+                    return checkPermissions(rights, on: command[place])
                 }
         }
     }

@@ -13,12 +13,8 @@ enum MissingCommand {
         ("FUNCTION FCALL FCALL_RO", "functions are not supported: use EVAL"),
         ("MONITOR", "MONITOR is not supported: SLOWLOG GET lists slow commands"),
         (
-            "SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO",
-            "bit operations are not supported: GETRANGE and SETRANGE work on bytes"
-        ),
-        (
             "PFADD PFCOUNT PFMERGE",
-            "HyperLogLog is not supported: HSET and HLEN count distinct fields"
+            "HyperLogLog is not supported: SADD and SCARD count distinct members"
         ),
         (
             "MOVE SWAPDB",

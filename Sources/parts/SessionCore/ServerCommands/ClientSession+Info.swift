@@ -143,7 +143,7 @@ extension Router {
         [
             ("connected_clients", String(clients.count)),
             ("maxclients", String(settings.clientsMax)),
-            ("blocked_clients", "\(router.clients.all.count { $0.programs.isWaitingForWrite })"),
+            ("blocked_clients", "\(clients.all.count { $0.programs.isWaitingForWrite })"),
             ("tracking_clients", "0"),
         ]
     }

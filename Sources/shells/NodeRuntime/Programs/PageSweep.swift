@@ -67,7 +67,9 @@ final class PageSweep {
             .filter { $0.isLed && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot }
             .flatMap { replica in
                 replica.store.state.shards.elements
-                    .filter { tables.contains($0.shard.table) && $0.phase == .owned && $0.hasWholeSlots }
+                    .filter {
+                        tables.contains($0.shard.table) && $0.phase == .owned && $0.hasWholeSlots
+                    }
                     .map { (replica, $0) }
             }
             .sorted { $0.1.shard.id < $1.1.shard.id }

@@ -163,7 +163,8 @@ public final class UnsafeRecovery {
                 var table = records[shard.table] ?? [:]
                 try store.engine.scan(StorageLayout.range(store.id, shard.table, shard.range)) {
                     key, value in
-                    if let record = StoredRecord(value), !record.isTombstone,
+                    // Records with a TTL and pages may be swept meanwhile.
+                    if let record = StoredRecord(value), !record.isUnlisted,
                         record.value.deadline == .never
                     {
                         table[Bytes(key.dropFirst(StorageLayout.keyPrefixByteCount))] =
