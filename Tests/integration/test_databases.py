@@ -66,6 +66,8 @@ def test_a_flush_is_undone_from_the_backup(cluster, number, tmp_path):
         for copy, moment, expected in ((10 + number, before, original), (12 + number, after, {})):
             do(cluster, "restore-table", f"_db{number}", "--at", moment, "--as", f"_db{copy}", "--wait")
             assert state(connect(cluster, copy), "k") == expected
+        partial = cluster.kvctl("restore-table", f"_db{number}", "--at", before, "--as", "_db15", "--from", "k1")
+        assert partial.returncode == REFUSED and "key range" in partial.stderr
 
 
 def test_keys_are_exported_into_a_sharded_database(cluster, tmp_path):

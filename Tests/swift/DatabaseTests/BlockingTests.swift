@@ -81,6 +81,18 @@ import Testing
         #expect(readers.allSatisfy { $0.reply == "[[s [[2-1 [f new]]]]]" })
     }
 
+    /// Each `$` grows into an ID of 41 bytes, in a result that replicas must accept.
+    @Test func aReadThatOutgrowsTheLogIsRefused() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let key = String(repeating: "s", count: 100)
+        try cluster.say("XADD \(key) \(UInt64.max)-\(UInt64.max - 1) f v")
+        let streams = [key, "$"].flatMap { repeatElement($0, count: 65_000) }
+        let command = ["XREAD", "BLOCK", "10", "STREAMS"] + streams
+        #expect(try cluster.pipeline([command], on: cluster.connect())[0].brief == "TOOLARGE")
+        try cluster.expect("XLEN \(key)", "1")
+    }
+
     @Test func aClientStaysBlockedThroughAFailoverAndAMove() throws {
         let cluster = try SimulatedCluster.start(ClusterConfiguration(nodes: 4))
         defer { cluster.shutDown() }
