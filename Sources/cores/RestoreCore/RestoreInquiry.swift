@@ -69,12 +69,6 @@ public struct RestoreInquiry: Sendable {
         _ source: Table, _ coverage: Coverage
     ) throws(DatabaseError) -> RestoreRequest {
         guard source.quorum == nil else { return try planCopies(source, coverage) }
-        guard keys == .all || source.database == nil || DatabaseID(tableName: name) == nil else {
-            throw DatabaseError(
-                .refused,
-                "a key range cannot be restored as a database, because collections would lack"
-                    + " their pages; use kvctl keys restore")
-        }
         let range = source.partitioning == .range ? keys : .all
         let plan: RestorePlan
         do throws(CoverageGap) {

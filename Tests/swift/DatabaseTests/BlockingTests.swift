@@ -33,6 +33,18 @@ import Testing
         #expect(clients.map(\.reply) == ["[q a] PONG", "[q b] PONG", nil])
     }
 
+    @Test func aStringWakesNobody() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("SET other v")
+        let blocked = try Blocked("BLPOP q 0", cluster)
+        try cluster.say("MULTI, RPUSH q a, DEL q, SET q v, EXEC")
+        try cluster.run(for: .milliseconds(100))
+        try cluster.say("DEL q, RPUSH q b")
+        try cluster.run(for: .milliseconds(100))
+        #expect(blocked.reply == "[q b]")
+    }
+
     @Test func aTimeoutComesOnTime() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }

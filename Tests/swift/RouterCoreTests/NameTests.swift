@@ -58,7 +58,7 @@ import ValueCore
         query.limit = 2
         func list() -> ([String], Bool) {
             let (records, hasMore) = map.listTables(for: query)
-            #expect(records.allSatisfy { $0.isHash })
+            #expect(records.allSatisfy { $0.kind == .table })
             return (records.map { String(decoding: $0.key, as: UTF8.self) }, hasMore)
         }
         #expect(list() == (["a", "b"], true))
@@ -83,7 +83,7 @@ import ValueCore
 
     @Test func aListedNameIsATableWhileItClaimsIt() {
         var fixture = RouterFixture()
-        #expect(!record("a").isHash && record("t", claimedBy: 1).isHash)
+        #expect(record("a").kind == .string && record("t", claimedBy: 1).kind == .table)
         #expect(!fixture.router.isGone(record("t", claimedBy: 1)))
         #expect(!fixture.router.isGone(record("u", claimedBy: 8)))
         fixture.router.settle(

@@ -165,6 +165,15 @@ extension ControllerServer {
             throw DatabaseError(
                 .invalidRequest, "the key range is empty: --from must sort before --to")
         }
+        // Earlier releases accept a range of `_keys`.
+        if keys != .all, DatabaseID(tableName: arguments.table) != nil,
+            let target = DatabaseID(tableName: arguments.name), target.number > 0
+        {
+            throw DatabaseError(
+                .refused,
+                "a key range cannot be restored as a database, because collections would lack"
+                    + " their pages; use kvctl keys restore")
+        }
         let inquiry = RestoreInquiry(
             table: arguments.table, moment: moment,
             name: arguments.name, keys: keys, cluster: controller.cluster,

@@ -283,7 +283,7 @@ final class ProgramQueue {
                 store.key.set(store.id, table, owned.partitioning, key: $0)
             }
             store.absenceWatches.didCreate(stableHash(store.key.bytes))
-            guard effect.value != nil else { continue }
+            guard effect.value?.kind.isCollection == true else { continue }
             for waiter in blocked.wake(.init(table, effect.key)) {
                 respond(to: restarted(waiter), with: ProgramResult())
             }
