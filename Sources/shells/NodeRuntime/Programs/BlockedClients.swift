@@ -4,6 +4,7 @@ import KVBase
 import LeaderCommands
 import NodeCore
 import Programs
+import ValueCore
 
 /// Waking is only a hint: the router then sends the command again. A lost hint costs time, never an element.
 struct BlockedClients {
@@ -53,11 +54,15 @@ struct BlockedClients {
         return client.waiter
     }
 
-    /// Removes all readers of the key, and the first consumer. If that one leaves elements, its write wakes the next.
-    mutating func wake(_ key: UnappliedEffects.Key) -> [Waiter] {
-        var woken = queues.removeValue(forKey: QueueID(key: key, consumes: false)) ?? []
-        if let first = queues[QueueID(key: key, consumes: true)]?.first { woken.append(first) }
-        return woken.compactMap { remove($0) }
+    /// Removes all readers of a stream, or the first consumer. If that one leaves elements, its write wakes the next.
+    mutating func wake(_ key: UnappliedEffects.Key, holding kind: ValueKind) -> [Waiter] {
+        let woken: [Ticket]? =
+            switch kind {
+            case .stream: queues.removeValue(forKey: QueueID(key: key, consumes: false))
+            case .list, .sortedSet: queues[QueueID(key: key, consumes: true)].map { [$0[0]] }
+            default: nil
+            }
+        return woken?.compactMap { remove($0) } ?? []
     }
 
     mutating func removeAll() -> [Waiter] {

@@ -283,8 +283,8 @@ final class ProgramQueue {
                 store.key.set(store.id, table, owned.partitioning, key: $0)
             }
             store.absenceWatches.didCreate(stableHash(store.key.bytes))
-            guard effect.value?.kind.isCollection == true else { continue }
-            for waiter in blocked.wake(.init(table, effect.key)) {
+            guard let kind = effect.value?.kind else { continue }
+            for waiter in blocked.wake(.init(table, effect.key), holding: kind) {
                 respond(to: restarted(waiter), with: ProgramResult())
             }
         }
