@@ -177,8 +177,8 @@ import ValueCore
         }
         let unsound = [
             imported(sequencer, flags: 2, key: [1], value: [1, 2, 3]),
-            imported(sequencer, flags: 12, key: [1], value: []),
-            imported(sequencer, flags: 16, key: [1], value: []),
+            imported(sequencer, flags: 36, key: [1], value: []),
+            imported(sequencer, flags: 64, key: [1], value: []),
             imported(sequencer, flags: 0, key: [1], value: Bytes(repeating: 1, count: largest + 1)),
         ]
         for bytes in unsound {

@@ -115,7 +115,7 @@ import Testing
     }
 
     /// In a log it would stop every replica that applies it.
-    @Test(arguments: [[], [1], [2, 0], [16, 0]] as [Bytes])
+    @Test(arguments: [[], [1], [2, 0], [36, 0], [64, 0]] as [Bytes])
     func whatIsNoRecordIsNotLogged(body: Bytes) throws {
         let shard = shard(Backup([record([1], body: body)]))
         shard.read(from: [], bytesMax: 3)

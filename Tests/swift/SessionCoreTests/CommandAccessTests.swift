@@ -15,13 +15,17 @@ import Testing
             let spec = id.spec
             switch spec.access {
             case .names(let rights, let perhaps):
-                #expect(spec.keyPosition > 0 && !rights.isEmpty, "\(spec.name)")
+                #expect(spec.keyPosition > 0 || spec.findKeys != nil, "\(spec.name)")
+                #expect(!rights.isEmpty, "\(spec.name)")
                 #expect(rights.isDisjoint(with: perhaps), "\(spec.name)")
             case .pair(let first, let second):
-                #expect(spec.keyPositions(in: 3).map(Array.init) == [1, 2], "\(spec.name)")
+                let start = spec.keyPosition
+                let positions = spec.keyPositions(in: start + 2).map(Array.init)
+                #expect(positions == [start, start + 1] || spec.findKeys != nil, "\(spec.name)")
                 #expect(!first.isEmpty && !second.isEmpty, "\(spec.name)")
             case .nothing, .allNames, .everywhere, .clients, .role:
-                #expect(spec.keyPosition == 0, "\(spec.name) names something")
+                #expect(
+                    spec.keyPosition == 0 && spec.findKeys == nil, "\(spec.name) names something")
                 #expect(
                     id.traits.handler != .scan || spec.access == .allNames,
                     "\(spec.name) looks at all")
@@ -40,8 +44,10 @@ import Testing
         let variants = CommandTable.ids.flatMap { $0.definition.variantIDs.map(CommandID.init) }
         for id in CommandTable.ids + variants where id.traits.usesRecords {
             let (spec, traits) = (id.spec, id.traits)
+            // SCRIPT LOAD checks for itself whether its user may store anything.
+            let isWrite = spec.isWrite || spec.name == "script|load"
             #expect(
-                spec.isWrite == [.put, .delete].contains(traits.operationClass), "\(spec.name)")
+                isWrite == [.put, .delete].contains(traits.operationClass), "\(spec.name)")
             #expect(!traits.returnsValues || spec.rights(onName: 0).contains(.read), "\(spec.name)")
         }
     }
