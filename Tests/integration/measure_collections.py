@@ -21,11 +21,12 @@ ANY = "__rand_int__"
 
 
 def fill(client: redis.Redis, size: int) -> None:
-    client.delete("list", "zset", "hash")
+    client.delete("list", "zset", "rescored", "hash")
     for start in range(0, size, 500):
         members = [f"{number:012}" for number in range(start, start + 500)]
         client.rpush("list", *members)
-        client.zadd("zset", {member: int(member) for member in members})
+        for key in ("zset", "rescored"):
+            client.zadd(key, {member: int(member) for member in members})
         client.hset("hash", mapping=dict.fromkeys(members, "value"))
 
 
@@ -43,7 +44,8 @@ def measure(cluster: Cluster, options: argparse.Namespace, size: int) -> None:
     commands = {
         "SET": ["SET", f"key:{ANY}", "value"],
         "LPUSH": ["LPUSH", "list", ANY], "RPOP": ["RPOP", "list"], "LINDEX": ["LINDEX", "list", str(size // 2)],
-        "ZADD": ["ZADD", "zset", ANY, ANY], "ZRANK": ["ZRANK", "zset", ANY],
+        "ZADD, new member": ["ZADD", "zset", ANY, f"{ANY}:{ANY}"], "ZPOPMIN": ["ZPOPMIN", "zset"],
+        "ZADD, new score": ["ZADD", "rescored", ANY, ANY], "ZRANK": ["ZRANK", "rescored", ANY],
         "HSET": ["HSET", "hash", ANY, ANY], "HGET": ["HGET", "hash", ANY],
         "lock script": ["EVALSHA", str(client.script_load(LOCK)), "1", f"lock:{ANY}", "token"],
     }

@@ -27,7 +27,7 @@ final class Page {
     }
 
     /// A page splits above this size, unless it has too few entries.
-    static let bytesMax = 512
+    static let bytesMax = 1_024
     static let firstOffset = 1
 
     /// Nil for a root, which lies in the record of its key.
