@@ -121,6 +121,19 @@ import Testing
         try cluster.expect("LLEN a, LLEN z, RPOPLPUSH a z, LLEN a", "2 300 ERR 2")
     }
 
+    @Test func deletedPagesDoNotHoldUpASplit() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(smallLimits: true))
+        defer { cluster.shutDown() }
+        try cluster.say("SET z v")
+        for _ in 0..<3 {
+            try cluster.fillList("a", count: 30_000)
+            try cluster.expect("LTRIM a 1 0", "OK")
+        }
+        try cluster.admin(API.Split(table: "_keys", at: "m"))
+        try cluster.waitUntilSettled()
+        #expect(cluster.shards(of: 0).count == 2)
+    }
+
     @Test func aReadCreatesNoDatabase() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }

@@ -207,7 +207,7 @@ extension NodeServer {
                     : objection
             }
             if case .shard(.split(let shard, _, _, _)) = command {
-                try replica.checkSplit(of: shard)
+                try replica.programs.splitCheck.check(shard, of: replica)
             }
             let bytes = try command.encoded(for: group, at: level)
             try bytes.withRawBytes { (bytes) throws(DatabaseError) in

@@ -93,7 +93,7 @@ final class PageSweep {
     private func visitFirst(in range: KeyRange, _ owned: OwnedShard, _ replica: GroupReplica)
         throws(DatabaseError) -> Bytes?
     {
-        let (first, next) = try replica.store.records(in: range, of: owned, countMax: 1)
+        let (first, next) = try replica.store.pageKeys(in: range, of: owned, countMax: 1)
         seeks += 1
         guard let routedKey = first.first else { return next }
         let prefixCount = owned.partitioning.prefixByteCount
@@ -108,7 +108,7 @@ final class PageSweep {
         {
             return pages.end
         }
-        let (dead, rest) = try replica.store.records(
+        let (dead, rest) = try replica.store.pageKeys(
             in: pages, of: owned, countMax: Self.deletionsMax - deletions)
         for routedKey in dead {
             var writer = ByteWriter()
@@ -141,7 +141,7 @@ extension OwnedShard {
 
 extension ReplicaStore {
     /// The routed keys of the first pages and scripts in the range, and where to continue if there may be more.
-    fileprivate func records(in range: KeyRange, of owned: OwnedShard, countMax: Int)
+    func pageKeys(in range: KeyRange, of owned: OwnedShard, countMax: Int)
         throws(DatabaseError) -> (keys: [Bytes], next: Bytes?)
     {
         var keys: [Bytes] = []
@@ -170,29 +170,5 @@ extension ReplicaStore {
             }
             return record.isTombstone ? nil : NewValue(record.value)
         }
-    }
-}
-
-extension GroupReplica {
-    /// Pages must stay in the shard of their key. Sharded databases ensure that by their slots, but `_keys` can be split
-    /// anywhere. Programs wait behind a split, so none can add pages after this check.
-    func checkSplit(of shard: ShardID) throws(DatabaseError) {
-        guard let owned = store.state.shards[shard], owned.partitioning == .range,
-            owned.shard.range == .all
-        else { return }
-        let unknown = DatabaseError(.unavailable, "other commands are in progress; try again")
-        var hasPages = programs.unapplied.hasPages(of: owned.shard.table)
-        if !hasPages {
-            var range = ReservedKey.range
-            range.start = ReservedKey.page(0, of: ReservedKey.scriptOwner + 1, slot: 0)
-            let (keys, next) = try store.records(in: range, of: owned, countMax: 1)
-            guard next == nil || !keys.isEmpty, programs.knowsUnapplied else { throw unknown }
-            hasPages = !keys.isEmpty
-        }
-        guard hasPages else { return }
-        throw DatabaseError(
-            .refused,
-            "the table holds large lists, sets, sorted sets or streams, which must stay in one"
-                + " shard with their keys: move it whole, or use a sharded database")
     }
 }

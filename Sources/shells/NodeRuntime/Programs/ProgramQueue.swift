@@ -39,6 +39,7 @@ final class ProgramQueue {
 
     @exclusivity(unchecked) private(set) var unapplied = UnappliedEffects()
     @exclusivity(unchecked) private(set) var former = FormerRecords()
+    let splitCheck = SplitCheck()
 
     private unowned let replica: GroupReplica
     private var jobs: [Job] = []
@@ -276,6 +277,7 @@ final class ProgramQueue {
         let (table, store) = (owned.shard.table, replica.store)
         for effect in output.effects {
             unapplied.stage(effect, of: table, in: job.shard, job.epoch)
+            if effect.value?.kind == .page { splitCheck.didStagePage(in: job.shard) }
             guard !blocked.isEmpty || !store.absenceWatches.isEmpty,
                 !effect.key.bytes.withUnsafeBytes(ReservedKey.isReserved)
             else { continue }

@@ -1,0 +1,63 @@
+// Refuses to split a shard that has pages of collections.
+//
+// Pages must stay in the shard of their key. Sharded databases ensure that by their slots, but `_keys` can be split
+// anywhere. Programs wait behind a split, so none can add pages after the check.
+
+import EventLoop
+import KVBase
+import NodeCore
+import Programs
+import ReplicationCore
+import ShardCore
+import ValueCore
+
+/// Owned by the loop, one per replica.
+final class SplitCheck {
+    /// For one attempt. Deleted pages can take longer to pass, so the next attempt continues.
+    private static let timeMax = Nanoseconds.milliseconds(10)
+
+    /// The shard has no page below this routed key.
+    private var searched: (shard: ShardID, epoch: Epoch, term: Term, below: Bytes)?
+
+    func didStagePage(in shard: ShardID) {
+        if searched?.shard == shard { searched = nil }
+    }
+
+    func check(_ shard: ShardID, of replica: GroupReplica) throws(DatabaseError) {
+        guard let owned = replica.store.state.shards[shard], owned.partitioning == .range,
+            owned.shard.range == .all
+        else { return }
+        guard replica.programs.knowsUnapplied else {
+            throw DatabaseError(.unavailable, "other commands are in progress; try again")
+        }
+        guard !replica.programs.unapplied.hasPages(of: owned.shard.table),
+            try !hasStoredPages(owned, of: replica)
+        else {
+            throw DatabaseError(
+                .refused,
+                "the table holds large lists, sets, sorted sets or streams, which must stay in one"
+                    + " shard with their keys: move it whole, or use a sharded database")
+        }
+    }
+
+    private func hasStoredPages(_ owned: OwnedShard, of replica: GroupReplica)
+        throws(DatabaseError) -> Bool
+    {
+        let (shard, term) = (owned.shard, replica.core.term)
+        var range = ReservedKey.range
+        range.start = ReservedKey.page(0, of: ReservedKey.scriptOwner + 1, slot: 0)
+        if let searched, searched.shard == shard.id, searched.epoch == shard.epoch,
+            searched.term == term
+        {
+            range.start = searched.below
+        }
+        let end = replica.node.now + Self.timeMax
+        repeat {
+            let (keys, next) = try replica.store.pageKeys(in: range, of: owned, countMax: 1)
+            guard keys.isEmpty, let next else { return !keys.isEmpty }
+            range.start = next
+            searched = (shard.id, shard.epoch, term, next)
+        } while replica.node.now <= end
+        throw DatabaseError(.unavailable, "still searching the table for collections; try again")
+    }
+}
