@@ -276,7 +276,7 @@ def test_auth_without_a_password_answers_as_redis_does(client):
 
 
 @pytest.mark.parametrize("command,advice", [
-    ("XACK a b 1", "BLMOVE"), ("PFADD a b", "HLEN"), ("GEOADD a 1 1 b", "sorted set"),
+    ("XACK a b 1", "BLMOVE"), ("PFADD a b", "SCARD"), ("GEOADD a 1 1 b", "sorted set"),
     ("XGROUP CREATE a b $", "XREAD"), ("FCALL x 0", "EVAL"), ("MONITOR", "SLOWLOG GET"),
     ("MOVE k 1", "COPY"), ("NONSENSE", "COMMAND LIST")])
 def test_missing_commands_tell_what_to_use_instead(client, command, advice):
