@@ -127,7 +127,8 @@ import Testing
         try cluster.say("SET z v")
         for _ in 0..<3 {
             try cluster.fillList("a", count: 30_000)
-            try cluster.expect("LTRIM a 1 0", "OK")
+            try cluster.expect("DEL a", "1")
+            try cluster.run(for: .seconds(3))
         }
         try cluster.admin(API.Split(table: "_keys", at: "m"))
         try cluster.waitUntilSettled()
