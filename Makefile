@@ -258,6 +258,7 @@ figures: deps build .build/venv failover scale scale-metadata ## docs/benchmarks
 	$(MOVEMENT).scale
 	$(MOVEMENT).delay
 	$(MEASURE)_levels.py
+	$(MEASURE)_collections.py
 	$(MEASURE)_restore.py --gigabytes 1
 	$(PYTEST) -rP Tests/integration/test_systemd.py
 
