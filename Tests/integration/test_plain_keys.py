@@ -524,7 +524,7 @@ def test_names_that_no_table_may_have_are_those_of_small_hashes(client, name):
     assert client.delete(name) == 1
 
 
-def test_a_hash_becomes_a_table_while_clients_count_in_it(port, prefix):
+def test_a_hash_gets_pages_while_clients_count_in_it(port, prefix):
     """Nothing is lost or counted twice, and each client sees what it wrote."""
     name, clients, rounds = f"{prefix}:h", 8, 60
 
@@ -543,7 +543,7 @@ def test_a_hash_becomes_a_table_while_clients_count_in_it(port, prefix):
 
     asyncio.run(run())
     client = redis.Redis(port=port)
-    wait_for(lambda: client.object("encoding", name) == b"hashtable", what="the table")
+    wait_for(lambda: client.object("encoding", name) == b"hashtable", what="the pages")
     assert client.hget(name, "sum") == b"%d" % (clients * rounds)
     assert client.hlen(name) == 1 + clients + clients * rounds
     assert client.delete(name) == 1 and client.hgetall(name) == {}

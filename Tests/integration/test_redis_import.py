@@ -147,15 +147,16 @@ def test_collections_are_copied(cluster, port, target):
         assert counts(again) == {outcome: len(before)}
 
 
-def test_a_large_hash_becomes_a_table_in_database_0(cluster, port):
+def test_large_hashes_are_copied_to_database_0(cluster, port):
     old = source(port, 0)
     for key in ("big:lasting", "big:expiring"):
         old.hset(key, mapping={number: "v" * 1000 for number in range(2500)})
     old.pexpireat("big:expiring", LATER)
-    [done] = load(cluster, port, "--incomplete", code=UNHEALTHY)["databases"]
-    assert findings(done["obstacles"]) == [("size", "big:expiring")]
-    assert findings(done["warnings"]) == [("table", "big:lasting")]
-    assert done["verified"] == 1 and cluster.redis().hlen("big:lasting") == 2500
+    [done] = load(cluster, port)["databases"]
+    assert done["obstacles"] == done["warnings"] == [] and done["verified"] == 2
+    client = cluster.redis()
+    assert client.hlen("big:lasting") == client.hlen("big:expiring") == 2500
+    assert client.pexpiretime("big:expiring") == LATER and client.expire("big:lasting", 100)
 
 
 def test_existing_keys_are_kept_and_reported_as_different(cluster, port):

@@ -11,6 +11,8 @@ public enum CollectionLimits {
     public static let elementsMax = Int(UInt32.max)
     /// A larger hash becomes a `PagedHash`.
     public static let inlineHashBytesMax = 4 << 10
+    /// Each field of an ordered scan costs a lookup, so a longer page would hold the leader's event loop.
+    public static let orderedPageFieldsMax = 1_000
     /// A scan returns a collection of at most this many elements in one call.
     public static let wholeScanElementsMax = 128
 

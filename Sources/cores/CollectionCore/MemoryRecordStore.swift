@@ -21,6 +21,8 @@ public final class MemoryRecordStore: RecordStore {
     public private(set) var usage = Usage()
 
     private var generator: SeededRandom
+    private var clock = SequencerClock(node: NodeID(1))
+    private var sequencers: [Bytes: Sequencer] = [:]
     private var oldValues: [(Bytes, NewValue?)] = []
     private var oldPages: [(PageID, Bytes?)] = []
 
@@ -52,6 +54,7 @@ public final class MemoryRecordStore: RecordStore {
         usage.valueWrites += 1
         oldValues.append((key, values[key]))
         values[key] = value
+        sequencers[key] = nil
     }
 
     public func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes? {
@@ -74,4 +77,11 @@ public final class MemoryRecordStore: RecordStore {
     }
 
     public func nextRandom() -> UInt64 { generator.next() }
+
+    public func nextSequencer() -> Sequencer { clock.issue(1, wallClock: 0) }
+
+    public func sequencer(of key: Bytes) -> Sequencer {
+        if sequencers[key] == nil { sequencers[key] = nextSequencer() }
+        return sequencers[key]!
+    }
 }

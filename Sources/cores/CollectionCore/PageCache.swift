@@ -66,6 +66,9 @@ final class PageCache {
         return (page, number)
     }
 
+    /// Counts a page that does not exist, so that the collection keeps its key page however small it becomes.
+    func retainKeyPage() { count += 1 }
+
     func free(_ number: UInt32) throws(DatabaseError) {
         guard count > 0 else { throw .corruptCollection("it has more pages than it counts") }
         pages[number] = nil

@@ -1,6 +1,9 @@
 // A hash of any size: a member tree of the fields, and a tree of those with a TTL, whose keys are deadline 8 | field.
 //
-// Value in the member tree: 0 | content, or 1 | deadline 8 | content. Deadlines are big-endian.
+// Value in the member tree: flags 1 | [deadline 8] | [sequencer 16] | content. Deadlines are big-endian.
+//
+// A *versioned* hash can stand in for a table. Its fields have sequencers, and the second tree also has the key
+// 0xFF | field for each, which sorts after all deadlines. Its attributes are the sequencer of the fields that store none.
 
 import KVBase
 import ValueCore
@@ -9,6 +12,8 @@ public struct HashField: Hashable, Sendable {
     public var name: ByteSlice
     public var value: ByteSlice
     public var deadline: Timestamp
+    /// Zero if the field has none of its own.
+    public var sequencer = Sequencer.zero
 
     public init(name: ByteSlice, value: ByteSlice, deadline: Timestamp = .never) {
         self.name = name
@@ -33,9 +38,16 @@ public struct PagedHash {
     /// Of the expired fields that one write removes, so that their size cannot make it fail.
     private static let purgedBytesMax = 64 << 10
     private static let purgedFieldsMin = 8
+    private static let deadlineFlag: UInt8 = 1
+    private static let sequencerFlag: UInt8 = 2
+    private static let namePrefix: ByteSlice = [0xFF]
 
     private let record: CollectionRecord
     private let now: Timestamp
+    /// Nil unless the hash is versioned.
+    private let baseSequencer: Sequencer?
+    /// For the fields that this command writes.
+    private var newSequencer: Sequencer?
     /// Each may expire later, so `save` removes more expired fields than this.
     private var deadlinesSet = 0
 
@@ -43,17 +55,28 @@ public struct PagedHash {
     public init(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         record = try CollectionRecord(value, key: key, in: store)
         now = store.now
-        guard record.secondaryCount <= record.primary.count else {
+        var attributes = record.attributes
+        baseSequencer = attributes.isEmpty ? nil : try attributes.takeSequencer()
+        guard (0...record.primary.count).contains(deadlineCount) else {
             throw .corruptCollection("its two trees disagree")
         }
     }
 
     /// Takes over the fields and the TTL of an inline hash, if there is one. Nil if a field is too large for a page.
-    public init?(converting inline: StoredValue?, key: Bytes, in store: any RecordStore)
-        throws(DatabaseError)
-    {
+    public init?(
+        converting inline: StoredValue?, key: Bytes, in store: any RecordStore,
+        isVersioned: Bool = false
+    ) throws(DatabaseError) {
         record = CollectionRecord(.pagedHash, key: key, in: store, replacing: inline != nil)
         now = store.now
+        baseSequencer = !isVersioned ? nil : inline == nil ? .zero : try store.sequencer(of: key)
+        if let baseSequencer {
+            var writer = ByteWriter()
+            writer.write(baseSequencer)
+            record.attributes = writer.take()[...]
+            // Routers read no paged hash in a database that is split, and only pages prevent a split.
+            record.pages.retainKeyPage()
+        }
         guard let inline else { return }
         let hash = try InlineHash(inline)
         record.deadline = hash.deadline
@@ -64,28 +87,44 @@ public struct PagedHash {
             else { return nil }
             _ = try apply(
                 ValueUpdate(.set(field.value.content)), to: ByteSlice(field.name),
-                until: field.value.deadline)
+                until: field.value.deadline, sequencer: nil)
         }
     }
 
     // MARK: Reading
 
+    public var isVersioned: Bool { baseSequencer != nil }
+
     public func count() throws(DatabaseError) -> Int { try record.primary.count - expiredCount() }
 
     /// Reads no page unless every field has a TTL.
     func isEmpty() throws(DatabaseError) -> Bool {
-        guard record.secondaryCount == record.primary.count else { return false }
+        guard deadlineCount == record.primary.count else { return false }
         return try count() == 0
     }
 
     public func field(_ name: ByteSlice) throws(DatabaseError) -> HashField? {
         guard let value = try record.primary.value(of: MemberKey.of(name)) else { return nil }
-        let field = try Self.decode(name, value)
+        var field = try Self.decode(name, value)
+        if field.sequencer == .zero { field.sequencer = baseSequencer ?? .zero }
         return field.deadline < now ? nil : field
     }
 
     /// In the order of their hashes.
     public func fields() -> Elements<HashField> { tree.all() }
+
+    /// In the order of their names, beginning at `start`. Reads all fields first unless the hash is versioned.
+    public func fields(from start: ByteSlice) throws(DatabaseError) -> Elements<HashField> {
+        guard isVersioned else {
+            var rest = try fields().all().filter { !$0.name.sorts(before: start) }
+            rest.sort { $1.name.sorts(before: $0.name) }
+            return Elements { () throws(DatabaseError) in rest.popLast() }
+        }
+        let first = try record.secondary.seek(Self.namePrefix + start).position
+        return Elements(record.secondary.entries(first..<record.secondaryCount)) {
+            (entry) throws(DatabaseError) in try field(entry.key.dropFirst())
+        }
+    }
 
     public func scan(from cursor: UInt64, count: Int) throws(DatabaseError) -> ScanPage<HashField> {
         try tree.scan(from: cursor, count: count)
@@ -97,7 +136,18 @@ public struct PagedHash {
     // MARK: Changing
 
     public mutating func apply(_ update: FieldUpdate) throws(DatabaseError) -> ValueAnswer {
-        try apply(update.update, to: ByteSlice(update.name), until: nil)
+        try apply(
+            update.update, to: ByteSlice(update.name), until: nil,
+            sequencer: isVersioned ? sequencerOfWrites() : nil)
+    }
+
+    /// Also removes the field's TTL. Returns its new sequencer.
+    public mutating func put(_ value: UnsafeRawBufferPointer, as name: ByteSlice)
+        throws(DatabaseError) -> Sequencer
+    {
+        let sequencer = sequencerOfWrites()
+        _ = try apply(ValueUpdate(.set(value)), to: name, until: nil, sequencer: sequencer)
+        return sequencer
     }
 
     public func save() throws(DatabaseError) {
@@ -107,9 +157,15 @@ public struct PagedHash {
         try record.save()
     }
 
+    private mutating func sequencerOfWrites() -> Sequencer {
+        let sequencer = newSequencer ?? record.store.nextSequencer()
+        newSequencer = sequencer
+        return sequencer
+    }
+
     /// `deadline`: overrides that of the update.
     private mutating func apply(
-        _ update: ValueUpdate, to name: ByteSlice, until deadline: Timestamp?
+        _ update: ValueUpdate, to name: ByteSlice, until deadline: Timestamp?, sequencer: Sequencer?
     )
         throws(DatabaseError) -> ValueAnswer
     {
@@ -131,16 +187,18 @@ public struct PagedHash {
         case .removed:
             guard let old, outcome.answer.existed else { break }
             try record.primary.remove(at: cursor.position)
+            if isVersioned { try record.secondary.remove(existing: Self.namePrefix + name) }
             try moveDeadline(of: name, from: old.deadline, to: .never)
         case .put(let value):
             try CollectionLimits.check(member: name.count)
             try CollectionLimits.check(element: name.count + value.content.count)
             let deadline = deadline ?? value.deadline
-            let encoded = Self.encode(value.content, deadline)
+            let encoded = Self.encode(value.content, deadline, sequencer)
             if cursor.isMatch {
                 try record.primary.setValue(encoded, at: cursor)
             } else {
                 try record.primary.insert(key: key, value: encoded, at: cursor)
+                if isVersioned { try record.secondary.insert(key: Self.namePrefix + name) }
             }
             try moveDeadline(of: name, from: old?.deadline ?? .never, to: deadline)
         }
@@ -164,19 +222,27 @@ public struct PagedHash {
         let limit = min(try expiredCount(), Self.purgedFieldsMin + 2 * deadlinesSet)
         guard limit > 0 else { return }
         var entries = record.secondary.entries(0..<limit)
-        var (purged, byteCount) = (0, 0)
+        var (purged, byteCount) = ([ByteSlice](), 0)
         while byteCount < Self.purgedBytesMax, let entry = try entries.next() {
             let cursor = try record.primary.seek(MemberKey.of(entry.key.dropFirst(8)))
             guard cursor.isMatch else { throw .corruptCollection("its two trees disagree") }
             byteCount += try entry.key.count + cursor.entry().value.count
             try record.primary.remove(at: cursor.position)
-            purged += 1
+            purged.append(entry.key.dropFirst(8))
         }
-        try record.secondary.remove(0..<purged)
+        try record.secondary.remove(0..<purged.count)
+        for name in purged where isVersioned {
+            try record.secondary.remove(existing: Self.namePrefix + name)
+        }
+    }
+
+    /// The number of fields with a TTL.
+    private var deadlineCount: Int {
+        record.secondaryCount - (isVersioned ? record.primary.count : 0)
     }
 
     private func expiredCount() throws(DatabaseError) -> Int {
-        guard record.secondaryCount > 0 else { return 0 }
+        guard deadlineCount > 0 else { return 0 }
         return try record.secondary.seek(ByteSlice(ordered: now.milliseconds)).position
     }
 
@@ -189,10 +255,14 @@ public struct PagedHash {
         }
     }
 
-    private static func encode(_ content: Bytes, _ deadline: Timestamp) -> ByteSlice {
-        var writer = ByteWriter(reserving: content.count + 9)
-        writer.write(deadline != .never)
+    private static func encode(_ content: Bytes, _ deadline: Timestamp, _ sequencer: Sequencer?)
+        -> ByteSlice
+    {
+        var writer = ByteWriter(reserving: content.count + 9 + Sequencer.byteCount)
+        writer.write(
+            (deadline == .never ? 0 : deadlineFlag) | (sequencer == nil ? 0 : sequencerFlag))
         if deadline != .never { writer.write(ordered: deadline.milliseconds) }
+        if let sequencer { writer.write(sequencer) }
         writer.writeRaw(content)
         return writer.take()[...]
     }
@@ -201,10 +271,15 @@ public struct PagedHash {
         -> HashField
     {
         var rest = encoded
-        guard let flag = rest.popFirst(), flag <= 1 else {
+        guard let flags = rest.popFirst(), flags <= deadlineFlag | sequencerFlag else {
             throw .corruptCollection("a field has invalid flags")
         }
-        let deadline = flag == 0 ? .never : Timestamp(milliseconds: try rest.takeOrdered())
-        return HashField(name: name, value: rest, deadline: deadline)
+        var field = HashField(name: name, value: [])
+        if flags & deadlineFlag != 0 {
+            field.deadline = Timestamp(milliseconds: try rest.takeOrdered())
+        }
+        if flags & sequencerFlag != 0 { field.sequencer = try rest.takeSequencer() }
+        field.value = rest
+        return field
     }
 }

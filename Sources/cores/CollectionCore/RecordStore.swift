@@ -27,6 +27,10 @@ public protocol RecordStore: AnyObject {
     func charge(_ byteCount: Int) throws(DatabaseError)
     /// From a seeded generator.
     func nextRandom() -> UInt64
+    /// Higher than all sequencers that clients have seen, and lower than those of later writes.
+    func nextSequencer() -> Sequencer
+    /// That of the key's record, or a new one if its last write has none yet. Precondition: the key has a value.
+    func sequencer(of key: Bytes) throws(DatabaseError) -> Sequencer
 }
 
 public struct PageID: Hashable, Sendable {

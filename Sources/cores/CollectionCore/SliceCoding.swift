@@ -35,6 +35,13 @@ extension ByteSlice {
         try take(8).withUnsafeBytes { UInt64(bigEndian: $0.loadUnaligned(as: UInt64.self)) }
     }
 
+    mutating func takeSequencer() throws(DatabaseError) -> Sequencer {
+        try take(Sequencer.byteCount).withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            return Result { () throws(DatabaseError) in try reader.readSequencer() }
+        }.get()
+    }
+
     /// A varint below 2^56, so that sums of such numbers cannot overflow.
     mutating func takeCount() throws(DatabaseError) -> Int {
         var (number, shift) = (0, 0)

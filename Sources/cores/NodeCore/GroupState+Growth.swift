@@ -21,12 +21,7 @@ extension GroupState {
         }
         guard let heir = shards[id], heir.phase == .owned, heir.shard.table == table,
             heir.shard.range == .all
-        else {
-            throw DatabaseError(
-                .refused,
-                "cannot convert the hash to a table: a concurrent split or move affected "
-                    + "the hash or shard \(id) of the new table \(table); try again")
-        }
+        else { throw .conversionMetMove }
         return heir
     }
 }

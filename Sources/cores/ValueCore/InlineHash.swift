@@ -65,6 +65,7 @@ public struct InlineHash {
 
     /// Throws `.wrongKind` for what is no hash.
     public init(_ value: StoredValue) throws(DatabaseError) {
+        if value.kind == .pagedHash { throw .isPagedHash }
         try value.expect(.hash)
         var reader = ByteReader(value.content)
         guard value.deadline != .never else {

@@ -67,7 +67,7 @@ public struct RecordUpdate {
             // format version 6, after a swap.
             if let holder, holder > table, holder != gone { throw .isTable(holder) }
             if holder == nil, let value = try find(record, at: time) {
-                throw value.kind == .hash ? .isHash : .wrongKind
+                throw value.kind == .hash || value.kind == .pagedHash ? .isHash : .wrongKind
             }
             // One that was deleted meanwhile must not come back as an empty table.
             guard shard == .none else { throw .noHash }

@@ -10,6 +10,16 @@ extension DatabaseError {
     /// A table was to have the name.
     public static let isHash = DatabaseError(.tableExists, "there is a hash of that name")
 
+    /// Only a leader's evaluation reads the pages of a hash.
+    public static let isPagedHash = DatabaseError(
+        .refused,
+        "the hash has more than \(Limits.smallHashBytes >> 10) KiB and is stored in pages: it cannot"
+            + " share a transaction with a table, or be used through a router with hashes.convert")
+
+    /// The hash and the shard of its new table are no longer whole in one group.
+    public static let conversionMetMove = DatabaseError(
+        .refused, "cannot convert the hash to a table during a split or move; try again")
+
     /// One was to become a table.
     static let noHash = DatabaseError(.tableNotFound, "there is no hash of that name")
 

@@ -24,18 +24,32 @@ public struct LeaderCommand: Sendable {
     }
 }
 
+/// What becomes of a hash that outgrows the inline form.
+public enum LargeHashes: UInt8, Sendable {
+    case paged
+    /// Nothing: routers read it as an `InlineHash`, and may convert it to a table.
+    case inline
+    /// In database 0: a versioned `PagedHash`, so that it supports what a table does.
+    case versioned
+}
+
 /// What a command reads from and writes to.
 public final class Evaluation {
     public let store: any RecordStore
-    /// Hashes must stay readable as `InlineHash`, and so within one record.
-    public let keepsHashesInline: Bool
+    public let largeHashes: LargeHashes
+    /// The command comes straight from a router, which can run it in several parts.
+    public let isDivisible: Bool
     public var reply: RESPWriter
     /// Set by a blocking command that found nothing. It also writes the reply that it would give after its timeout.
     public var wait: Wait?
 
-    public init(store: any RecordStore, version: RESPVersion, keepsHashesInline: Bool) {
+    public init(
+        store: any RecordStore, version: RESPVersion, largeHashes: LargeHashes = .paged,
+        isDivisible: Bool = false
+    ) {
         self.store = store
-        self.keepsHashesInline = keepsHashesInline
+        self.largeHashes = largeHashes
+        self.isDivisible = isDivisible
         reply = RESPWriter(version: version)
     }
 }

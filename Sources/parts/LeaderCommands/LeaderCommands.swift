@@ -19,6 +19,14 @@ public enum LeaderCommands {
 
     private static let index = CommandIndex(native + adapted)
 
+    private static let recordIndex = CommandIndex(
+        DataCommand.topLevel.filter { $0.target == .records }.map(LeaderCommand.init(adapting:)))
+
+    /// Also finds the `KV.` commands on the records of a hash, which scripts cannot call.
+    public static func findIncludingRecords(_ command: ParsedCommand) -> LeaderCommand? {
+        index.find(command) ?? recordIndex.find(command)
+    }
+
     /// Ignores case, and does not check the arity.
     public static func find(_ command: ParsedCommand) -> LeaderCommand? { index.find(command) }
 }

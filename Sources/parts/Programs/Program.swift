@@ -1,6 +1,7 @@
 // Redis commands that a router sends to the leader of a shard for evaluation. Format version 6.
 
 import KVBase
+import LeaderCommands
 import RESP
 import SecurityCore
 
@@ -32,7 +33,9 @@ public struct Program: Sendable {
     public var version: RESPVersion
     /// All commands take effect, or none. Otherwise each is atomic alone, and the leader may stop after any of them.
     public var isTransaction = false
-    public var keepsHashesInline = false
+    public var largeHashes = LargeHashes.paged
+    /// The transaction fails without effect unless it meets a paged hash. The router has a better way for other keys.
+    public var requiresPagedHash = false
     /// A table whose claim on a key is to be ignored.
     public var droppedTable = TableID.none
     /// The user's permissions, for the calls of scripts; nil if the user has all. Routers check the commands themselves.
@@ -48,7 +51,8 @@ public struct Program: Sendable {
         var writer = ByteWriter(reserving: commands.count + 32)
         writer.write(version.rawValue)
         writer.write(isTransaction)
-        writer.write(keepsHashesInline)
+        writer.write(largeHashes.rawValue)
+        writer.write(requiresPagedHash)
         writer.write(droppedTable)
         writer.write(rules != nil)
         if let rules {
@@ -74,7 +78,8 @@ public struct Program: Sendable {
         var reader = ByteReader(bytes)
         version = try reader.readEnum()
         isTransaction = try reader.readBool()
-        keepsHashesInline = try reader.readBool()
+        largeHashes = try reader.readEnum()
+        requiresPagedHash = try reader.readBool()
         droppedTable = try reader.read()
         if try reader.readBool() {
             rules = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in

@@ -26,6 +26,10 @@ public protocol ProgramHost: AnyObject {
     /// Whether the key is still as WATCH found it.
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool
     func nextRandom() -> UInt64
+    /// Below those of the program's effects.
+    func nextSequencer() -> Sequencer
+    /// Nil unless the record's last write is applied.
+    func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer?
 }
 
 public protocol ScriptEngine: AnyObject {

@@ -11,7 +11,7 @@ public struct ProgramResult: Sendable {
         case conflict
         /// The next command uses a key that this table claims.
         case claimed(TableID)
-        /// The transaction exceeds a limit.
+        /// The next command or the transaction exceeds a limit, or is of a kind that the router must run otherwise.
         case failed(DatabaseError)
         /// The last reply is that of a blocking command that found nothing. `retry`: its new arguments, if any.
         case blocked(retry: [Bytes])

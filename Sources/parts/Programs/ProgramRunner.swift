@@ -28,6 +28,11 @@ public struct ProgramRunner {
         "reply too large: at most \(Limits.programBytesMax >> 20) MiB are returned at once;"
             + " nothing was applied")
 
+    /// Clients see this only if the hash has pages when the router tries the other way.
+    private static let lacksPagedHash = DatabaseError(
+        .overloaded,
+        "a hash changed its form during the transaction; nothing was applied, try again")
+
     private let program: Program
     private let host: any ProgramHost
     private let workspace: Workspace
@@ -57,24 +62,29 @@ public struct ProgramRunner {
         workspace = Workspace(host, droppedTable: program.droppedTable)
         evaluation = Evaluation(
             store: workspace, version: program.version,
-            keepsHashesInline: program.keepsHashesInline)
+            largeHashes: program.largeHashes, isDivisible: !program.isTransaction)
         scripts = ScriptRunner(engine, program, host, workspace)
     }
 
     private mutating func runPipeline() throws(DatabaseError) {
         try CommandReader.forEach(in: program.commands) { command in
             let start = workspace.beginUnit()
-            var reply = evaluate(command)
+            var (reply, error) = evaluate(command)
             let retryBytes = evaluation.wait?.retry?.reduce(0) { $0 + $1.count + 4 } ?? 0
             checkLimits(replyBytes: reply.count + retryBytes)
             if workspace.failure != nil || host.isObstructed {
                 workspace.rollBack(to: start)
                 scripts.discardMessages()
-                guard let error = workspace.failure, !stops(after: error) else { return false }
-                reply = RESPWriter.encode(error)
+                guard let failure = workspace.failure, !stops(after: failure) else { return false }
+                (reply, error) = (RESPWriter.encode(failure), failure)
             } else if let wait = evaluation.wait {
                 output.result.ending = .blocked(retry: wait.retry ?? [])
                 output.wait = wait
+            }
+            // The router may send the command again in parts, which later commands must not overtake.
+            if let error, error.code == .tooLarge, program.largeHashes == .versioned {
+                output.result.ending = .failed(error)
+                return false
             }
             replyBytes += scripts.messageBytes
             output.result.messages += scripts.takeMessages()
@@ -90,7 +100,7 @@ public struct ProgramRunner {
         var isUnchanged = true
         for watched in program.watched {
             // Checks that the shard holds the key.
-            _ = try? workspace.value(of: watched.key)
+            _ = try? workspace.valueOrClaim(of: watched.key)
             if workspace.failure != nil { break }
             do {
                 if try !host.isUnchanged(watched) { isUnchanged = false }
@@ -104,10 +114,13 @@ public struct ProgramRunner {
                 return
             }
             try CommandReader.forEach(in: program.commands) { command in
-                append(evaluate(command), to: command)
+                append(evaluate(command).reply, to: command)
                 if replyBytes > Limits.programBytesMax { workspace.fail(Self.repliesTooLarge) }
                 return workspace.failure == nil
             }
+        }
+        if program.requiresPagedHash, !workspace.hasFoundPagedHash {
+            workspace.fail(Self.lacksPagedHash)
         }
         checkLimits(replyBytes: replyBytes)
         guard workspace.failure != nil || host.isObstructed else {
@@ -146,26 +159,26 @@ public struct ProgramRunner {
     }
 
     private static func firstKey(of command: ParsedCommand) -> Bytes? {
-        guard let spec = LeaderCommands.find(command)?.spec else {
+        guard let spec = LeaderCommands.findIncludingRecords(command)?.spec else {
             guard command.count > 3, !command.argument(0, is: "SCRIPT") else { return nil }
             return (try? ScriptCommands.keys(of: command))?.first.map(command.bytes)
         }
         return spec.accepts(command.count) ? spec.firstKey(of: command) : nil
     }
 
-    private func evaluate(_ command: ParsedCommand) -> Bytes {
+    private func evaluate(_ command: ParsedCommand) -> (reply: Bytes, error: DatabaseError?) {
         evaluation.wait = nil
-        if let definition = LeaderCommands.find(command) {
+        if let definition = LeaderCommands.findIncludingRecords(command) {
             return evaluation.run(definition, command, in: workspace)
         }
-        return scripts.evaluate(command)
+        return (scripts.evaluate(command), nil)
     }
 }
 
 extension Evaluation {
-    /// Returns the reply. A command that fails changes nothing.
+    /// A command that fails changes nothing.
     func run(_ definition: LeaderCommand, _ command: ParsedCommand, in workspace: Workspace)
-        -> Bytes
+        -> (reply: Bytes, error: DatabaseError?)
     {
         let start = workspace.savepoint
         do throws(DatabaseError) {
@@ -173,12 +186,12 @@ extension Evaluation {
                 throw .wrongArity(definition.spec.name)
             }
             try definition.run(command, self)
-            return reply.take()
+            return (reply.take(), nil)
         } catch {
             workspace.rollBack(to: start)
             _ = reply.take()
             wait = nil
-            return RESPWriter.encode(error)
+            return (RESPWriter.encode(error), error)
         }
     }
 }

@@ -24,7 +24,7 @@ final class ScriptRunner {
     private let workspace: Workspace
     private lazy var permissions = program.rules.map(CompiledPermissions.init)
     private lazy var evaluation = Evaluation(
-        store: workspace, version: .two, keepsHashesInline: program.keepsHashesInline)
+        store: workspace, version: .two, largeHashes: program.largeHashes)
     private var messages: [ProgramResult.Message] = []
     /// Of the messages that were not taken yet.
     private(set) var messageBytes = 0
@@ -119,7 +119,7 @@ final class ScriptRunner {
             return refusal
         }
         evaluation.reply.version = version
-        return evaluation.run(definition, command, in: workspace)
+        return evaluation.run(definition, command, in: workspace).reply
     }
 
     private func refusal(of command: ParsedCommand, _ spec: CommandSpec, _ scope: Scope) -> Bytes? {

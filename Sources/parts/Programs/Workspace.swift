@@ -50,6 +50,7 @@ final class Workspace: RecordStore {
     /// Once set, the whole unit must be discarded, even if a script catches the error.
     private(set) var failure: DatabaseError?
     private(set) var hasUnloggedExpiry = false
+    private(set) var hasFoundPagedHash = false
 
     private let host: any ProgramHost
     private let loggedTime: Timestamp
@@ -113,13 +114,19 @@ final class Workspace: RecordStore {
     // MARK: RecordStore
 
     func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
-        guard let value = try record(name(key)) else { return nil }
-        if loggedTime < now, !hasUnloggedExpiry { hasUnloggedExpiry = try isExpiring(value, key) }
-        guard now <= value.deadline else { return nil }
+        guard let value = try valueOrClaim(of: key) else { return nil }
         guard value.kind == .table else { return value }
         let table = try value.withStored { (claim) throws(DatabaseError) in try claim.table() }
         if table == droppedTable { return nil }
         throw fail(.isTable(table ?? .none))
+    }
+
+    func valueOrClaim(of key: Bytes) throws(DatabaseError) -> NewValue? {
+        guard let value = try record(name(key)) else { return nil }
+        if loggedTime < now, !hasUnloggedExpiry { hasUnloggedExpiry = try isExpiring(value, key) }
+        guard now <= value.deadline else { return nil }
+        if value.kind == .pagedHash { hasFoundPagedHash = true }
+        return value
     }
 
     func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError) {
@@ -142,6 +149,14 @@ final class Workspace: RecordStore {
     }
 
     func nextRandom() -> UInt64 { host.nextRandom() }
+
+    func nextSequencer() -> Sequencer { host.nextSequencer() }
+
+    func sequencer(of key: Bytes) throws(DatabaseError) -> Sequencer {
+        let key = try name(key)
+        guard entries[key]?.unit ?? 0 == 0 else { return nextSequencer() }
+        do { return try host.sequencer(of: key) ?? nextSequencer() } catch { throw fail(error) }
+    }
 
     // MARK: Stored scripts
 

@@ -32,6 +32,9 @@ public enum RESPReply: Hashable, Sendable {
         }
     }
 
+    /// Those of a bulk string; nil for the rest.
+    public var bytes: Bytes? { if case .bulk(let bytes) = self { bytes } else { nil } }
+
     /// The elements of an array, map or push; nil for the rest.
     public var elements: [RESPReply]? {
         switch self {
@@ -42,6 +45,18 @@ public enum RESPReply: Hashable, Sendable {
 
     public var isError: Bool {
         if case .error = self { true } else { false }
+    }
+}
+
+extension RESPReply {
+    /// `bytes`: one whole reply.
+    public init(parsing bytes: Bytes) throws(DatabaseError) {
+        var parser = ReplyParser()
+        bytes.withUnsafeBytes { parser.append($0) }
+        guard let reply = try parser.next() else {
+            throw DatabaseError(.malformed, "protocol error: a reply is incomplete")
+        }
+        self = reply
     }
 }
 

@@ -47,8 +47,6 @@ public struct ScanOptions {
 
     public func matches(_ key: Bytes) -> Bool { pattern?.matches(key) ?? true }
 
-    public func matchesType(isHash: Bool) -> Bool { matchesType(isHash ? .hash : .string) }
-
     public func matchesType(_ kind: ValueKind) -> Bool {
         typeName.map { $0 == kind.typeName.description } ?? true
     }

@@ -46,8 +46,13 @@ public enum RouterMain {
                 + " closed."),
         Setting(
             "tables.implicit", .boolean, default: "true", reloads: true,
-            help: "In database 0, store a new hash as a table if its key has no colon, and convert"
-                + " large hashes to tables. Use the same value on all routers."),
+            help: "In database 0, store a new hash as a table if its key has no colon. If off, no"
+                + " hash becomes a table by itself. Use the same value on all routers."),
+        Setting(
+            "hashes.convert", .boolean, default: "false", reloads: true,
+            help: "In database 0, convert a hash above 32 KiB to a table instead of storing it in"
+                + " pages. Set it on all routers before finalizing format version 6: such a router"
+                + " cannot use hashes that have pages."),
         Setting(
             "clients.login-timeout", .duration(.seconds(1)...(.seconds(3_600))), default: "10s",
             reloads: true,
@@ -180,6 +185,7 @@ extension RouterOptions {
     mutating func follow(_ settings: Settings) {
         core.clientsMax = settings.integer("clients.max")
         core.createsImplicitTables = settings.boolean("tables.implicit")
+        core.convertsLargeHashes = settings.boolean("hashes.convert")
         core.loginTimeout = settings.duration("clients.login-timeout")
         core.inputBytesMax = settings.integer("clients.input-max")
         let own = settings.optionalString("auth.password").map { Bytes($0.utf8) }

@@ -28,16 +28,16 @@ func withParsed<Value>(_ arguments: [Bytes], _ body: (ParsedCommand) throws -> V
 final class Client {
     let store = MemoryRecordStore()
     var version = RESPVersion.two
-    var keepsHashesInline = false
+    var largeHashes = LargeHashes.paged
     /// Of the latest command.
     private(set) var wait: Wait?
 
     func encodedReply(_ arguments: [Bytes]) throws -> Bytes {
         let evaluation = Evaluation(
-            store: store, version: version, keepsHashesInline: keepsHashesInline)
+            store: store, version: version, largeHashes: largeHashes)
         do {
             try withParsed(arguments) { command in
-                let found = try #require(LeaderCommands.find(command))
+                let found = try #require(LeaderCommands.findIncludingRecords(command))
                 guard found.spec.accepts(command.count) else {
                     throw DatabaseError.wrongArity(found.spec.name)
                 }

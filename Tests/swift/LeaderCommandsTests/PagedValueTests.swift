@@ -46,7 +46,7 @@ import ValueCore
     }
 
     @Test func aHashStaysInlineOnRequest() throws {
-        client.keepsHashesInline = true
+        client.largeHashes = .inline
         try fillHash()
         #expect(kindOfHash == .hash)
         #expect(
@@ -54,11 +54,18 @@ import ValueCore
                 == "-TOOLARGE")
     }
 
-    @Test func pagedAndInlineHashesReplyAlike() throws {
+    @Test(arguments: [LargeHashes.paged, .versioned])
+    func pagedAndInlineHashesReplyAlike(form: LargeHashes) throws {
+        client.largeHashes = form
         let inline = Client()
-        inline.keepsHashesInline = true
+        inline.largeHashes = .inline
         var generator = SeededRandom(seed: 1)
-        let padding = String(repeating: "v", count: 400)
+        let padding = String(repeating: "v", count: form == .paged ? 400 : 3_200)
+        func listed(_ client: Client, from start: String) throws -> [Substring] {
+            try client.run("KV.LIST h FROM \(start) LIMIT 5").split(separator: " ").filter {
+                $0.count != Sequencer.zero.description.count
+            }
+        }
         for _ in 0..<2_000 {
             let (a, b, ttl) = (
                 "f\(generator.below(40))", "f\(generator.below(40))", generator.below(300)
@@ -74,6 +81,7 @@ import ValueCore
             ]
             let line = lines[Int(generator.below(UInt64(lines.count)))]
             #expect(try client.run(line) == inline.run(line), "\(line.prefix(40))")
+            #expect(try listed(client, from: a) == listed(inline, from: a))
             client.store.now = client.store.now + generator.below(3)
             inline.store.now = client.store.now
         }

@@ -7,7 +7,9 @@ import Testing
 import ValueCore
 
 @Suite struct DataCommandTests {
-    private static let sequencer = "$34 0000000000000000-00000000-00000000"
+    private static func sequencer(_ count: Int) -> String {
+        "$34 0000000000000000-0000000\(count)-00000001"
+    }
 
     /// Lines of `command => reply`, starting at Unix second 1000. Of an error only the first word is compared.
     static let scripts = [
@@ -128,13 +130,13 @@ import ValueCore
         HGETDEL h FIELDS 3 a b b => *3 $-1 $1 2 $-1
         """,
         "records": """
-        KV.PUT t a 1 => \(sequencer)
-        KV.PUT t b 2 => \(sequencer)
+        KV.PUT t a 1 => \(sequencer(1))
+        KV.PUT t b 2 => \(sequencer(2))
         KV.PUT t a 1 IF x => -ERR
-        KV.GET t a => *2 $1 1 \(sequencer)
+        KV.GET t a => *2 $1 1 \(sequencer(1))
         KV.GET t a STALE 5 => -ERR
-        KV.LIST t LIMIT 1 => *2 $3 k61 *3 $1 a $1 1 \(sequencer)
-        KV.LIST t CURSOR k61 => *2 $-1 *3 $1 b $1 2 \(sequencer)
+        KV.LIST t LIMIT 1 => *2 $3 k61 *3 $1 a $1 1 \(sequencer(1))
+        KV.LIST t CURSOR k61 => *2 $-1 *3 $1 b $1 2 \(sequencer(2))
         KV.LIST t FROM a TO a => *2 $-1 *0
         KV.DEL t a CONTEXT x => -ERR
         KV.DEL t a => :1
@@ -166,7 +168,7 @@ import ValueCore
                 case .page(_, let options) = try parse(command).selection
             else { throw DatabaseError.syntax }
             #expect(options.matchesType(.sortedSet))
-            #expect(!options.matchesType(.set) && !options.matchesType(isHash: true))
+            #expect(!options.matchesType(.set) && !options.matchesType(.hash))
         }
     }
 

@@ -36,7 +36,7 @@ final class MemoryStore {
 
     /// The reply, with spaces for line ends.
     func run(_ text: String, _ version: RESPVersion = .two) throws -> String {
-        let evaluation = Evaluation(store: store, version: version, keepsHashesInline: false)
+        let evaluation = Evaluation(store: store, version: version)
         do {
             try withCommand(text) { definition, command in
                 if case .scan(let parse) = definition.operation, definition.target == .keys {

@@ -136,8 +136,10 @@ struct FieldOperations {
         let attempt = Result { () throws(DatabaseError) in
             try RecordUpdate(.fields(updates, condition)).apply(to: value, at: store.now)
         }
-        if store.allowsPages, !evaluation.keepsHashesInline, Self.outgrowsRecord(attempt),
-            let paged = try PagedHash(converting: value, key: key, in: store)
+        if store.allowsPages, evaluation.largeHashes != .inline, outgrowsRecord(attempt),
+            let paged = try PagedHash(
+                converting: value, key: key, in: store,
+                isVersioned: evaluation.largeHashes == .versioned)
         {
             return try update(paged, updates, condition)
         }
@@ -150,12 +152,15 @@ struct FieldOperations {
         return outcome.answer.isMet ? outcome.fields : nil
     }
 
-    private static func outgrowsRecord(_ attempt: Result<ValueOutcome, DatabaseError>) -> Bool {
+    private func outgrowsRecord(_ attempt: Result<ValueOutcome, DatabaseError>) -> Bool {
         switch attempt {
         case .failure(let error): return error.code == .tooLarge
         case .success(let outcome):
             guard case .put(let value) = outcome.effect else { return false }
-            return value.content.count > CollectionLimits.inlineHashBytesMax
+            // In database 0, programs written for earlier releases rely on what inline hashes allow up to this size.
+            return value.content.count
+                > (evaluation.largeHashes == .versioned
+                    ? Limits.smallHashBytes : CollectionLimits.inlineHashBytesMax)
         }
     }
 

@@ -7,6 +7,9 @@ import RedisCommands
 import ValueCore
 
 struct HashScan {
+    private static let needsParts = DatabaseError(
+        .tooLarge, "the hash is too large to scan at once")
+
     private let request: ScanRequest
     private let evaluation: Evaluation
 
@@ -14,6 +17,8 @@ struct HashScan {
         self.request = request
         self.evaluation = evaluation
     }
+
+    private var isDivisible: Bool { evaluation.isDivisible && evaluation.largeHashes == .versioned }
 
     /// `fields`: all those of an inline hash.
     func write(_ fields: [InlineHash.Field]) throws(DatabaseError) {
@@ -43,8 +48,13 @@ struct HashScan {
         case .matching, .range: return false
         case .count: request.reply.header(ScanSummary(count: try hash.count()), &evaluation.reply)
         case .all:
+            if isDivisible, try hash.count() > Limits.listPageMax { throw Self.needsParts }
             try Evaluation.checkReply(elements: hash.count())
             try write(sorting: hash.fields().all())
+        // Only routers can make cursors that keep the order of a table's scan.
+        case .page where isDivisible: throw Self.needsParts
+        case .page(let cursor, _) where evaluation.largeHashes == .versioned && cursor > UInt32.max:
+            throw .invalidCursor
         case .page(let cursor, let options):
             let page = try hash.scan(from: cursor, count: options.count)
             try write(

@@ -6,15 +6,15 @@ import RedisCommands
 import ValueCore
 
 extension LeaderCommand {
-    /// Records are treated as the fields of a hash, without sequencers. Scans of all keys throw.
+    /// Scans of all keys throw.
     public init(adapting definition: DataCommand) {
         self.init(definition.spec) { (command, evaluation) throws(DatabaseError) in
             let definition =
                 definition.variants.first { $0.applies(command) }?.command ?? definition
-            if definition.target == .keys {
-                try KeyOperations(definition, command, evaluation).run()
-            } else {
-                try FieldOperations(definition, command, evaluation).run()
+            switch definition.target {
+            case .keys: try KeyOperations(definition, command, evaluation).run()
+            case .fields: try FieldOperations(definition, command, evaluation).run()
+            case .records: try RecordOperations(definition, command, evaluation).run()
             }
         }
     }

@@ -166,6 +166,17 @@ public enum RecordCommands {
             return ScanRequest(selection: .range(try ScanRange(command)), reply: reply)
         })
 
+    /// The KV.LIST command for a page of at most `limit` records.
+    public static func listPage(of table: Bytes, from start: Bytes, isExclusive: Bool, limit: Int)
+        -> [Bytes]
+    {
+        let position =
+            isExclusive
+            ? [Bytes("CURSOR".utf8), KeyCursor.text(of: start)] : [Bytes("FROM".utf8), start]
+        return [Bytes("KV.LIST".utf8), table] + position
+            + [Bytes("LIMIT".utf8), Bytes("\(min(limit, Limits.listPageMax))".utf8)]
+    }
+
     // MARK: Shared
 
     private static func spec(
@@ -198,6 +209,18 @@ public enum RecordCommands {
         if let context = bytes?.withUnsafeBytes({ ReadContext($0) }) { return context }
         throw DatabaseError(
             .invalidRequest, "invalid context: use the one that KV.GET returns after the values")
+    }
+}
+
+extension DatabaseError {
+    public static let contextNotSupported = DatabaseError(
+        .invalidRequest, "CONTEXT applies only to tables created with CONFLICTS KEEP")
+
+    /// `found`: zero if there is no record.
+    public static func conditionFailed(found: Sequencer) -> DatabaseError {
+        DatabaseError(
+            .conditionFailed,
+            found == .zero ? "there is no record" : "the record has sequencer \(found)")
     }
 }
 

@@ -44,7 +44,7 @@ struct CommandDispatcher: SessionComponent {
         guard !id.definition.spec.isOfSecondLevel || router.hasPlainKeys else {
             return refuseLevel(command)
         }
-        let isEvaluated = programs.takes(command, id)
+        let isEvaluated = evaluation.takes(command, id)
         if !isEvaluated, isBarrier(command, id) {
             guard !session.transaction.isPlanning else {
                 return replay.runAfterTransaction(command, id)

@@ -17,20 +17,27 @@ extension DatabaseError {
         .invalidRequest, "tables exist only in database 0: send SELECT 0 first")
     static let conversionPending = DatabaseError(
         .unavailable, "the hash is being converted to a table, which is not ready yet; try again")
+    /// Another router has learned first that the cluster was upgraded, or that `_keys` was merged.
+    static let mapLacksPages = DatabaseError(
+        .unavailable,
+        "the hash is stored in pages, and this router's map was out of date; try again, and not in"
+            + " a transaction with a table")
     static let outputBufferFull = DatabaseError(
         .overloaded, "output buffer limit reached: too many replies of this client are unread")
     static let valuesTooLarge = DatabaseError(
         .tooLarge,
         "reply too large: the values total more than \(ReplyLimits.bytesMax >> 20) MiB; request fewer keys"
     )
+    static let recordsTooLarge = DatabaseError(
+        .refused,
+        "reply too large: more than \(ReplyLimits.recordsMax) records or"
+            + " \(ReplyLimits.bytesMax >> 20) MiB: read page by page, with KV.LIST or HSCAN")
     static let needsFormatVersion2 = DatabaseError(
         .unavailable,
         "string keys, counters, TTLs and transactions require cluster format version 2: see"
             + " kvctl upgrade status")
     static let needsFormatVersion4 = DatabaseError(
         .unavailable, "this feature requires cluster format version 4: see kvctl upgrade status")
-    static let contextNotSupported = DatabaseError(
-        .invalidRequest, "CONTEXT applies only to tables created with CONFLICTS KEEP")
     static let invalidTableName = DatabaseError(
         .invalidRequest,
         "invalid table name: 1 to \(Limits.tableNameBytesMax) printable ASCII characters "

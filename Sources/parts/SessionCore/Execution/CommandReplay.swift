@@ -151,14 +151,20 @@ struct CommandReplay: SessionComponent {
             let runsAlone = id.spec.isBarrier || id.traits.deletesKeys
             guard !runsAlone || replies.ring.isHead(refused.slot) else { return false }
             session.replayState.retained.removeFirst()
-            session.replayState.slot = refused.slot
-            dispatcher.run(command, id)
-            session.replayState.slot = nil
-            if id.traits.deletesKeys, replies.ring.isOpen(refused.slot) {
-                replies.recordDestination(refused.table, .none, in: refused.slot)
-            }
+            run(command, in: refused.slot, on: refused.table)
         }
         return true
+    }
+
+    /// Precondition: the map has the table, and a command that runs alone is the oldest.
+    func run(_ command: ParsedCommand, in slot: UInt32, on table: TableID) {
+        let id = commandID(slot)
+        session.replayState.slot = slot
+        dispatcher.run(command, id)
+        session.replayState.slot = nil
+        if id.traits.deletesKeys, replies.ring.isOpen(slot) {
+            replies.recordDestination(table, .none, in: slot)
+        }
     }
 
     private func endWait(_ destination: Destination, _ error: DatabaseError?) {

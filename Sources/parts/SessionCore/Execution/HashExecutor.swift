@@ -1,4 +1,5 @@
-// Operations on the fields of a hash. On a table each field is an operation; any other name goes to `InlineHashExecutor`.
+// Operations on the fields of a hash. On a table each field is an operation; any other name goes to
+// `ProgramExecutor` or, where hashes cannot have pages, to `InlineHashExecutor`.
 
 import KVBase
 import RESP
@@ -14,6 +15,7 @@ struct HashExecutor: SessionComponent {
     {
         let positions = request.positions
         guard let first = tableRoute(command, key: command[positions.lowerBound]) else {
+            if evaluation.takesHashes { return try programs.take(command, id) }
             return try inlineHashes.get(request, command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .look : .get
@@ -28,7 +30,12 @@ struct HashExecutor: SessionComponent {
     func scan(_ request: ScanRequest, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
-        guard isTable(command[1]) else { return try inlineHashes.scan(request, command, id) }
+        guard isTable(command[1]) else {
+            if id.traits.target == .fields, evaluation.takesHashes {
+                return try programs.take(command, id)
+            }
+            return try inlineHashes.scan(request, command, id)
+        }
         try scans.scan(request, table: command.bytes(1), id)
     }
 
@@ -37,11 +44,13 @@ struct HashExecutor: SessionComponent {
     {
         let (start, count) = (request.pairs.lowerBound, request.pairs.count / 2)
         guard let first = tableRoute(command, key: command[start]) else {
-            let fields = request.positions.map {
-                FieldUpdate(
-                    command[$0], ValueUpdate(.set(command[$0 + 1]), nil, ifAbsent ? .ifAbsent : []))
+            return try updateWithoutTable(command, id) {
+                request.positions.map {
+                    FieldUpdate(
+                        command[$0],
+                        ValueUpdate(.set(command[$0 + 1]), nil, ifAbsent ? .ifAbsent : []))
+                }
             }
-            return try inlineHashes.update(fields, command, id)
         }
         let slot = try collector.open(command, id, parts: count).slot
         for part in 0..<count {
@@ -58,8 +67,9 @@ struct HashExecutor: SessionComponent {
     {
         let positions = request.positions
         guard let first = tableRoute(command, key: command[positions.lowerBound]) else {
-            let fields = positions.map { FieldUpdate(command[$0], ValueUpdate(.remove)) }
-            return try inlineHashes.update(fields, command, id)
+            return try updateWithoutTable(command, id) {
+                positions.map { FieldUpdate(command[$0], ValueUpdate(.remove)) }
+            }
         }
         let slot = try collector.open(command, id, parts: positions.count).slot
         for (part, position) in positions.enumerated() {
@@ -74,8 +84,9 @@ struct HashExecutor: SessionComponent {
         throws(DatabaseError)
     {
         guard let first = tableRoute(command, key: command[request.arguments.lowerBound]) else {
-            return try inlineHashes.update(
-                request.fields(of: command), if: request.condition, command, id)
+            return try updateWithoutTable(command, id, if: request.condition) {
+                request.fields(of: command)
+            }
         }
         guard request.condition.isEmpty || request.count == 1 else {
             throw DatabaseError(
@@ -98,6 +109,33 @@ struct HashExecutor: SessionComponent {
     }
 
     // MARK: Missing tables
+
+    private func updateWithoutTable(
+        _ command: ParsedCommand, _ id: CommandID, if condition: UpdateOptions = [],
+        fields: () -> [FieldUpdate]
+    ) throws(DatabaseError) {
+        if createsTable(command, id) { return try createTable(for: command) }
+        if id.traits.createsHash, !router.hasPlainKeys {
+            // A router that has just started, or has missed the upgrade, must not take a hash for a table.
+            guard session.isMapConfirmed else { return session.confirmMap(command) }
+            return try createTable(for: command)
+        }
+        if evaluation.takesHashes { return try programs.take(command, id) }
+        try inlineHashes.update(fields(), if: condition, command, id)
+    }
+
+    /// Whether a hash may become a table because of its name or size.
+    var hasImplicitTables: Bool {
+        session.database.hasTables && router.settings.createsImplicitTables
+    }
+
+    /// Whether the command creates a table if its key is unused. In a transaction it does not, since the table would
+    /// outlive a failed EXEC.
+    func createsTable(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        id.traits.createsHash && hasImplicitTables && !session.isHashFound
+            && !session.transaction.isPlanning && !command[1].contains(UInt8(ascii: ":"))
+            && Limits.isValidTableName(command[1])
+    }
 
     /// Runs the command again once its table exists. An inline hash is converted, and a string is an error.
     func createTable(for command: ParsedCommand) throws(DatabaseError) {

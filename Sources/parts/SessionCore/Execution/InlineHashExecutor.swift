@@ -1,4 +1,4 @@
-// Operations on a hash that is not a table in the map.
+// Operations on a hash that is not a table in the map, where `EvaluationPolicy` does not leave them to the leader.
 //
 // Such a hash is packed into the record of its key, so a command is one operation, however many fields it names. If the
 // hash has become a table, `CommandReplay` runs the command again.
@@ -49,7 +49,13 @@ struct InlineHashExecutor: SessionComponent {
             let read = try Read(command, id)
             return session.reply { write(read, command, id, [], .zero, &$0) }
         }
-        if id.traits.target != .records { try checkLength(command) }
+        if id.traits.target != .records {
+            try checkLength(command)
+        } else if evaluation.takesHashes {
+            // It starts over if the hash has pages, so it runs alone.
+            guard replies.ring.isEmpty else { return session.postpone(command, .waitingForEarlier) }
+            session.postpone(command, .working)
+        }
         let destination = replay.open(command, id)
         var names = ByteWriter()
         if let positions { names.write(list: positions) { $0.write(command[$1]) } }
@@ -66,15 +72,12 @@ struct InlineHashExecutor: SessionComponent {
         _ id: CommandID
     ) throws(DatabaseError) {
         let (name, createsHash) = (command[1], id.traits.createsHash)
-        if createsHash, !router.hasPlainKeys || !startsInline(name) {
-            return try hashes.createTable(for: command)
-        }
         guard let route = keyRoute(name) else {
             if createsHash { return createNames(command) }
             guard session.isMapConfirmed else { return session.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields.count)
         }
-        let canBeTable = createsHash && hasImplicitTables && Limits.isValidTableName(name)
+        let canBeTable = createsHash && hashes.hasImplicitTables && Limits.isValidTableName(name)
         // An estimate of the encoded size. All updates of a transaction must fit together.
         let byteCount = command.byteCount - name.count + 8 * fields.count
         let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
@@ -86,7 +89,7 @@ struct InlineHashExecutor: SessionComponent {
             if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
                 return session.postpone(command, .waitingForEarlier)
             }
-            if hasImplicitTables, !session.isHashFound,
+            if hashes.hasImplicitTables, !session.isHashFound,
                 !router.growth.admits(command.byteCount, to: name, now: router.now)
             {
                 return session.awaitGrowth(command)
@@ -114,17 +117,6 @@ struct InlineHashExecutor: SessionComponent {
             route, command[1], destination, expected: expected == .zero ? nil : expected)
     }
 
-    /// Whether a new hash of that name is inline. In a transaction it is, since a table would outlive a failed EXEC.
-    private func startsInline(_ name: UnsafeRawBufferPointer) -> Bool {
-        session.isHashFound || session.transaction.isPlanning || name.contains(UInt8(ascii: ":"))
-            || !hasImplicitTables || !Limits.isValidTableName(name)
-    }
-
-    /// Whether a hash may become a table because of its name or size.
-    private var hasImplicitTables: Bool {
-        session.database.hasTables && router.settings.createsImplicitTables
-    }
-
     private func checkLength(_ command: ParsedCommand) throws(DatabaseError) {
         if command.byteCount - command[1].count > Limits.valueBytesMax { throw Self.commandTooLong }
     }
@@ -137,6 +129,11 @@ struct InlineHashExecutor: SessionComponent {
         let error = answer.databaseError
         if let table = isRead ? answer.claimant : error?.table {
             return replay.schedule(slot, on: table)
+        }
+        if id.traits.target == .records, isRead, session.isDeferred(slot),
+            (try? answer.storedValue())?.kind == .pagedHash
+        {
+            return programs.takeOver()
         }
         do throws(DatabaseError) {
             if let error { throw error }
@@ -154,6 +151,8 @@ struct InlineHashExecutor: SessionComponent {
                 end(slot, id) { write(read, command, id, fields, answer.sequencer, &$0) }
             }
         } catch {
+            let isStale = error == .isPagedHash && !evaluation.convertsHashes
+            let error = isStale ? .mapLacksPages : error
             end(slot, id, error) { $0.error(error) }
         }
     }
@@ -164,12 +163,9 @@ struct InlineHashExecutor: SessionComponent {
         let (hash, fields) = try answer.fieldAnswers()
         let target = id.traits.target
         if target == .records, !fields[0].answer.isMet {
-            throw DatabaseError(
-                .conditionFailed,
-                fields[0].answer.existed
-                    ? "the record has sequencer \(answer.sequencer)" : "there is no record")
+            throw .conditionFailed(found: fields[0].answer.existed ? answer.sequencer : .zero)
         }
-        if hash.isLarge, target != .records, hasImplicitTables {
+        if hash.isLarge, target != .records, hashes.hasImplicitTables {
             try replay.withCommand(of: slot) { router.noteLarge($0.bytes(1), isNew: !hash.existed) }
         }
         var format = id.definition.reply

@@ -1,6 +1,7 @@
 // One operation's answer on its way to the client.
 
 import KVBase
+import RedisCommands
 import ShardCore
 import ValueCore
 import WireProtocol
@@ -124,11 +125,7 @@ struct OperationAnswer {
     /// The error with its sentence; nil when the operation succeeded.
     var databaseError: DatabaseError? {
         guard let error else { return nil }
-        if error == .conditionFailed {
-            let found =
-                sequencer == .zero ? "there is no record" : "the record has sequencer \(sequencer)"
-            return DatabaseError(error, found)
-        }
+        if error == .conditionFailed { return .conditionFailed(found: sequencer) }
         return DatabaseError(error, String(decoding: payload, as: UTF8.self))
     }
 }

@@ -373,14 +373,7 @@ struct ScanExecutor: SessionComponent {
     }
 
     private func replyAll() {
-        guard !walk!.hasMore else {
-            return fail(
-                DatabaseError(
-                    .refused,
-                    "reply too large: more than \(ReplyLimits.recordsMax) records or"
-                        + " \(ReplyLimits.bytesMax >> 20) MiB: read page by page, with KV.LIST or HSCAN"
-                ))
-        }
+        guard !walk!.hasMore else { return fail(.recordsTooLarge) }
         let (slot, format) = (session.scanState.running!.slot, session.scanState.running!.format)
         guard replies.ring.isHead(slot) else { return end(walk!.records) }
         session.count(.list, nil, slot: slot)

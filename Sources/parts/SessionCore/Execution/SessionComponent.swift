@@ -37,6 +37,7 @@ extension SessionComponent {
     var responses: ResponseHandler { ResponseHandler(session: session) }
     var collector: ReplyCollector { ReplyCollector(session: session) }
     var programs: ProgramExecutor { ProgramExecutor(session: session) }
+    var evaluation: EvaluationPolicy { EvaluationPolicy(session: session) }
     var scripts: ScriptResolver { ScriptResolver(session: session) }
     var pubSub: PubSubExecutor { PubSubExecutor(session: session) }
     var pushes: PushWriter { PushWriter(session: session) }

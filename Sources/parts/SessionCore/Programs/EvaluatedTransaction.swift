@@ -15,9 +15,13 @@ struct EvaluatedTransaction {
 
     /// That of EXEC.
     let slot: UInt32
+    let need: EvaluationPolicy.Need
     private var messages: [Message] = []
 
-    init(slot: UInt32) { self.slot = slot }
+    init(slot: UInt32, need: EvaluationPolicy.Need) {
+        self.slot = slot
+        self.need = need
+    }
 
     mutating func publish(_ command: ParsedCommand, _ id: CommandID, slot: UInt32) {
         messages.append(

@@ -1,4 +1,4 @@
-// The commands that the leader evaluates, and the rule for which others it evaluates too.
+// The commands that the leader evaluates.
 
 import KVBase
 import LeaderCommands
@@ -41,6 +41,12 @@ extension CommandID {
     var isAdaptable: Bool {
         guard case .store = definition.body else { return false }
         return traits.target == .fields || traits.target == .keys && traits.handler != .scan
+    }
+
+    /// It names one key, in argument 1.
+    func hasOneKey(_ command: ParsedCommand) -> Bool {
+        definition.spec.keyPosition == 1
+            && (definition.spec.lastKeyPosition == nil || command.count == 2)
     }
 
     var isPublish: Bool { self == .publish || self == .shardPublish }

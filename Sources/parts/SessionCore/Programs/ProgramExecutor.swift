@@ -1,7 +1,7 @@
-// Sends the commands that a leader evaluates: collections, scripts, and transactions that contain them.
+// Sends the commands that a leader evaluates: collections, hashes, scripts, and transactions that contain them.
 //
-// A connection has one program in flight, and nothing beside it. That keeps its commands in order through any retry.
-// Commands that arrive meanwhile form the next program, so a pipeline still needs few round trips.
+// A connection has one program in flight, and beside it only commands on tables. That keeps the commands on each key in
+// order through any retry. Commands that arrive meanwhile form the next program, so a pipeline still needs few round trips.
 
 import CollectionCore
 import KVBase
@@ -24,8 +24,10 @@ struct ProgramExecutor: SessionComponent {
         /// The last command of the queue, if it can block.
         fileprivate var blocked: BlockedCommand?
         fileprivate var droppedTable = TableID.none
-        /// The deferred command has found a collection, and is to be evaluated when it runs again.
-        fileprivate var takesDeferred = false
+        /// The first command of the queue, if it runs in parts.
+        fileprivate var divided: DividedCommand?
+        /// Of the map, when the queue was last empty.
+        fileprivate var revision = Revision.none
         fileprivate var mayBlock = true
     }
 
@@ -81,61 +83,24 @@ struct ProgramExecutor: SessionComponent {
         guard session.programState.blocked == nil, let id = CommandTable.find(command),
             id.definition.spec.accepts(command.count)
         else { return true }
-        return !takes(command, id)
+        return !evaluation.takes(command, id) && !passes(command, id)
     }
 
-    /// Whether the leader is to evaluate the command.
-    @inline(__always)
-    func takes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        if isRequired(id) { return true }
-        guard !isEmpty || session.transaction.isPlanning || session.programState.takesDeferred
-        else { return false }
-        return joins(command, id)
-    }
-
-    /// Hashes of database 0 are left out: they share their commands with tables.
-    @inline(__always)
-    private func isRequired(_ id: CommandID) -> Bool {
-        id.traits.handler == .program
-            || id.traits.target == .fields && !session.database.hasTables
-                && router.core.map.table(of: session.database) != nil
-    }
-
-    private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        if session.transaction.isPlanning { return isPlanning && (id.isAdaptable || id.isPublish) }
-        guard id.isAdaptable else { return false }
-        if session.programState.takesDeferred { return true }
-        // Others have higher limits than a program, or can name a table.
-        guard id.traits.target == .keys, id.definition.spec.keyPosition == 1,
-            id.definition.spec.lastKeyPosition == nil || command.count == 2
-        else { return false }
-        guard session.database.hasTables else { return true }
-        guard case .store(.update) = id.definition.body else {
-            return id.traits.projection == .string && !isTable(command[1])
-        }
-        return !isTable(command[1])
-    }
-
-    /// Whether EXEC must send these commands as a program.
-    func areEvaluated(_ commands: Bytes) -> Bool {
-        var found = false
-        CommandReader.read(commands) { command in
-            guard !found, let id = CommandTable.find(command) else { return }
-            found = isRequired(id) || id.isPublish || id.traits.handler == .exchange
-        }
-        return found
+    /// No program uses a table, unless the map was stale when one of its commands was queued.
+    private func passes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        id.traits.target != .keys && !id.definition.spec.isBarrier && isTable(command[1])
+            && session.programState.revision == router.core.map.revision
     }
 
     /// Starts the running barrier over, as a program.
     func takeOver() {
         session.startOver()
-        session.programState.takesDeferred = !session.deferred.isEmpty
+        if !session.deferred.isEmpty { session.deferred.requireEvaluation() }
     }
 
     // MARK: Queueing
 
     func take(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
-        session.programState.takesDeferred = false
         if id.isPublish {
             let slot = session.openSlot(id)
             return session.programState.transaction!.publish(command, id, slot: slot)
@@ -156,7 +121,9 @@ struct ProgramExecutor: SessionComponent {
         if case .command(let parse?) = id.program { timeout = try parse(command) }
         var queued = QueuedCommand(command, id)
         guard try scripts.prepare(&queued, command, id) else { return }
-        guard queued.byteCount <= Limits.programBytesMax else { throw Self.tooLarge }
+        guard queued.byteCount <= Limits.programBytesMax || mayDivide(id) else {
+            throw Self.tooLarge
+        }
         queued.slot = session.openSlot(id, hasValues: true)
         if let timeout, !isPlanning {
             session.programState.blocked = BlockedCommand(
@@ -181,8 +148,7 @@ struct ProgramExecutor: SessionComponent {
             try definition.timeout?(command) == nil
         else { return createNames(command) }
         guard session.isMapConfirmed else { return session.confirmMap(command) }
-        let evaluation = Evaluation(
-            store: MemoryRecordStore(), version: session.version, keepsHashesInline: false)
+        let evaluation = Evaluation(store: MemoryRecordStore(), version: session.version)
         try definition.run(command, evaluation)
         session.reply { writer in
             evaluation.reply.bytes.withUnsafeBytes { writer.append(encoded: $0) }
@@ -190,13 +156,14 @@ struct ProgramExecutor: SessionComponent {
     }
 
     func append(_ queued: QueuedCommand) {
+        if isEmpty { session.programState.revision = router.core.map.revision }
         session.programState.queue.append(queued)
         session.markResumable()
     }
 
     /// Call while EXEC is planned, before its commands.
-    func beginTransaction(_ slot: UInt32) {
-        session.programState.transaction = EvaluatedTransaction(slot: slot)
+    func beginTransaction(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
+        session.programState.transaction = EvaluatedTransaction(slot: slot, need: need)
     }
 
     // MARK: Sending
@@ -205,7 +172,18 @@ struct ProgramExecutor: SessionComponent {
     func send() {
         while session.programState.sentCount == nil, let slot = nextSlot {
             if session.programState.blocked?.slot == slot, endsBlocking() { continue }
-            sendProgram(Destination(session.client, slot, Self.part))
+            let destination = Destination(session.client, slot, Self.part)
+            if session.programState.transaction != nil {
+                sendProgram(destination)
+            } else if namesTable {
+                runOnTables()
+            } else if session.programState.divided != nil {
+                sendPart(destination)
+            } else if session.programState.queue.first!.byteCount > Limits.programBytesMax {
+                divideFirst(after: Self.tooLarge)
+            } else {
+                sendProgram(destination)
+            }
         }
     }
 
@@ -218,8 +196,7 @@ struct ProgramExecutor: SessionComponent {
     private func sendProgram(_ destination: Destination) {
         var program = Program(version: session.version)
         program.isTransaction = session.programState.transaction != nil
-        program.keepsHashesInline = session.database.hasTables
-        program.droppedTable = session.programState.droppedTable
+        program.requiresPagedHash = session.programState.transaction?.need == .records
         if program.isTransaction {
             program.watched = session.transaction.watched.map {
                 Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
@@ -230,39 +207,113 @@ struct ProgramExecutor: SessionComponent {
             program.isTransaction
             ? program.watched.first?.key ?? queue.lazy.compactMap(\.key).first : queue.first?.key
         let route = route(of: key)
-        var (count, isWrite, hasScript) = (0, !program.watched.isEmpty, false)
+        var (count, isLogged, hasScript) = (0, !program.watched.isEmpty, false)
+        var needsAllReplicas = false
         for command in queue {
             guard
                 program.isTransaction || count == 0
-                    || program.commands.count + command.byteCount <= Self.pipelineBytesMax
+                    || !needsAllReplicas
+                        && program.commands.count + command.byteCount <= Self.pipelineBytesMax
                         && self.route(of: command.key)?.location.shard == route?.location.shard
             else { break }
             command.encode(into: &program.commands)
-            (count, isWrite) = (count + 1, isWrite || command.isWrite)
+            (count, isLogged) = (count + 1, isLogged || command.isWrite || command.needsQuorum)
+            needsAllReplicas = needsAllReplicas || command.needsAllReplicas
             hasScript = hasScript || command.isScript
             if program.commands.count > Limits.programBytesMax { break }
         }
         session.programState.sentCount = count
-        guard let route else { return fail(ClientSession.lacksTableOfNames) }
+        guard count == queue.count || !program.isTransaction else { return fail(Self.tooLarge) }
         if hasScript, !session.isFree { program.rules = session.account?.rules ?? [] }
         if let blocked = session.programState.blocked, blocked.slot == destination.slot {
             program.blocking = blocked.wait(
                 now: router.now, requestDeadline: router.core.tuning.requestDeadline)
         }
+        var target = route
+        if needsAllReplicas { target?.acks = .all }
+        submit(program, isLogged: isLogged, to: target, destination)
+    }
+
+    private func submit(
+        _ program: consuming Program, isLogged: Bool, to route: ClusterMap.Route?,
+        _ destination: Destination
+    ) {
+        guard let route else { return fail(ClientSession.lacksTableOfNames) }
+        program.largeHashes = evaluation.largeHashes
+        program.droppedTable = session.programState.droppedTable
         let encoded = program.encode()
-        guard encoded.count <= Limits.programBytesMax + Self.pipelineBytesMax,
-            count == queue.count || !program.isTransaction
-        else { return fail(Self.tooLarge) }
-        encoded.withUnsafeBytes {
-            sender.submit(
-                program.blocking != nil ? .wait : isWrite ? .execute : .query, [], nil, route,
-                .noBytes, $0, destination)
+        guard encoded.count <= Limits.programBytesMax + Self.pipelineBytesMax else {
+            return fail(Self.tooLarge)
         }
+        let code: OperationCode = program.blocking != nil ? .wait : isLogged ? .execute : .query
+        encoded.withUnsafeBytes { sender.submit(code, [], nil, route, .noBytes, $0, destination) }
     }
 
     /// Commands without a key go where the scripts are stored.
     private func route(of key: Bytes?) -> ClusterMap.Route? {
         (key ?? ReservedKey.script([])).withUnsafeBytes { keyRoute($0) }
+    }
+
+    // MARK: Keys that have become tables
+
+    private var namesTable: Bool {
+        guard let first = session.programState.queue.first, first.acceptsTable else { return false }
+        return first.key?.withUnsafeBytes(isTable) == true
+    }
+
+    /// Runs the first command on its table. Others follow at once only if `RequestRouter` keeps them in order.
+    private func runOnTables() {
+        func isOnRecords(_ command: QueuedCommand) -> Bool {
+            let id = commandID(command.slot)
+            return id.traits.target != .keys && !id.spec.isBarrier
+        }
+        var continues = true
+        while continues {
+            let first = removeFirst()
+            continues =
+                isOnRecords(first) && namesTable && isOnRecords(session.programState.queue.first!)
+            CommandReader.read(first.encoded) {
+                replay.run($0, in: first.slot, on: clientTable(named: $0[1])!.table.id)
+            }
+        }
+    }
+
+    // MARK: Commands in parts
+
+    private func mayDivide(_ id: CommandID) -> Bool {
+        id.traits.target == .fields && session.database.hasTables && !isPlanning
+    }
+
+    /// The first command has had no effect. It fails with `error` unless it has parts.
+    private func divideFirst(after error: DatabaseError) {
+        let first = session.programState.queue.first!
+        var error = error
+        if session.programState.divided.take() == nil, mayDivide(commandID(first.slot)) {
+            CommandReader.read(first.encoded) { command in
+                do throws(DatabaseError) {
+                    session.programState.divided = try DividedCommand(
+                        command, commandID(first.slot), cursors: router.cursors)
+                } catch let invalid {
+                    error = invalid
+                }
+            }
+        }
+        if session.programState.divided == nil { finish(removeFirst(), error) }
+    }
+
+    private func sendPart(_ destination: Destination) {
+        let first = session.programState.queue.first!
+        switch session.programState.divided!.next(&router.cursors) {
+        case .send(let arguments):
+            var program = Program(version: .two)
+            CommandEncoder.append(arguments, to: &program.commands)
+            session.programState.sentCount = 1
+            submit(program, isLogged: first.isWrite, to: route(of: first.key), destination)
+        case .reply(let write):
+            var writer = RESPWriter(version: session.version)
+            write(&writer)
+            finishFirst(with: writer.take(), destination)
+        }
     }
 
     // MARK: Responses
@@ -279,6 +330,8 @@ struct ProgramExecutor: SessionComponent {
         }
         do throws(DatabaseError) {
             if answer.error == .staleEpoch {
+                // Its keys may be in several shards now.
+                if isOptionalTransaction { return session.startOver() }
                 return retry(destination, after: answer.databaseError!)
             }
             if let error = answer.databaseError { throw error }
@@ -297,7 +350,10 @@ struct ProgramExecutor: SessionComponent {
         var answers = result.replies[...]
         switch result.ending {
         case .conflict: return session.endTransaction(nil)
-        case .failed(let error): throw error
+        case .failed(let error) where isOptionalTransaction:
+            session.transaction.evaluationDidFail(error)
+            return session.startOver()
+        case .failed(let error): if session.programState.transaction != nil { throw error }
         case .blocked(let retry):
             let last = session.programState.queue.startIndex + answers.count - 1
             guard !answers.isEmpty, isBlocked(session.programState.queue[last].slot) else { break }
@@ -311,10 +367,23 @@ struct ProgramExecutor: SessionComponent {
                 _ in
             }
         }
-        for reply in answers { finishFirst(with: reply, destination) }
+        for reply in answers {
+            if session.programState.divided == nil {
+                finishFirst(with: reply, destination)
+            } else {
+                try session.programState.divided!.receive(RESPReply(parsing: reply))
+                // Each part has the whole deadline for its retries.
+                replies[destination.slot].opened = router.now
+            }
+        }
         if case .claimed(let table) = result.ending { return resolveClaim(of: table) }
+        if case .failed(let error) = result.ending, !isEmpty { divideFirst(after: error) }
         session.programState.sentCount = nil
         session.programState.droppedTable = .none
+    }
+
+    private var isOptionalTransaction: Bool {
+        session.programState.transaction.map { $0.need != .required } ?? false
     }
 
     private func commitTransaction() {
@@ -354,6 +423,7 @@ struct ProgramExecutor: SessionComponent {
             session.programState.queue = Array(session.programState.queue)[...]
         }
         if isBlocked(command.slot) { session.programState.blocked = nil }
+        session.programState.divided = nil
         return command
     }
 
@@ -396,7 +466,16 @@ struct ProgramExecutor: SessionComponent {
             body(session.programs)
         }
         switch router.core.claimant(table) {
-        case .table: fail(Self.usesTable)
+        case .table where isOptionalTransaction: session.awaitTableOfHash(table)
+        case .table:
+            guard session.programState.transaction == nil,
+                session.programState.queue.first!.acceptsTable
+            else { return fail(Self.usesTable) }
+            // `send` runs it on the table, once the map has that.
+            router.host.schedule(after: namesTable ? .zero : CommandReplay.tablePollInterval) {
+                [weak session] in
+                resume(session) { $0.retry(destination, after: .conversionPending) }
+            }
         case .gone where session.programState.droppedTable == .none:
             session.programState.droppedTable = table
             retry(destination, after: .tableIsBeingDropped)

@@ -4,6 +4,7 @@ import KVBase
 import Programs
 import RESP
 import RedisCommands
+import ShardCore
 
 struct QueuedCommand {
     var slot: UInt32 = 0
@@ -11,9 +12,14 @@ struct QueuedCommand {
     let key: Bytes?
     let isWrite: Bool
     let isScript: Bool
+    /// It has only `key`, and works on a table of that name too.
+    private(set) var acceptsTable = false
+    /// It must pass through the log, even if it only reads.
+    private(set) var needsQuorum = false
+    private(set) var needsAllReplicas = false
     /// The router itself asks for the script with this digest.
     let lookup: Bytes?
-    private var encoded: Bytes = []
+    private(set) var encoded: Bytes = []
     /// For EVALSHA: the start of the EVAL that replaces it, and the source, which is shared with the cache.
     private var script: (head: Bytes, source: Bytes)?
 
@@ -25,6 +31,19 @@ struct QueuedCommand {
         lookup = nil
         encoded.reserveCapacity(command.byteCount + 32)
         command.encode(into: &encoded)
+        guard case .store(let operation) = id.definition.body else { return }
+        acceptsTable = id.hasOneKey(command)
+        guard id.traits.target == .records else { return }
+        // The leader reports invalid arguments.
+        switch operation {
+        case .get(_, let parse): needsQuorum = (try? parse(command))?.isQuorum == true
+        case .put(_, let parse): needsAllReplicas = (try? parse(command))?.options.acks == .all
+        case .scan(let parse):
+            if case .range(let range)? = try? parse(command).selection {
+                needsQuorum = range.isQuorum
+            }
+        case .delete, .update, .copy: break
+        }
     }
 
     init(lookingUp digest: Bytes) {

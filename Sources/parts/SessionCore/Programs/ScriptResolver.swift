@@ -111,12 +111,7 @@ struct ScriptResolver: SessionComponent {
 
     /// `reply`: a bulk string, nil or an error.
     func didLookUp(_ digest: Bytes, _ reply: Bytes, _ slot: UInt32) {
-        var source: Bytes?
-        if reply.starts(with: "$".utf8), !reply.starts(with: "$-".utf8),
-            let end = reply.firstIndex(of: 0x0A)
-        {
-            source = Bytes(reply[(end + 1)...].dropLast(2))
-        }
+        let source = try? RESPReply(parsing: reply).bytes
         if let source { router.scriptCache.insert(source, for: digest) }
         session.scriptState.found[digest] = .some(source)
         session.finish(slot) { _ in }

@@ -8,8 +8,10 @@ public struct RouterSettings: Sendable {
     /// Stale reads prefer the replicas in this zone.
     public var zone = ""
     public var clientsMax = 10_000
-    /// In database 0, a hash becomes a table because of its name or size.
+    /// In database 0, a hash may become a table because of its name or size.
     public var createsImplicitTables = true
+    /// A large hash becomes a table even where it could have pages.
+    public var convertsLargeHashes = false
     public var loginTimeout = Nanoseconds.seconds(10)
     /// Limit on the unfinished commands of all clients together.
     public var inputBytesMax = 512 << 20

@@ -197,7 +197,8 @@ extension ClientSession {
             return reply { $0.nullArray() }
         }
         guard databases.admitsTransaction() else { return }
-        let isEvaluated = programs.areEvaluated(transaction.commands)
+        let need = evaluation.need(of: transaction.commands)
+        let isEvaluated = need != nil
         guard !isEvaluated || router.level >= .sixth else {
             return reject(ProgramExecutor.needsFormatVersion6)
         }
@@ -214,7 +215,7 @@ extension ClientSession {
         postpone(command, .working)
         let slot = openSlot(.exec)
         transaction.beginPlan(watches, foundHash: isHashFound)
-        if isEvaluated { programs.beginTransaction(slot) }
+        if let need { programs.beginTransaction(slot, need) }
         let commands = transaction.commands
         do throws(DatabaseError) {
             try commands.withRawBytes { (bytes) throws(DatabaseError) in
@@ -281,6 +282,11 @@ extension ClientSession {
         case .conditionFailed:
             // Another client was faster with what WATCH named.
             return endTransaction(nil)
+        case .refused where answer.databaseError == .isPagedHash:
+            if let error = transaction.evaluationError { return endTransaction(error) }
+            if evaluation.need(of: transaction.commands) != nil { return startOver() }
+            let isStale = !evaluation.takesHashes && !evaluation.convertsHashes
+            return endTransaction(isStale ? .mapLacksPages : .isPagedHash)
         default: return endTransaction(answer.databaseError)
         }
         do throws(DatabaseError) {
@@ -299,7 +305,7 @@ extension ClientSession {
 
     /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
     /// may have it.
-    private func awaitTableOfHash(_ table: TableID) {
+    func awaitTableOfHash(_ table: TableID) {
         router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, mode == .working, transaction.isOpen else { return }
             if isAppearing(table), lateAnswer(since: openedAt) == nil {

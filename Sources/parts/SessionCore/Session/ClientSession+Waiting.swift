@@ -12,6 +12,12 @@ extension ClientSession {
     var isMapConfirmed: Bool { deferred.isMapConfirmed }
     var isHashFound: Bool { deferred.isHashFound }
 
+    /// Whether the slot is that of the running barrier, which can start over.
+    func isDeferred(_ slot: UInt32) -> Bool {
+        mode == .working && !deferred.isEmpty && !transaction.isOpen && replies.ring.count == 1
+            && replies.ring.isHead(slot)
+    }
+
     /// Restarts the running barrier, because the keys or the map that it relied on have changed.
     func startOver() {
         takeBack()
@@ -60,12 +66,12 @@ extension ClientSession {
             guard let error else { return proceed() }
             if error.code == .tableExists {
                 // Nobody could look: the command is a part of EXEC, or another client was faster. Or that one had
-                // asked for a table that is none of a hash.
-                deferred.learn(isHash: true)
+                // asked for a table that is none of a hash. Or the hash has pages by now, which a lookup will show.
+                deferred.learn(isHash: !isHash || !evaluation.takesHashes)
                 return proceed()
             }
-            if error.code == .tableNotFound {
-                // The hash was deleted meanwhile, of which this client or another wanted a table.
+            if error.code == .tableNotFound || error == .conversionMetMove {
+                // The hash, of which this client or another wanted a table, was deleted or moved meanwhile.
                 deferred.learn(isHash: false)
                 // A busy key can lose this race repeatedly, so the deadline limits it instead of a count.
                 if isHash, let since = deferred.waitingSince,
@@ -152,7 +158,7 @@ extension ClientSession {
         let kind = (try? answer.storedValue())?.kind
         let error =
             answer.databaseError
-            ?? (answer.isFound && kind != .hash && kind != .table ? .wrongKind : nil)
+            ?? (answer.isFound && ![.hash, .pagedHash, .table].contains(kind) ? .wrongKind : nil)
         // Without an error the command has a slot of its own when it is executed again.
         finish(slot) { writer in
             if let error { writer.error(error) }
@@ -163,6 +169,7 @@ extension ClientSession {
             deferred.discard()
         } else if answer.isFound {
             deferred.learn(isHash: true)
+            if kind == .pagedHash { deferred.requireEvaluation() }
         } else {
             deferred.confirmMap()
         }

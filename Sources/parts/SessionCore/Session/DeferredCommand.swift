@@ -12,8 +12,10 @@ struct DeferredCommand {
     private(set) var waitingSince: Instant?
     /// The next run may rely on a table's absence from the map.
     private(set) var isMapConfirmed = false
-    /// The next run may rely on its first key being an inline hash.
+    /// The next run may rely on its first key being a hash.
     private(set) var isHashFound = false
+    /// It has found a collection, so the next run is the leader's.
+    private(set) var needsEvaluation = false
     /// The table that it last asked for, and how often.
     private var table: Bytes = []
     private var attempts = 0
@@ -25,13 +27,14 @@ struct DeferredCommand {
         command.encode(into: &self.command)
     }
 
-    mutating func discard() { command = [] }
+    mutating func discard() { (command, needsEvaluation) = ([], false) }
 
     // MARK: Waiting for a table
 
     mutating func beginWait(now: Instant) { waitingSince = waitingSince ?? now }
     mutating func confirmMap() { isMapConfirmed = true }
     mutating func learn(isHash: Bool) { isHashFound = isHash }
+    mutating func requireEvaluation() { needsEvaluation = true }
 
     /// Counts a request to create the table. False after too many.
     mutating func attemptCreation(of name: Bytes) -> Bool {
@@ -55,7 +58,7 @@ struct DeferredCommand {
 
     /// What was learned holds for one run, even if that deferred the command again.
     mutating func endRun() {
-        (isMapConfirmed, isHashFound) = (false, false)
+        (isMapConfirmed, isHashFound, needsEvaluation) = (false, false, false)
         if isEmpty { waitingSince = nil }
     }
 }

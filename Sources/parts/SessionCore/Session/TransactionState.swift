@@ -14,6 +14,8 @@ struct TransactionState {
     private(set) var count = 0
     /// A command was refused, so EXEC is too.
     private(set) var isRefused = false
+    /// Why the leader could not evaluate it, if it can be planned instead.
+    private(set) var evaluationError: DatabaseError?
     /// Collects the operations while EXEC runs the queued commands.
     private var draft: TransactionPlan?
     /// Where the responses to the operations of the last plan belong.
@@ -132,6 +134,8 @@ struct TransactionState {
 
     /// The size of the planned updates to a key.
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
+
+    mutating func evaluationDidFail(_ error: DatabaseError) { evaluationError = error }
 
     mutating func cancelPlan() { draft = nil }
 

@@ -14,6 +14,9 @@ extension ClientError {
 /// Commands address tables by name, and a missing table reads as empty. So the result of a call counts
 /// only if the same router still has the same table afterwards.
 final class TableConnection {
+    /// In place of a table's number.
+    private static let pagedHash = "0"
+
     let cluster: Cluster
     /// Its name.
     let table: Bytes
@@ -84,11 +87,26 @@ final class TableConnection {
     /// Records the table's ID on the first call, and compares it on later ones.
     private func identifyTable(at router: RouterConnection) throws(Failure) {
         guard let found = try TableDescription(of: table, at: router, deadline: cluster.deadline)
-        else { throw number.isEmpty ? Failure(.refused, missing(router)) : tableGone("dropped") }
+        else {
+            guard [Self.pagedHash, ""].contains(number), isPagedHash(at: router) else {
+                throw number.isEmpty ? Failure(.refused, missing(router)) : tableGone("dropped")
+            }
+            number = Self.pagedHash
+            return
+        }
         guard number.isEmpty || number == found.id else {
             throw tableGone("dropped and recreated, or swapped,")
         }
         (number, hasLeader, keepsConflicts) = (found.id, found.hasLeader, found.keepsConflicts)
+    }
+
+    /// Such a hash supports the commands of a table, and was one in earlier releases.
+    private func isPagedHash(at router: RouterConnection) -> Bool {
+        func ask(_ words: String...) -> String? {
+            try? router.call(words.map { Bytes($0.utf8) } + [table], deadline: cluster.deadline)
+                .text
+        }
+        return ask("TYPE") == "hash" && ask("OBJECT", "ENCODING") == "hashtable"
     }
 
     private func tableGone(_ cause: String) -> Failure {

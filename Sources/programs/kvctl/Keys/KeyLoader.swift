@@ -136,7 +136,7 @@ final class KeyLoader {
             throw Failure(
                 key: key, "the routers do not support the type \(type.rawValue); upgrade them")
         }
-        // In database 0, a hash without a TTL becomes a table as it grows.
+        // Otherwise, a hash without a TTL in database 0 becomes a table as it grows.
         if ElementLimits.exceedsRecord(write.entry), try !connection.hasLargeHashes(),
             !connection.database.hasTables || write.entry.expires != nil
                 || !key.withUnsafeBytes(Limits.isValidTableName)

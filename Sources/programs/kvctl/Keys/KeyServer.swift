@@ -48,10 +48,6 @@ extension KeyServer {
 func redis(_ words: String...) -> [Bytes] { words.map { Bytes($0.utf8) } }
 
 extension RESPReply {
-    var bytes: Bytes? {
-        if case .bulk(let bytes) = self { bytes } else { nil }
-    }
-
     var integer: Int64? {
         if case .integer(let value) = self { value } else { nil }
     }

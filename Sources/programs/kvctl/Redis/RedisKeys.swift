@@ -44,7 +44,7 @@ final class RedisKeys: KeySource {
             case .entry(let entry) where skipped.contains(entry.key): break
             case .entry(let entry):
                 guard let obstacle = try obstacle(in: entry) else {
-                    note(entry)
+                    try note(entry)
                     return try emit(item)
                 }
                 try skip(entry.key, obstacle)
@@ -81,11 +81,10 @@ final class RedisKeys: KeySource {
             return ("reserved", "a reserved key or field name")
         }
         if let excess = ElementLimits.excess(in: entry.content) { return ("size", excess) }
-        guard ElementLimits.exceedsRecord(entry), !canBecomeTable(entry) else { return nil }
-        let text = "a hash of more than \(Limits.valueBytesMax) bytes"
-        guard try target.hasLargeHashes() else { return ("size", text) }
-        return target.database.hasTables
-            ? ("size", "\(text) that cannot become a table; use another --database than 0") : nil
+        guard ElementLimits.exceedsRecord(entry), !canBecomeTable(entry),
+            try !target.hasLargeHashes()
+        else { return nil }
+        return ("size", "a hash of more than \(Limits.valueBytesMax) bytes")
     }
 
     private func canBecomeTable(_ entry: KeyEntry) -> Bool {
@@ -93,7 +92,7 @@ final class RedisKeys: KeySource {
             && entry.key.withUnsafeBytes(Limits.isValidTableName)
     }
 
-    private func note(_ entry: KeyEntry) {
+    private func note(_ entry: KeyEntry) throws(Failure) {
         let bytes = (openBytes ?? 0) + entry.content.byteCount
         openBytes = entry.hasMore ? bytes : nil
         guard !hasSurveyed, !entry.hasMore else { return }
@@ -105,7 +104,7 @@ final class RedisKeys: KeySource {
                 entry.key, "hyperloglog", "a HyperLogLog, which is only a string here")
         case .hash where target.database.hasTables:
             let advice = "; tables cannot expire, so consider another --database than 0"
-            if bytes > Limits.smallHashBytes, canBecomeTable(entry) {
+            if bytes > Limits.smallHashBytes, canBecomeTable(entry), try !target.hasLargeHashes() {
                 survey.warnings.add(
                     entry.key, "table", "a large hash, which becomes a table" + advice)
             } else if !entry.key.contains(UInt8(ascii: ":")),

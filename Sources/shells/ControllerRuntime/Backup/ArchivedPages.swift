@@ -49,6 +49,10 @@ final class ArchivedPages: RecordStore {
 
     func page(_ page: PageID, of key: Bytes) -> Bytes? { pages[page] }
 
+    /// Exports have no sequencers.
+    func nextSequencer() -> Sequencer { .zero }
+    func sequencer(of key: Bytes) -> Sequencer { .zero }
+
     func charge(_ byteCount: Int) {}
 
     // Iterating over a collection needs none of these.

@@ -45,7 +45,7 @@ final class ProgramQueue {
     private var jobs: [Job] = []
     private var jobBytes = 0
     private var reserved: Set<Int> = []
-    private var blocked = BlockedClients()
+    private var blocked = BlockedClients<Waiter>()
     /// The encoded `result` operations that belong to the staged effects.
     private var results: [(operation: Bytes, waiter: Waiter)] = []
     private var resultBytes = 0
@@ -78,7 +78,7 @@ final class ProgramQueue {
         }
         guard jobBytes <= Self.bytesMax else { throw replica.queueIsFull() }
         var waiter = waiter
-        waiter.acks = .majority
+        if waiter.acks == .all { try replica.checkVoters() } else { waiter.acks = .majority }
         let job = Job(
             code: operation.code, shard: operation.shard, epoch: operation.epoch,
             number: operation.number, program: try Program(operation.value), waiter: waiter,
@@ -129,7 +129,6 @@ final class ProgramQueue {
     /// Must be followed by the proposal, with the same `wallClock`: then no entry before the effects has a later time
     /// than the programs saw, and nothing that a reader found expired comes back.
     func evaluate(wallClock: UInt64) {
-        let time = Timestamp(milliseconds: max(replica.clock.floor.time, wallClock) / 1_000_000)
         let isStateKnown = knowsUnapplied && !replica.requests.hasCommands
         let end = node.shares.programs.end(from: node.now)
         var isOutOfTime = false
@@ -137,7 +136,7 @@ final class ProgramQueue {
         for var job in exchange(&jobs, with: []) {
             // An error of the engine can end the replica at once.
             isOutOfTime = isOutOfTime || node.now > end || replica.isFailed
-            if isOutOfTime || !attempt(&job, at: time, isStateKnown: isStateKnown) {
+            if isOutOfTime || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
                 waiting.append(job)
             }
             if unapplied.stagedBytes + resultBytes >= RequestQueue.entryBytes
@@ -156,7 +155,7 @@ final class ProgramQueue {
     }
 
     /// False if the job must wait.
-    private func attempt(_ job: inout Job, at time: Timestamp, isStateKnown: Bool) -> Bool {
+    private func attempt(_ job: inout Job, wallClock: UInt64, isStateKnown: Bool) -> Bool {
         guard let session = node.sessions[job.waiter] else { return true }
         do throws(DatabaseError) {
             let owned = try replica.store.state.owned(job.shard, job.epoch)
@@ -171,7 +170,8 @@ final class ProgramQueue {
                 !job.keyHashes.contains(where: replica.requests.isWritten)
             else { return false }
             if job.code == .query, replica.core.canServeReads(at: node.now) {
-                let view = ShardView(owned, .applied, of: replica, at: time, seed: job.seed)
+                let view = ShardView(
+                    owned, .applied, of: replica, wallClock: wallClock, seed: job.seed)
                 guard let output = try run(&job, on: view, owned) else { return false }
                 if !output.hasUnloggedExpiry, output.effects.isEmpty {
                     count(output, of: job, in: owned)
@@ -184,7 +184,7 @@ final class ProgramQueue {
                 return true
             }
             guard isStateKnown, !isLogFull else { return false }
-            let view = ShardView(owned, .logged, of: replica, at: time, seed: job.seed)
+            let view = ShardView(owned, .logged, of: replica, wallClock: wallClock, seed: job.seed)
             guard let output = try run(&job, on: view, owned) else { return false }
             if job.code == .wait {
                 block(job, output, in: owned)

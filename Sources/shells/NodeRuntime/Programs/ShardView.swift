@@ -36,18 +36,21 @@ final class ShardView: ProgramHost {
     private let owned: OwnedShard
     private let basis: Basis
     private let began: Instant
+    /// That of the proposal which follows the evaluation, in nanoseconds since 1970.
+    private let wallClock: UInt64
     private var generator: SeededRandom
     private var diskWait = Nanoseconds.zero
 
     /// `seed` must be the same for each attempt, or a repeat would miss other records.
     init(
-        _ owned: OwnedShard, _ basis: Basis, of replica: GroupReplica, at now: Timestamp,
+        _ owned: OwnedShard, _ basis: Basis, of replica: GroupReplica, wallClock: UInt64,
         seed: UInt64
     ) {
         self.replica = replica
         self.owned = owned
         self.basis = basis
-        self.now = now
+        self.wallClock = wallClock
+        now = Timestamp(milliseconds: max(replica.clock.floor.time, wallClock) / 1_000_000)
         programs = replica.programs
         began = replica.node.now
         generator = SeededRandom(seed: seed)
@@ -63,6 +66,16 @@ final class ShardView: ProgramHost {
     var elapsed: Nanoseconds { replica.node.now - began }
 
     func nextRandom() -> UInt64 { generator.next() }
+
+    func nextSequencer() -> Sequencer { replica.clock.issue(1, wallClock: wallClock) }
+
+    func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer? {
+        guard basis == .applied || programs.unapplied[.init(owned.shard.table, key)] == nil else {
+            return nil
+        }
+        try locate(key.bytes)
+        return try stored()?.sequencer
+    }
 
     func holds(_ key: Bytes) -> Bool {
         if case .range = owned.partitioning { return owned.shard.range.contains(key) }

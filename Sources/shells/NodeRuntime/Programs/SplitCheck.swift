@@ -35,8 +35,8 @@ final class SplitCheck {
         else {
             throw DatabaseError(
                 .refused,
-                "the table holds large lists, sets, sorted sets or streams, which must stay in one"
-                    + " shard with their keys: move it whole, or use a sharded database")
+                "the table holds large hashes, lists, sets, sorted sets or streams, which must stay"
+                    + " in one shard with their keys: move it whole, or use a sharded database")
         }
     }
 

@@ -17,7 +17,8 @@ extension ReplicaStore {
         let time = time(of: sequencer)
         // The batch cannot be written to while it lends a record.
         let found = try withRecord(hash, at: time) { $0.map { (NewValue($0.value), $0.sequencer) } }
-        guard let (record, hashSequencer) = found else { return }
+        // A paged hash may have any size, so no single step can convert it.
+        guard let (record, hashSequencer) = found, record.kind == .hash else { return }
         // A condition that was read from the hash then still holds for the table.
         let version = claim.flags.contains(.keepsSequencer) ? hashSequencer : sequencer
         // Backups date the new records by the claim in either case.

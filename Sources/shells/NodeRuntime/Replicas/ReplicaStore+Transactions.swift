@@ -137,6 +137,7 @@ extension ReplicaStore {
             operation, in: owned, sequencer, hash,
             asksPrevious: operation.flags.contains(.wantsPrevious))
         if let error = decision.error, operation.flags.contains(.abortsOnError) { return error }
+        if decision.error == .isPagedHash { return decision.error }
         if let error = decision.error, error.code == .isTable,
             case .fields = try RecordUpdate(operation.value).action
         {

@@ -70,6 +70,7 @@ struct RunPlan {
             smallLimits: random.coin())
         cluster.nodeSettings["read.threads"] = random.pick(["1", "4"])
         cluster.nodeSettings["copy.rate"] = random.pick([nil, nil, "4KiB", "64KiB"])
+        if seed % 5 == 0 { cluster.routerSettings["hashes.convert"] = "true" }
         cluster.controllerSettings = [
             "groups.initial": random.pick(["2", "2", "2", "3"]), "ill.after": "10s",
         ]

@@ -56,6 +56,8 @@ final class TestHost: RouterHost {
         Invariants.enable()
         generator = SeededRandom(seed: seed)
         var settings = RouterSettings()
+        // `TestStore` evaluates no programs. `DatabaseTests` has the hashes that need them.
+        settings.convertsLargeHashes = true
         configure(&settings)
         router = Router(host: self, settings: settings, security: SecurityState(), seed: seed)
         router.raiseLevel(to: level)

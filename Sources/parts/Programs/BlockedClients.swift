@@ -2,18 +2,16 @@
 
 import KVBase
 import LeaderCommands
-import NodeCore
-import Programs
 import ValueCore
 
 /// Waking is only a hint: the router then sends the command again. A lost hint costs time, never an element.
-struct BlockedClients {
+public struct BlockedClients<Waiter> {
     /// Unique, and lower for a client that has been blocked longer.
-    struct Ticket: Hashable, Comparable {
+    public struct Ticket: Hashable, Comparable {
         fileprivate let since: UInt64
         fileprivate let serial: UInt64
 
-        static func < (left: Ticket, right: Ticket) -> Bool {
+        public static func < (left: Ticket, right: Ticket) -> Bool {
             (left.since, left.serial) < (right.since, right.serial)
         }
     }
@@ -28,9 +26,13 @@ struct BlockedClients {
     private var queues: [QueueID: [Ticket]] = [:]
     private var serial: UInt64 = 0
 
-    var isEmpty: Bool { clients.isEmpty }
+    public init() {}
 
-    mutating func add(_ waiter: Waiter, _ wait: Wait, in table: TableID, since: UInt64) -> Ticket {
+    public var isEmpty: Bool { clients.isEmpty }
+
+    public mutating func add(_ waiter: Waiter, _ wait: Wait, in table: TableID, since: UInt64)
+        -> Ticket
+    {
         serial += 1
         let ticket = Ticket(since: since, serial: serial)
         let ids = Set(
@@ -44,7 +46,7 @@ struct BlockedClients {
     }
 
     /// Nil if it was woken already.
-    mutating func remove(_ ticket: Ticket) -> Waiter? {
+    public mutating func remove(_ ticket: Ticket) -> Waiter? {
         guard let client = clients.removeValue(forKey: ticket) else { return nil }
         for id in client.queues {
             guard let place = queues[id]?.place(of: ticket) else { continue }
@@ -55,7 +57,7 @@ struct BlockedClients {
     }
 
     /// Removes all readers of a stream, or the first consumer. If that one leaves elements, its write wakes the next.
-    mutating func wake(_ key: UnappliedEffects.Key, holding kind: ValueKind) -> [Waiter] {
+    public mutating func wake(_ key: UnappliedEffects.Key, holding kind: ValueKind) -> [Waiter] {
         let woken: [Ticket]? =
             switch kind {
             case .stream: queues.removeValue(forKey: QueueID(key: key, consumes: false))
@@ -65,13 +67,13 @@ struct BlockedClients {
         return woken?.compactMap { remove($0) } ?? []
     }
 
-    mutating func removeAll() -> [Waiter] {
+    public mutating func removeAll() -> [Waiter] {
         defer { (clients, queues) = ([:], [:]) }
-        return clients.sortedByKey.map(\.value.waiter)
+        return clients.sorted { $0.key < $1.key }.map(\.value.waiter)
     }
 }
 
-extension [BlockedClients.Ticket] {
+extension Array where Element: Comparable {
     /// The position of the first element that is not below `ticket`.
     fileprivate func place(of ticket: Element) -> Int {
         var (low, high) = (0, count)

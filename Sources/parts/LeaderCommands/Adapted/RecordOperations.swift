@@ -1,0 +1,121 @@
+// Interprets a `StoreOperation` on the fields of a hash as if they were the records of a table.
+//
+// Routers send these commands for paged hashes. A key of any other form is met only in a transaction that also uses a
+// paged hash, or because the key has changed meanwhile; a write then gives it pages too.
+
+import CollectionCore
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+
+struct RecordOperations {
+    private let definition: DataCommand
+    private let command: ParsedCommand
+    private let evaluation: Evaluation
+    private let key: Bytes
+
+    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
+        self.definition = definition
+        self.command = command
+        self.evaluation = evaluation
+        key = command.bytes(1)
+    }
+
+    func run() throws(DatabaseError) {
+        switch definition.operation {
+        case .get(_, let parse): try get(parse(command))
+        case .scan(let parse): try list(parse(command))
+        case .put(_, let parse): try write(command[3], parse(command).options)
+        case .delete(let parse): try write(nil, parse(command).options)
+        case .update, .copy: throw .notEvaluated(definition)
+        }
+    }
+
+    private var store: any RecordStore { evaluation.store }
+
+    private func get(_ request: GetRequest) throws(DatabaseError) {
+        let field = try open().field(command.slice(2))
+        var result = StoreResult(exists: field != nil)
+        if request.stalenessMax != nil { result.staleness = .zero }
+        guard let field else { return try reply(result) }
+        result.sequencer = try sequencer(of: field)
+        try field.withStored { (value) throws(DatabaseError) in
+            result.value = value.content
+            try reply(result)
+        }
+    }
+
+    private func list(_ request: ScanRequest) throws(DatabaseError) {
+        guard case .range(let range) = request.selection else { throw .notEvaluated(definition) }
+        // The zero byte makes the least key above `from`.
+        let fields = try open().fields(from: (range.from + (range.isFromExclusive ? [0] : []))[...])
+        let limit = min(range.limit, CollectionLimits.orderedPageFieldsMax)
+        var (page, byteCount) = ([HashField](), 0)
+        var lastKey: Bytes?
+        while let field = try fields.next(),
+            range.to.map({ field.name.sorts(before: $0[...]) }) ?? true
+        {
+            if let last = page.last, page.count == limit || byteCount >= Limits.listPageBytesMax {
+                lastKey = Bytes(last.name)
+                break
+            }
+            page.append(field)
+            byteCount += field.name.count + field.value.count
+        }
+        request.reply.header(ScanSummary(count: page.count, lastKey: lastKey), &evaluation.reply)
+        for field in page {
+            let sequencer = try sequencer(of: field)
+            field.name.withUnsafeBytes { name in
+                field.value.withUnsafeBytes {
+                    request.reply.entry((name, $0, sequencer), &evaluation.reply)
+                }
+            }
+        }
+    }
+
+    /// `value`: nil to delete.
+    private func write(_ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions)
+        throws(DatabaseError)
+    {
+        guard options.context == nil else { throw .contextNotSupported }
+        guard store.allowsPages else {
+            throw DatabaseError(.overloaded, "the database was split meanwhile; try again")
+        }
+        var hash = try open()
+        let found = try hash.field(command.slice(2)).map(sequencer(of:)) ?? .zero
+        guard options.expected ?? found == found else { throw .conditionFailed(found: found) }
+        var result = StoreResult(exists: found != .zero)
+        result.acks = options.acks.map { $0 == .all ? .all : .majority }
+        if let value {
+            result.sequencer = try hash.put(value, as: command.slice(2))
+        } else if result.exists {
+            _ = try hash.apply(FieldUpdate(command[2], ValueUpdate(.remove)))
+        }
+        if value != nil || result.exists { try hash.save() }
+        try reply(result)
+    }
+
+    /// An inline or missing hash is converted in memory, and stays as it is unless that is saved.
+    private func open() throws(DatabaseError) -> PagedHash {
+        let value = try store.liveValue(of: key)
+        if let value, value.kind == .pagedHash { return try PagedHash(value, key: key, in: store) }
+        let converted = try value.withStored { (inline) throws(DatabaseError) in
+            try PagedHash(converting: inline, key: key, in: store, isVersioned: true)
+        }
+        guard let converted else {
+            throw DatabaseError(.tooLarge, "a field of the hash is too large for this command")
+        }
+        return converted
+    }
+
+    private func sequencer(of field: HashField) throws(DatabaseError) -> Sequencer {
+        field.sequencer == .zero ? try store.sequencer(of: key) : field.sequencer
+    }
+
+    private func reply(_ result: StoreResult) throws(DatabaseError) {
+        var results = try ResultWriter(definition, command, count: 1, into: evaluation)
+        try results.add(result)
+    }
+}

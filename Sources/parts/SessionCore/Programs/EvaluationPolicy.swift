@@ -1,0 +1,92 @@
+// Decides which commands and transactions the leader evaluates.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import RouterCore
+import ShardCore
+
+struct EvaluationPolicy: SessionComponent {
+    /// Why a transaction is evaluated. Unless that is `required`, it can be planned instead, but not on paged hashes.
+    enum Need {
+        case required
+        case hashes
+        /// It has `KV.` commands, which create tables and convert inline hashes unless it meets a paged one.
+        case records
+    }
+
+    let session: ClientSession
+
+    // MARK: Hashes
+
+    /// The operator wants large hashes as tables.
+    var convertsHashes: Bool { router.settings.convertsLargeHashes && hashes.hasImplicitTables }
+
+    var largeHashes: LargeHashes {
+        guard session.database.hasTables else { return .paged }
+        return convertsHashes || !router.core.map.isUndivided(.zero) ? .inline : .versioned
+    }
+
+    /// Whether hashes that are not tables may have pages, outside a transaction that is planned.
+    var takesHashes: Bool { !session.transaction.isPlanning && hasPages }
+
+    private var hasPages: Bool {
+        router.level >= .sixth && router.core.map.table(of: session.database) != nil
+            && largeHashes != .inline
+    }
+
+    // MARK: Commands
+
+    /// False for a hash of database 0 unless it joins a program, so that `HashExecutor` looks for its table only once.
+    @inline(__always)
+    func takes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        if isRequired(id) { return true }
+        guard
+            !programs.isEmpty || session.transaction.isPlanning || session.deferred.needsEvaluation
+        else { return false }
+        return joins(command, id)
+    }
+
+    @inline(__always)
+    private func isRequired(_ id: CommandID) -> Bool {
+        id.traits.handler == .program
+            || id.traits.target == .fields && !session.database.hasTables
+                && router.core.map.table(of: session.database) != nil
+    }
+
+    private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        if session.transaction.isPlanning {
+            guard programs.isPlanning else { return false }
+            guard id.traits.target == .records else { return id.isAdaptable || id.isPublish }
+            return hasPages && (session.database.hasTables || !id.spec.isWrite)
+        }
+        guard case .store = id.definition.body, replay.slot == nil,
+            command.count == 1 || !isTable(command[1])
+        else { return false }
+        if session.deferred.needsEvaluation { return true }
+        if id.traits.target == .fields { return hasPages && !hashes.createsTable(command, id) }
+        // Commands on several keys have higher limits than a program.
+        return id.isAdaptable && id.hasOneKey(command)
+    }
+
+    // MARK: Transactions
+
+    /// Nil if the transaction is to be planned.
+    func need(of commands: Bytes) -> Need? {
+        var need: Need?
+        var allowsHashes = hasPages && session.transaction.evaluationError == nil
+        CommandReader.read(commands) { command in
+            guard need != .required, let id = CommandTable.find(command) else { return }
+            if isRequired(id) || id.isPublish || id.traits.handler == .exchange {
+                need = .required
+            } else if allowsHashes, id.traits.usesRecords {
+                let keys = id.definition.spec.keyPositions(in: command.count)
+                if keys?.contains(where: { isTable(command[$0]) }) == true { allowsHashes = false }
+                if id.traits.target == .records { need = .records }
+                if id.traits.target == .fields { need = need ?? .hashes }
+            }
+        }
+        return allowsHashes || need == .required ? need : nil
+    }
+}

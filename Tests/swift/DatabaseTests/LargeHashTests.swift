@@ -1,0 +1,211 @@
+// Hashes of database 0 that have outgrown their record.
+
+import AdminAPI
+import ClusterSimulator
+import ControllerCore
+import KVBase
+import RESP
+import SimulatedHosts
+import Testing
+
+@Suite struct LargeHashTests {
+    private static func names(_ numbers: Range<Int>) -> [String] {
+        numbers.map { "f" + String("\(1_000_000 + $0)".dropFirst()) }
+    }
+
+    private static func fill(_ key: String, _ count: Int = 400, bytes: Int = 100) -> String {
+        let value = String(repeating: "v", count: bytes)
+        return "HSET \(key) " + names(0..<count).map { "\($0) \(value)" }.joined(separator: " ")
+    }
+
+    @Test(arguments: ["true", "false"]) func sizeTakesNoCommandAway(implicitTables: String) throws {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(routerSettings: ["tables.implicit": implicitTables]))
+        defer { cluster.shutDown() }
+        try cluster.expect(Self.fill("h:1"), "400")
+        try cluster.run(for: .seconds(2))
+        try cluster.expect(Self.fill("h:1", 500, bytes: 3_000), "100")
+        try cluster.run(for: .seconds(2))
+        try cluster.expect(
+            """
+            KV.TABLES, WATCH h:1, MULTI, HLEN h:1, HSET h:1 a 1, INCR n, EXPIRE h:1 99, EXEC, \
+            RENAME h:1 plain, HSET plain b 2, HGET plain a, TTL plain, TYPE plain, KV.TABLES, \
+            MULTI, DEL plain, EXISTS plain, EXEC
+            """,
+            "[] OK OK QUEUED QUEUED QUEUED QUEUED [500 1 1 1] OK 1 1 99 hash [] OK QUEUED QUEUED [1 0]"
+        )
+    }
+
+    @Test func aHashAndAStringStayTogetherInAMove() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(smallLimits: true))
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill("{c:7}:items"))
+        try cluster.run(for: .seconds(2))
+        try cluster.say("HSET {c:7}:items a 1")
+        try cluster.admin(API.Move(shard: cluster.shards(of: 0)[0].id.rawValue, to: "new"))
+        try cluster.wait("the copy") { cluster.operations.last?.step == .copying }
+        let script = "MULTI, HINCRBY {c:7}:items a 1, INCR {c:7}:total, EXEC"
+        try cluster.expect(script, "OK QUEUED QUEUED [2 1]")
+        try cluster.waitUntilSettled()
+        try cluster.expect(script, "OK QUEUED QUEUED [3 2]")
+    }
+
+    @Test func eachFieldHasItsOwnSequencer() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        func sequencer(_ field: String) throws -> String {
+            try #require(try cluster.redis("KV.GET", "h:1", field).elements?[1].text)
+        }
+        try cluster.say("HSET h:1 a 1 b 2")
+        let inline = try sequencer("a")
+        try cluster.say(Self.fill("h:1") + ", HSET h:1 b 3, EXPIRE h:1 99")
+        #expect(try sequencer("a") == inline && sequencer("b") > inline)
+        let written = try cluster.say("KV.PUT h:1 a 4 IF \(inline)")
+        #expect(try written > sequencer("b") && written == sequencer("a"))
+        try cluster.expect(
+            """
+            KV.PUT h:1 a 5 IF \(inline), KV.PUT h:1 a 5 IF ABSENT, KV.DEL h:1 a IF \(inline), \
+            KV.GET h:1 a QUORUM, KV.GET h:1 a STALE 1s, MULTI, KV.GET h:1 a, KV.DEL h:1 b, EXEC, \
+            KV.DEL h:1 a IF \(written), KV.GET h:1 a, KV.DEL h:1 a, KV.TABLES, TTL h:1
+            """,
+            "CONDITION CONDITION CONDITION [4 \(written)] [4 \(written) 0] OK QUEUED QUEUED"
+                + " [[4 \(written)] 1] 1 nil 0 [] 99")
+        #expect(try cluster.say("KV.PUT h:1 a 6 ACKS ALL").hasSuffix(" all]"))
+        #expect(try cluster.say("KV.PUT h:1 a 6 ACKS LEADER").hasSuffix(" majority]"))
+    }
+
+    @Test func aWriteToAllReplicasNeedsThemAll() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(nodes: 3))
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill("h:1"))
+        let leader = cluster.leader(of: cluster.shards(of: 0)[0].group)
+        try #require(cluster.nodes.first { $0 !== leader }).crash()
+        try cluster.run(for: .seconds(3))
+        try cluster.expect("KV.PUT h:1 a 1 ACKS ALL, HSETNX h:1 a 2", "TRYAGAIN 1")
+    }
+
+    @Test func scansAreSorted() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill("h:1", 2_500, bytes: 20))
+        var (cursor, found) = ("0", [String]())
+        repeat {
+            let reply = try cluster.redis("HSCAN", "h:1", cursor, "COUNT", "300", "NOVALUES")
+            cursor = try #require(reply.elements?[0].text)
+            found += reply.elements?[1].elements?.compactMap(\.text) ?? []
+        } while cursor != "0"
+        #expect(found == Self.names(0..<2_500))
+        let page = try cluster.redis("KV.LIST", "h:1", "FROM", "f000007", "TO", "f000009")
+        #expect(page.elements?[0] == .null && page.elements?[1].elements?.count == 6)
+        #expect(page.elements?[1].elements?[3].text == "f000008")
+    }
+
+    /// Each exceeds a limit of evaluation, and worked when such a hash was a table.
+    @Test func largeCommandsRunInParts() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let names = Self.names(0..<12_000)
+        try cluster.expect(
+            Self.fill("h:1", 12_000, bytes: 800) + ", HLEN h:1, HSET h:1 f011999 last",
+            "12000 12000 0")
+        let client = cluster.connect()
+        let replies = try cluster.pipeline(
+            [
+                ["HGETALL", "h:1"], ["HMGET", "h:1", "x"] + names,
+                ["HDEL", "h:1"] + names.dropLast(),
+                ["HGETALL", "h:1"],
+            ], on: client)
+        #expect(replies[0].elements?.count == 24_000 && replies[0].elements?.last?.text == "last")
+        #expect(replies[1].elements?.count == 12_001 && replies[1].elements?.first == .null)
+        #expect(replies[1].elements?.last?.text == "last")
+        #expect(replies[2...].map(\.brief) == ["11999", "[f011999 last]"])
+    }
+
+    @Test func aTransactionWithATableFailsWhole() throws {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
+        defer { cluster.shutDown() }
+        let script = "MULTI, HINCRBY t f 1, HINCRBY h:1 f 1, EXEC, HGET t f"
+        try cluster.expect("HSET t f 0, \(script)", "1 OK QUEUED QUEUED [1 1] 1")
+        try cluster.expect("\(Self.fill("h:1")), \(script)", "400 OK QUEUED QUEUED ERR 1")
+    }
+
+    @Test(arguments: 1...UInt64(5)) func aPipelineFollowsItsHashIntoATable(seed: UInt64) throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(seed: seed, routers: 2))
+        defer { cluster.shutDown() }
+        try cluster.say("HSET h:1 n 0, HSET other f v")
+        let client = cluster.connect()
+        cluster.connect(router: 1).send([["KV.PUT", "h:1", "p", "1"]]) { _ in }
+        var count = 0
+        repeat {
+            try cluster.expect(
+                """
+                HINCRBY h:1 n 1, HSET other f v, TYPE h:1, HINCRBY h:1 n 1, HGET h:1 n, \
+                MULTI, HINCRBY h:1 n 1, EXEC
+                """,
+                "\(count + 1) 0 hash \(count + 2) \(count + 2) OK QUEUED [\(count + 3)]", on: client
+            )
+            count += 3
+        } while !cluster.routers[0].knows(table: "h:1") && count < 3_000
+        try cluster.expect("KV.TABLES, HLEN h:1", "[h:1 other] 2")
+    }
+
+    @Test func tablesAndHashesShareRoundTrips() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("HSET index f v, HSET h:0 f v")
+        func duration(_ count: Int) throws -> Nanoseconds {
+            let start = cluster.world.now
+            try cluster.say(
+                (1...count).map { "DEL h:\($0), HSET h:\($0) f v, HSET index \($0) v, TTL h:\($0)" }
+                    .joined(separator: ","))
+            return cluster.world.now - start
+        }
+        #expect(try duration(100) < duration(1) * 10)
+    }
+
+    @Test func aHashThatHasShrunkStillPreventsASplit() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say(
+            Self.fill("h:1") + ", HDEL h:1 " + Self.names(1..<400).joined(separator: " "))
+        try cluster.admin(API.Split(table: "_keys", at: "m"))
+        try cluster.waitUntilSettled()
+        #expect(cluster.shards(of: 0).count == 1)
+        try cluster.expect("HKEYS h:1", "[f000000]")
+    }
+
+    @Test(arguments: [false, true]) func conversionRemainsWhereThereAreNoPages(isSplit: Bool) throws
+    {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(routerSettings: ["hashes.convert": "\(!isSplit)"]))
+        defer { cluster.shutDown() }
+        try cluster.say("SET z v")
+        if isSplit {
+            try cluster.admin(API.Split(table: "_keys", at: "m"))
+            try cluster.waitUntilSettled()
+        }
+        for _ in 0..<2 {
+            try cluster.say(Self.fill("h:1"))
+            try cluster.run(for: .seconds(2))
+        }
+        try cluster.expect("KV.TABLES, HLEN h:1", "[h:1] 400")
+    }
+
+    @Test func aRouterThatHasJustStartedMakesNoTableOfAHash() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("SET k v")
+        let router = cluster.routers[0]
+        for controller in cluster.controllers { cluster.block(from: router, to: controller) }
+        router.restart()
+        try cluster.run(for: .milliseconds(100))
+        var replies: [RESPReply]?
+        cluster.connect().send([["HSET", "h:1", "f", "v"]]) { replies = $0 }
+        try cluster.run(for: .milliseconds(100))
+        cluster.healNetwork()
+        try cluster.wait("the reply") { replies != nil }
+        #expect(replies == [.integer(1)])
+        try cluster.expect("KV.TABLES", "[]")
+    }
+}
