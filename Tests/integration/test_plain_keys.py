@@ -558,7 +558,7 @@ def test_a_pipeline_writes_more_than_a_record_holds(client, prefix):
     assert client.delete(name) == 1
 
 
-def test_a_hash_that_is_deleted_while_it_becomes_a_table_stays_deleted(client, prefix):
+def test_a_large_hash_that_is_deleted_stays_deleted(client, prefix):
     names = [f"{prefix}:{number}" for number in range(10)]
     for place, name in enumerate(names):
         for field in range(8):
@@ -689,7 +689,7 @@ def test_a_transaction_fills_a_hash_field_by_field(client, prefix):
     for number in range(2_000):
         pipeline.hset(name, f"field{number}", "v" * 20)
     assert pipeline.expire(name, 100).execute() == [1] * 2_000 + [True]
-    assert client.hlen(name) == 2_000 and client.object("encoding", name) == "listpack"
+    assert client.hlen(name) == 2_000 and client.ttl(name) > 0 and client.object("encoding", name) == "hashtable"
 
 
 def test_counters_of_many_clients_lose_nothing(port, prefix):

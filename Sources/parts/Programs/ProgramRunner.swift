@@ -28,10 +28,8 @@ public struct ProgramRunner {
         "reply too large: at most \(Limits.programBytesMax >> 20) MiB are returned at once;"
             + " nothing was applied")
 
-    /// Clients see this only if the hash has pages when the router tries the other way.
     private static let lacksPagedHash = DatabaseError(
-        .overloaded,
-        "a hash changed its form during the transaction; nothing was applied, try again")
+        .refused, "no hash of the transaction has pages")
 
     private let program: Program
     private let host: any ProgramHost

@@ -172,14 +172,15 @@ final class RecordCache {
         (tail, deleted, deletedAt) = (head, DeletedRanges(), [])
     }
 
-    /// A value of the same length takes the place of the old one: else a key that is read and written would have to
-    /// be looked up behind each checkpoint.
+    /// A written key stays cached. Otherwise one that is read and written, such as a page of a collection, would have to
+    /// be looked up after each checkpoint.
     private func replace(_ key: UnsafeRawBufferPointer, by value: UnsafeRawBufferPointer?) {
         guard let (place, former) = find(key) else { return }
         if let value, value.count == former.count {
             former.copyMemory(from: value)
         } else {
             slots[place].position = 0
+            if let value { keep(key, value) }
         }
     }
 }

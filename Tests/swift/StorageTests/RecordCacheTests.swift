@@ -68,7 +68,7 @@ import Testing
         #expect(engine.statistics.cachedReads > 1_000)
     }
 
-    @Test func aRecordIsLookedUpOnceAlsoWhileItIsWrittenAtTheSameLength() throws {
+    @Test func aRecordIsLookedUpOnceAlsoWhileItIsWritten() throws {
         let engine = try open([([1], [10])])
         defer { engine.close() }
         #expect(try engine.value(of: [1]) == [10])
@@ -76,7 +76,9 @@ import Testing
         #expect(try engine.value(of: [1]) == [10])
         try write(engine) { $0.put([1], [11]) }
         #expect(try engine.value(of: [1]) == [11])
-        #expect(engine.statistics.cachedReads == 2)
+        try write(engine) { $0.put([1], [12, 13]) }
+        #expect(try engine.value(of: [1]) == [12, 13])
+        #expect(engine.statistics.cachedReads == 3)
     }
 
     @Test func whatARangeDeletionRemovedIsGone() throws {

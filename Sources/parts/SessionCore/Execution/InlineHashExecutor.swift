@@ -49,19 +49,21 @@ struct InlineHashExecutor: SessionComponent {
             let read = try Read(command, id)
             return session.reply { write(read, command, id, [], .zero, &$0) }
         }
-        if id.traits.target != .records {
-            try checkLength(command)
-        } else if evaluation.takesHashes {
-            // It starts over if the hash has pages, so it runs alone.
+        if id.traits.target != .records { try checkLength(command) }
+        // It starts over if the hash has pages, so it runs alone.
+        let runsAlone = id.traits.target == .records && evaluation.takesHashes
+        if runsAlone {
             guard replies.ring.isEmpty else { return session.postpone(command, .waitingForEarlier) }
             session.postpone(command, .working)
         }
         let destination = replay.open(command, id)
+        if runsAlone { replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
+        var flags: OperationFlags = isQuorum ? .quorumRead : []
+        if session.transaction.isPlanning, router.level >= .sixth { flags.insert(.abortsOnError) }
         var names = ByteWriter()
         if let positions { names.write(list: positions) { $0.write(command[$1]) } }
         names.bytes.withUnsafeBytes {
-            sender.submit(
-                .look, isQuorum ? .quorumRead : [], nil, route, command[1], $0, destination)
+            sender.submit(.look, flags, nil, route, command[1], $0, destination)
         }
     }
 
@@ -130,7 +132,7 @@ struct InlineHashExecutor: SessionComponent {
         if let table = isRead ? answer.claimant : error?.table {
             return replay.schedule(slot, on: table)
         }
-        if id.traits.target == .records, isRead, session.isDeferred(slot),
+        if replies[slot].tally == RecordDetail.runsAlone.rawValue,
             (try? answer.storedValue())?.kind == .pagedHash
         {
             return programs.takeOver()

@@ -13,6 +13,8 @@ enum RecordDetail: UInt32 {
     case level = 1
     /// All conflicting values, and a context.
     case conflicts
+    /// Nothing more. The command is a barrier, and can start over.
+    case runsAlone
 }
 
 struct RecordExecutor: SessionComponent {

@@ -32,8 +32,6 @@ struct ProgramExecutor: SessionComponent {
     }
 
     private static let part = UInt32.max - 2
-    /// Further commands wait for the next program.
-    private static let pipelineBytesMax = 256 << 10
     private static let retryDelay = Nanoseconds.milliseconds(20)
 
     static let needsFormatVersion6 = DatabaseError(
@@ -206,32 +204,26 @@ struct ProgramExecutor: SessionComponent {
         let key =
             program.isTransaction
             ? program.watched.first?.key ?? queue.lazy.compactMap(\.key).first : queue.first?.key
-        let route = route(of: key)
-        var (count, isLogged, hasScript) = (0, !program.watched.isEmpty, false)
-        var needsAllReplicas = false
-        for command in queue {
-            guard
-                program.isTransaction || count == 0
-                    || !needsAllReplicas
-                        && program.commands.count + command.byteCount <= Self.pipelineBytesMax
-                        && self.route(of: command.key)?.location.shard == route?.location.shard
-            else { break }
-            command.encode(into: &program.commands)
-            (count, isLogged) = (count + 1, isLogged || command.isWrite || command.needsQuorum)
-            needsAllReplicas = needsAllReplicas || command.needsAllReplicas
-            hasScript = hasScript || command.isScript
-            if program.commands.count > Limits.programBytesMax { break }
+        var route = route(of: key)
+        let batch =
+            program.isTransaction
+            ? ProgramBatch(transaction: queue)
+            : ProgramBatch(pipeline: queue) {
+                self.route(of: $0.key)?.location.shard == route?.location.shard
+            }
+        session.programState.sentCount = batch.count
+        guard batch.count == queue.count || !program.isTransaction else {
+            return fail(Self.tooLarge)
         }
-        session.programState.sentCount = count
-        guard count == queue.count || !program.isTransaction else { return fail(Self.tooLarge) }
-        if hasScript, !session.isFree { program.rules = session.account?.rules ?? [] }
+        program.commands = batch.commands
+        if batch.hasScript, !session.isFree { program.rules = session.account?.rules ?? [] }
         if let blocked = session.programState.blocked, blocked.slot == destination.slot {
             program.blocking = blocked.wait(
                 now: router.now, requestDeadline: router.core.tuning.requestDeadline)
         }
-        var target = route
-        if needsAllReplicas { target?.acks = .all }
-        submit(program, isLogged: isLogged, to: target, destination)
+        if batch.needsAllReplicas { route?.acks = .all }
+        submit(
+            program, isLogged: batch.isLogged || !program.watched.isEmpty, to: route, destination)
     }
 
     private func submit(
@@ -242,7 +234,7 @@ struct ProgramExecutor: SessionComponent {
         program.largeHashes = evaluation.largeHashes
         program.droppedTable = session.programState.droppedTable
         let encoded = program.encode()
-        guard encoded.count <= Limits.programBytesMax + Self.pipelineBytesMax else {
+        guard encoded.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
             return fail(Self.tooLarge)
         }
         let code: OperationCode = program.blocking != nil ? .wait : isLogged ? .execute : .query
@@ -351,7 +343,7 @@ struct ProgramExecutor: SessionComponent {
         switch result.ending {
         case .conflict: return session.endTransaction(nil)
         case .failed(let error) where isOptionalTransaction:
-            session.transaction.evaluationDidFail(error)
+            session.transaction.setEvaluationError(error)
             return session.startOver()
         case .failed(let error): if session.programState.transaction != nil { throw error }
         case .blocked(let retry):

@@ -283,7 +283,11 @@ extension ClientSession {
             // Another client was faster with what WATCH named.
             return endTransaction(nil)
         case .refused where answer.databaseError == .isPagedHash:
-            if let error = transaction.evaluationError { return endTransaction(error) }
+            if let error = transaction.evaluationError, error.code == .tooLarge {
+                return endTransaction(error)
+            }
+            // The hash has got its pages since the leader was asked, or since the map was read.
+            transaction.setEvaluationError(nil)
             if evaluation.need(of: transaction.commands) != nil { return startOver() }
             let isStale = !evaluation.takesHashes && !evaluation.convertsHashes
             return endTransaction(isStale ? .mapLacksPages : .isPagedHash)

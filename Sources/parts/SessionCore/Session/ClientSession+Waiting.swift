@@ -12,12 +12,6 @@ extension ClientSession {
     var isMapConfirmed: Bool { deferred.isMapConfirmed }
     var isHashFound: Bool { deferred.isHashFound }
 
-    /// Whether the slot is that of the running barrier, which can start over.
-    func isDeferred(_ slot: UInt32) -> Bool {
-        mode == .working && !deferred.isEmpty && !transaction.isOpen && replies.ring.count == 1
-            && replies.ring.isHead(slot)
-    }
-
     /// Restarts the running barrier, because the keys or the map that it relied on have changed.
     func startOver() {
         takeBack()

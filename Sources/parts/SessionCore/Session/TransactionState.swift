@@ -135,7 +135,7 @@ struct TransactionState {
     /// The size of the planned updates to a key.
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
 
-    mutating func evaluationDidFail(_ error: DatabaseError) { evaluationError = error }
+    mutating func setEvaluationError(_ error: DatabaseError?) { evaluationError = error }
 
     mutating func cancelPlan() { draft = nil }
 

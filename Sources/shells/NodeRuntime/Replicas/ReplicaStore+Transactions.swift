@@ -123,12 +123,14 @@ extension ReplicaStore {
         _ operation: ClientOperation, _ sequencer: Sequencer, into answers: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         guard operation.code.isWrite else {
-            var claimant: TableID?
+            var (claimant, isPaged) = (TableID?.none, false)
             try read(operation, sequencer) { record, excerpt in
                 // An empty list of fields asks for the deadline alone, which a table's name has as others.
                 if operation.value.count > 4 { claimant = try? record?.value.table() }
+                isPaged = record?.value.kind == .pagedHash
                 answers.writeAnswer(to: operation, record, excerpt)
             }
+            if isPaged, operation.flags.contains(.abortsOnError) { return .isPagedHash }
             return claimant.map { .isTable($0) }
         }
         let owned = try locateInBatch(operation.shard, operation.epoch, operation.key)

@@ -1,0 +1,42 @@
+// The commands at the front of a connection's queue that one program carries.
+
+import KVBase
+
+struct ProgramBatch {
+    /// Further commands of a pipeline wait for the next program.
+    static let pipelineBytesMax = 256 << 10
+
+    /// In RESP.
+    private(set) var commands: Bytes = []
+    private(set) var count = 0
+    /// It must pass through the log.
+    private(set) var isLogged = false
+    private(set) var hasScript = false
+    private(set) var needsAllReplicas = false
+
+    /// Has fewer commands than the queue if they exceed the limit of a program.
+    init(transaction queue: ArraySlice<QueuedCommand>) {
+        for command in queue where commands.count <= Limits.programBytesMax { append(command) }
+    }
+
+    /// `sharesShard`: whether a command is for the shard of the first.
+    init(pipeline queue: ArraySlice<QueuedCommand>, sharesShard: (QueuedCommand) -> Bool) {
+        for command in queue {
+            guard
+                count == 0
+                    || !needsAllReplicas
+                        && commands.count + command.byteCount <= Self.pipelineBytesMax
+                        && sharesShard(command)
+            else { break }
+            append(command)
+        }
+    }
+
+    private mutating func append(_ command: QueuedCommand) {
+        command.encode(into: &commands)
+        count += 1
+        isLogged = isLogged || command.isWrite || command.needsQuorum
+        hasScript = hasScript || command.isScript
+        needsAllReplicas = needsAllReplicas || command.needsAllReplicas
+    }
+}
