@@ -164,7 +164,10 @@ public final class SimulatedNode {
 
     // MARK: Faults
 
-    /// Less is free than `disks.reserved`, but writes succeed. The node must get no new replica.
+    /// The controller has had time to learn that the disk is tight, so the node must get no new replica.
+    var isClosedToReplicas = false
+
+    /// Less is free than `disks.reserved`, but writes succeed.
     public var isDiskTight = false {
         didSet {
             for disk in disks { disk.foreignBytes = isDiskTight ? disk.capacity - (4 << 30) : 0 }

@@ -18,7 +18,10 @@ struct MinorityLoss {
         for node in cluster.nodes { node.isDiskTight = random.coin() }
         cluster.recorder.note("nearly full: \(cluster.nodes.filter(\.isDiskTight).map(\.name))")
         cluster.recorder.count("ending.tightDisks")
-        try cluster.run(for: .seconds(1))
+        // Nodes measure free space once a second. The rest is for the heartbeat, and for placements
+        // that were decided before it.
+        try cluster.run(for: .seconds(2))
+        for node in cluster.nodes { node.isClosedToReplicas = node.isDiskTight }
     }
 
     /// An operator starts a replacement, pauses it at a random step, and never resumes it.

@@ -64,7 +64,7 @@ final class NodeMonitor: NodeObserver {
     }
 
     func didCreate(_ replica: GroupReplica) {
-        if node.isDiskTight {
+        if node.isClosedToReplicas {
             recorder.fail(.repair, "\(replica.name) was placed on a nearly full disk")
         }
         invariants.didCreate(replica)
