@@ -402,6 +402,27 @@ import Testing
         #expect(removed(last).contains(ReplicaID(2)) && setAside(last).isEmpty)
     }
 
+    /// Node 2 has writes that the group lacks. Node 3 has none, but the group's only member is gone.
+    @Test func aNodeIsToldWhyItKeepsARetiredReplica() throws {
+        let bench = try revived()
+        bench.step(.connectionClosed(ConnectionID(1)))
+        register(2...3, with: bench)
+        var reasons: [ReplicaID: String] = [:]
+        for _ in 0..<20 {
+            let effects =
+                bench.beat(
+                    12, node: 2, [ControllerBench.report(replica: 2, term: 1, last: (1, 14))])
+                + bench.beat(
+                    13, node: 3, [ControllerBench.report(replica: 3, term: 1, last: (1, 10))])
+                + bench.pass(.milliseconds(120))
+            for case .setAside(_, let replica, let reason) in effects.commands.map(\.action) {
+                reasons[replica] = reason
+            }
+        }
+        #expect(reasons[ReplicaID(2)]?.hasSuffix("it may have writes that its group lacks") == true)
+        #expect(reasons[ReplicaID(3)]?.hasSuffix("its group has no live majority") == true)
+    }
+
     /// It was set aside and says that it stopped: nothing is wrong with its node.
     @Test func aReplicaThatIsKeptMakesItsNodeNotIll() throws {
         let bench = try revived()

@@ -52,6 +52,12 @@ extension Controller {
         }
     }
 
+    /// Why a retired replica must not be deleted yet, or nil.
+    private func causeToKeep(_ replica: RetiredReplica, on node: NodeStatus) -> String? {
+        if isStranded(replica, on: node) { return "it may have writes that its group lacks" }
+        return mayBeBestCopy(replica) ? "its group has no live majority" : nil
+    }
+
     private func isStranded(_ replica: RetiredReplica, on node: NodeStatus) -> Bool {
         guard let end = replica.end else { return false }
         // On a disk that is away there may be anything.
@@ -98,10 +104,12 @@ extension Controller {
         leftovers.retiredLookAt = now + settings.commandTimeout
         for replica in leftovers.retired.elements {
             guard let node = nodes[replica.node], node.isLive, node.hasReported else { continue }
-            if isStranded(replica, on: node) || mayBeBestCopy(replica) {
+            if let cause = causeToKeep(replica, on: node) {
                 _ = outbox.command(
                     replica.node,
-                    .setAside(replica.group, replica.replica, reason: replica.reason),
+                    .setAside(
+                        replica.group, replica.replica,
+                        reason: "\(replica.reason); kept because \(cause)"),
                     .stray(replica.replica))
                 continue
             }

@@ -280,7 +280,7 @@ final class GroupReplica {
         end(
             DatabaseError(
                 .unavailable,
-                "this replica is obsolete: group \(group) was re-formed without it by an unsafe quorum recovery"
+                "this replica is obsolete: it is no longer a member of group \(group)"
             ))
     }
 

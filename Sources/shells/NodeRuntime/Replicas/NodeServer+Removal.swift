@@ -79,15 +79,14 @@ extension NodeServer {
         controllers.reportSoon()
     }
 
-    /// The group went on without it, and it has what the group lacks: it stays as it is and takes no part in
-    /// anything, until the node is restarted.
+    /// The group went on without it, but may still need its data: it stays as it is and takes no part in
+    /// anything, until the node is restarted. Only the controller knows why, and says so in `reason`.
     func setAside(
         _ group: GroupID, _ id: ReplicaID, because reason: String, _ waiter: Waiter
     ) {
         if let replica = replicas[group], replica.id == id, !replica.isFailed {
             log.warning(
-                "obsolete replica stopped, its data kept on disk: an unsafe quorum recovery"
-                    + " re-formed its group without it",
+                "obsolete replica stopped, its data kept on disk",
                 [LogField("group", group), LogField("replica", id), LogField("reason", reason)])
             replica.setAside()
             controllers.reportSoon()
