@@ -1,12 +1,12 @@
 // The states that a cluster must reach once faults have ended.
 
-import ControllerCore
 import KVBase
 import QuorumCore
 import RPC
 import ShardCore
 import SimulatedHosts
 
+@testable import ControllerCore
 @testable import NodeRuntime
 
 /// Each property describes the first unmet condition, or is nil.
@@ -74,7 +74,7 @@ struct Convergence {
             guard let dead = hosts.first(where: { !$0.process.isRunning }),
                 let free = targets.first(where: { target in
                     !hosts.contains { $0 === target }
-                        && !target.hasQuorumReplica(of: group.record.id)
+                        && !isHintNode(target, of: group, core)
                 })
             else { continue }
             return "group \(group.record.id) is still on \(dead.name) instead of \(free.name): "
@@ -99,6 +99,21 @@ struct Convergence {
             }
             return false
         }
+    }
+
+    /// The target of an unfinished replacement is none. One that lost a sloppy table's hints remains one for five minutes.
+    private func isHintNode(_ node: SimulatedNode, of group: GroupStatus, _ core: Controller)
+        -> Bool
+    {
+        let id = group.record.id
+        guard let place = group.stored.others.first(where: { $0.node == node.id }),
+            place.replica != core.operations.working(on: id)?.record.new.replica
+        else { return false }
+        return node.hasQuorumReplica(of: id)
+            || core.owners.of(id).contains { status in
+                core.shards[status.shard].flatMap { core.tables[$0.table]?.quorum?.isSloppy }
+                    == true
+            }
     }
 
     private func hosts(of group: GroupStatus) -> [SimulatedNode] {
