@@ -247,6 +247,28 @@ import Testing
         #expect(seen.ends == [.cancelled, .done])
     }
 
+    /// The paused replacement has its new owner on the only node that repair can use.
+    @Test(arguments: [0, 1]) func aPausedReplacementLeavesItsNodeToRepair(lost: Int) throws {
+        let simulation = Self.cluster(seed: 12)
+        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed }?.group)
+        let hosts = try group.placements.map { place in
+            try #require(simulation.nodes.firstIndex { $0.id == place.node })
+        }
+        simulation.operate(
+            10, .replace(node: simulation.nodes[hosts[0]].name, group: group.id, with: nil))
+        var record: OperationRecord? {
+            simulation.controller?.operations.working(on: group.id)?.record
+        }
+        simulation.run(for: .seconds(5)) { record?.step == .catchingUp }
+        simulation.operate(11, .pause(try #require(record?.id)))
+        simulation.run(for: .milliseconds(500))
+        try #require(record?.step == .catchingUp && record?.isPaused == true)
+        simulation.crash(node: hosts[lost])
+        simulation.run(for: .seconds(60))
+        #expect(Self.owners(simulation, on: hosts[lost]) == 0, "\(Self.outcomes(simulation))")
+        #expect(simulation.violations == [])
+    }
+
     @Test func anotherNodeIsTriedWhenTheNewOwnerDies() throws {
         let simulation = Self.cluster(seed: 13, nodes: 5, spares: 1)
         simulation.holdsFilling = true

@@ -371,6 +371,71 @@ import Testing
         #expect(placed(simulation, on: index(simulation, of: dead)) == [])
     }
 
+    /// Six groups need the two disks of one node, which still has the cancelled copy of the first group.
+    @Test(arguments: [false, true])
+    func aGroupKeepsItsTurnWhenRepairCancelsItsCopy(isDeletionLate: Bool) throws {
+        let simulation = cluster(seed: 6, nodes: 4) { $0.settings.groupsInitial = 24 }
+        let group = try #require(simulation.store.durable.groups.first?.group)
+        let hosts = group.placements.map { index(simulation, of: $0.node) }
+        let target = try #require(simulation.nodes.indices.first { !hosts.contains($0) })
+        simulation.nodes[target].isDeaf = true
+        simulation.operate(1, .drain(node: simulation.nodes[hosts[0]].name))
+        simulation.run(for: .seconds(1))
+        let copy = try #require(simulation.controller?.operations.working(on: group.id)).record.id
+        simulation.crash(node: hosts[1])
+        var isCancelled: Bool { simulation.controller?.operations[copy]?.record.step == .cancelled }
+        func postponeDeletions() {
+            guard isDeletionLate, let now = simulation.controller?.now else { return }
+            simulation.controller?.leftovers.retiredLookAt = now + .milliseconds(200)
+        }
+        simulation.run(for: .seconds(15)) {
+            postponeDeletions()
+            return isCancelled
+        }
+        try #require(isCancelled, "\(operations(simulation))")
+        simulation.nodes[target].isDeaf = false
+        // Past the next pass of repair, which then gives the disks to two other groups.
+        simulation.run(for: .milliseconds(1_200)) {
+            postponeDeletions()
+            return false
+        }
+        simulation.run(for: .seconds(20))
+        let repaired = simulation.store.durable.operations.filter {
+            $0.origin == "repair" && $0.new.node == simulation.nodes[target].id
+        }.map(\.group)
+        try #require(repaired.count >= 6, "\(why(simulation))")
+        #expect(repaired.firstIndex(of: group.id) == (isDeletionLate ? 2 : 0), "\(repaired)")
+    }
+
+    /// The only free node has room for one copy, and the paused one has reserved it.
+    @Test func aPausedCopyLeavesItsSpaceToRepair() throws {
+        var options = ClusterSimulation.Options()
+        options.nodes = 4
+        options.settings.groupsInitial = 1
+        let simulation = ClusterSimulation(seed: 15, options)
+        simulation.crash(node: 3)
+        simulation.run(for: .seconds(5))
+        simulation.operate(1, .configure(name: "split.large", value: "off"))
+        simulation.request(2, ControllerSimulationTests.create("t"))
+        simulation.run(for: .seconds(1))
+        let shard = try #require(simulation.store.durable.shards.first)
+        simulation.sizes[shard.id] = ShardReport(
+            shard: shard.id, epoch: Epoch(1), bytes: 10 << 30, records: 1)
+        simulation.faults[3].capacity = 20 << 30
+        simulation.faults[3].freeBytes = 20 << 30
+        simulation.start(node: 3)
+        simulation.nodes[3].isDeaf = true
+        simulation.run(for: .seconds(3))
+        simulation.operate(3, .replace(node: "node-1", group: shard.group, with: nil))
+        simulation.run(for: .milliseconds(500))
+        simulation.operate(4, .pause(try #require(simulation.operationAnswers[RequestID(3)]).get()))
+        simulation.run(for: .milliseconds(100))
+        simulation.nodes[3].isDeaf = false
+        simulation.crash(node: 1)
+        simulation.run(for: .seconds(30))
+        #expect(placed(simulation, on: 1) == [], "\(why(simulation))")
+    }
+
     // MARK: Brakes
 
     /// The controller loses a zone that leads nothing; its peers do not.

@@ -136,6 +136,8 @@ struct ReplicaPlacer: Sendable {
     private(set) var sites = SortedRecords<NodeID, Site>()
     /// The part of each disk that copies leave free, in percent.
     private let reservedPercent: UInt64
+    /// The node whose new replica is disregarded. A quorum group lists that replica with its hint stores.
+    private var vacated = NodeID.none
 
     init(_ sites: [Site], reservedPercent: UInt64) {
         for site in sites { self.sites.set(site, for: site.node) }
@@ -162,6 +164,12 @@ struct ReplicaPlacer: Sendable {
 
     /// Records are on their way to a replica that is there.
     mutating func expect(_ bytes: UInt64, at place: Placement) {
+        updateDisks(sharingSpaceWith: place) { $0.awaitedBytes += bytes }
+    }
+
+    private mutating func updateDisks(
+        sharingSpaceWith place: Placement, _ change: (inout Disk) -> Void
+    ) {
         sites.update(place.node) { site in
             let index = Int(place.disk)
             guard index < site.disks.count else { return }
@@ -169,7 +177,7 @@ struct ReplicaPlacer: Sendable {
             for other in site.disks.indices
             where other == index || (fileSystem != 0 && site.disks[other].fileSystem == fileSystem)
             {
-                site.disks[other].awaitedBytes += bytes
+                change(&site.disks[other])
             }
         }
     }
@@ -197,7 +205,7 @@ struct ReplicaPlacer: Sendable {
         for site in candidates {
             let id = site.node
             guard id != wish.from, !kept.contains(id) else { continue }
-            if wish.beside.contains(id) || wish.hintStores.contains(id) {
+            if wish.beside.contains(id) || (wish.hintStores.contains(id) && id != vacated) {
                 if wish.only == id {
                     skipped.append((id, "holds another replica of group \(wish.group)"))
                 }
@@ -274,6 +282,16 @@ struct ReplicaPlacer: Sendable {
         var places = self
         for site in sites.elements where site.isSlow || site.isReplacementDue {
             places.sites.update(site.node) { $0.isLastResort = false }
+        }
+        return places
+    }
+
+    /// The same places once a copy of `bytes` to `place` is rolled back. Valid only for the group of that copy.
+    func withoutCopy(of bytes: UInt64, to place: Placement) -> ReplicaPlacer {
+        var places = self
+        places.vacated = place.node
+        places.updateDisks(sharingSpaceWith: place) {
+            $0.freeBytes = $0.freeBytes.map { $0 + bytes }
         }
         return places
     }

@@ -97,6 +97,10 @@ extension Controller {
             if let record = nodes[node.id]?.record { outbox.publish(.node(record)) }
         }
         for replica in change.retired { leftovers.keep(replica) }
+        // A repair that cancelled the copy may need its node in the next pass.
+        if change.record.step == .cancelled, !change.retired.isEmpty {
+            leftovers.retiredLookAt = now
+        }
         if let shard = change.former { leftovers.keep(shard) }
         if change.held != .none { nodes.update(change.held) { $0.isHeld = true } }
         if change.released != .none { nodes.update(change.released) { $0.isHeld = false } }

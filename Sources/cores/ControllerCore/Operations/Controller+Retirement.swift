@@ -138,6 +138,7 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         guard error == nil, let replica = leftovers.remove(id) else { return }
+        rules.observe(.replicaDeleted(replica.group), now: now)
         var transaction = MetadataTransaction()
         transaction.changes.append(.delete(key: StoreKey.retired(id)))
         decide(

@@ -223,9 +223,14 @@ struct Repair: Sendable {
             }
             let stillWorks =
                 report?.state == .active && cluster.nodes[damage.old.node]?.health != .down
+            var candidates = stillWorks ? places.withoutDegraded() : places
+            if let running {
+                candidates = candidates.withoutCopy(
+                    of: cluster.bytesToCopy(of: id), to: running.record.new)
+            }
             switch cluster.replacement(
                 of: damage.old, in: id, damage.need == .lost ? .standIn : .share,
-                heir: heirs[damage.old.node], among: stillWorks ? places.withoutDegraded() : places)
+                heir: heirs[damage.old.node], among: candidates)
             {
             case .failure(let error):
                 // The target of a copy that was rolled back is free soon, and a drain must not get it again.

@@ -71,7 +71,11 @@ struct RepairRule: Rule {
     }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
-        if case .groupDissolved(let group) = event { triedAt[group] = nil }
+        switch event {
+        // The deleted replica may have been the only obstacle, so the group regains its priority.
+        case .groupDissolved(let group), .replicaDeleted(let group): triedAt[group] = nil
+        case .leaderChanged, .operationEnded: break
+        }
     }
 
     /// A new leader has heard no follower yet, and any follower may be late once. So `repair.after` counts from the

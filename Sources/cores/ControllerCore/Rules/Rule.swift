@@ -35,6 +35,8 @@ enum RuleEvent: Sendable {
     case leaderChanged(GroupID)
     case operationEnded(OperationRecord)
     case groupDissolved(GroupID)
+    /// A node has deleted a retired replica of the group, and can take another.
+    case replicaDeleted(GroupID)
 }
 
 /// An optional change, which a rule proposes only if no other rule vetoes it.

@@ -53,6 +53,7 @@ struct LoadBalanceRule: Rule {
     }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
+        if case .replicaDeleted = event { return }
         if balancer.isActive { hasStepEnded = true }
         if case .groupDissolved(let group) = event { proposed.remove(group) }
         if case .operationEnded(let record) = event, hasProposed(record) {
