@@ -21,6 +21,7 @@ public struct QuorumListing: Sendable {
     /// When it asks again those that did not answer, and the others as well.
     public private(set) var wakeAt: Instant
     private var pages: [(replica: ReplicaID, page: RecordPage)] = []
+    private var availability: OwnerAvailability
     public private(set) var isOver = false
 
     /// The first `tick` sends the first requests.
@@ -33,6 +34,7 @@ public struct QuorumListing: Sendable {
         self.placement = placement
         self.patience = patience
         self.deadline = deadline
+        availability = OwnerAvailability(terms: terms, patience: patience)
         wakeAt = now
     }
 
@@ -46,7 +48,8 @@ public struct QuorumListing: Sendable {
             effects.append(.unavailable)
             return
         }
-        send(now: now, into: &effects)
+        if availability.didTimeOut(owners: placement.readers) { finishIfComplete(into: &effects) }
+        if !isOver { send(now: now, into: &effects) }
     }
 
     /// The map shows another placement. What was heard in a former one does not count in this one.
@@ -56,25 +59,35 @@ public struct QuorumListing: Sendable {
         guard placement.epoch > self.placement.epoch, !isOver else { return }
         self.placement = placement
         pages = []
+        availability.reset()
         attempts = 0
         send(now: now, into: &effects)
     }
 
-    /// `page` nil: not taken. `epoch`: that of the request which is answered.
+    /// `page` nil: not taken. `epoch`: that of the request which is answered. `hasOtherEpoch`: the replica reports a
+    /// different one.
     public mutating func receive(
-        _ page: RecordPage?, from replica: ReplicaID, epoch: Epoch, now: Instant,
-        into effects: inout [Effect]
+        _ page: RecordPage?, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
+        now: Instant, into effects: inout [Effect]
     ) {
         guard epoch == placement.epoch, !isOver else { return }
         guard let page else {
+            availability.didRefuse(at: replica, hasOtherEpoch: hasOtherEpoch, now: now)
             if attempts == 1 { send(now: now, into: &effects) }
-            return
+            return finishIfComplete(into: &effects)
         }
+        availability.didSucceed(at: replica)
         guard !pages.contains(where: { $0.replica == replica }) else { return }
         pages.append((replica, page))
-        let heard = pages.count { placement.readers.contains($0.replica) }
-        let spare = terms.isSloppy ? pages.count - heard : 0
-        guard heard + spare >= terms.among(placement.readers.count).reads else { return }
+        finishIfComplete(into: &effects)
+    }
+
+    private mutating func finishIfComplete(into effects: inout [Effect]) {
+        guard
+            availability.isQuorum(
+                pages.map(\.replica), of: placement.readers, substitutes: placement.substitutes,
+                needed: terms.among(placement.readers.count).reads)
+        else { return }
         isOver = true
         let (entries, end) = RecordPage.merge(pages.map(\.page))
         effects.append(.found(entries.filter { !$0.record.values.isEmpty }, end: end))
@@ -91,6 +104,7 @@ public struct QuorumListing: Sendable {
             asked += placement.substitutes
         }
         for replica in asked where !pages.contains(where: { $0.replica == replica }) {
+            availability.didSend(to: replica, now: now)
             effects.append(.send(request, to: replica))
         }
     }

@@ -73,6 +73,7 @@ public struct QuorumOperation: Sendable {
     /// When it sends again to those that did not answer, and to others as well.
     public private(set) var wakeAt: Instant
     private var answers: [Answer] = []
+    private var availability: OwnerAvailability
     private var record: QuorumRecord?
     /// Of the write: nil before it has one.
     private var sequencer: Sequencer?
@@ -101,6 +102,7 @@ public struct QuorumOperation: Sendable {
         self.placement = placement
         self.patience = patience
         self.deadline = deadline
+        availability = OwnerAvailability(terms: terms, patience: patience)
         wakeAt = now
     }
 
@@ -123,7 +125,20 @@ public struct QuorumOperation: Sendable {
             phase = .over
             return
         }
+        if attempts > 0, terms.isSloppy, availability.didTimeOut(owners: placement.owners) {
+            reconsiderSubstitutes(into: &effects)
+            guard phase != .over else { return }
+        }
         send(now: now, into: &effects)
+    }
+
+    /// An owner has timed out, so the responses of substitutes may now complete a quorum.
+    private mutating func reconsiderSubstitutes(into effects: inout [Effect]) {
+        if case .repair = goal { return }
+        guard phase == .asking else { return settle(into: &effects) }
+        // They are asked again, and their new responses lead to a decision.
+        let substitutes = placement.substitutes
+        answers.removeAll { substitutes.contains($0.replica) }
     }
 
     /// The map shows another placement. What was heard in a former one does not count in this one.
@@ -135,6 +150,7 @@ public struct QuorumOperation: Sendable {
         answers = []
         holders = []
         full = []
+        availability.reset()
         if isAnswered {
             phase = .over
         } else if case .repair = goal {
@@ -148,10 +164,10 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// `epoch`: that of the request which is answered.
+    /// `epoch`: that of the request which is answered. `hasOtherEpoch`: the replica reports a different one.
     public mutating func receive(
-        _ reply: KeyReply, from replica: ReplicaID, epoch: Epoch, clock: inout Clock, now: Instant,
-        into effects: inout [Effect]
+        _ reply: KeyReply, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
+        clock: inout Clock, now: Instant, into effects: inout [Effect]
     ) {
         var reply = reply
         if case .refused(let error) = reply, error.code == .overloaded {
@@ -171,17 +187,27 @@ public struct QuorumOperation: Sendable {
         guard epoch == placement.epoch else { return }
         switch (phase, reply) {
         case (.asking, .holding(let holding, let sealed, let isBare)):
+            availability.didSucceed(at: replica)
             guard !answers.contains(where: { $0.replica == replica }) else { return }
             answers.append(
                 Answer(replica: replica, holding: holding, sealed: sealed, isBare: isBare))
             decide(clock: &clock, now: now, into: &effects)
         case (.storing, .stored):
+            availability.didSucceed(at: replica)
             guard !holders.contains(replica) else { return }
             holders.append(replica)
             settle(into: &effects)
         case (.asking, .notTaken), (.storing, .notTaken):
-            // Somebody else has to do it, and need not wait to be asked.
-            if attempts == 1 { send(now: now, into: &effects) }
+            availability.didRefuse(at: replica, hasOtherEpoch: hasOtherEpoch, now: now)
+            if attempts == 1 {
+                // Somebody else has to do it, and need not wait to be asked.
+                send(now: now, into: &effects)
+            } else if terms.isSloppy, phase == .asking {
+                // Substitutes that have already responded may count now.
+                decide(clock: &clock, now: now, into: &effects)
+            } else if terms.isSloppy {
+                settle(into: &effects)
+            }
         default: return
         }
     }
@@ -223,7 +249,7 @@ public struct QuorumOperation: Sendable {
             guard let held = mergedAnswers() else {
                 // They differ, and not all have told what they hold.
                 answers.removeAll(where: \.isBare)
-                // An empty hint node could answer first, and complete a quorum with the stale owner.
+                // A difference is no outage, so hint nodes need not be asked.
                 send(asksOwnersOnly: true, now: now, into: &effects)
                 return
             }
@@ -317,10 +343,10 @@ public struct QuorumOperation: Sendable {
     private func isEnough(
         _ replicas: [ReplicaID], of sets: [[ReplicaID]], _ needed: (QuorumPolicy) -> Int
     ) -> Bool {
-        let spare =
-            terms.isSloppy ? placement.substitutes.count { replicas.contains($0) } : 0
-        return sets.allSatisfy { set in
-            set.count { replicas.contains($0) } + spare >= needed(terms.among(set.count))
+        sets.allSatisfy { set in
+            availability.isQuorum(
+                replicas, of: set, substitutes: placement.substitutes,
+                needed: needed(terms.among(set.count)))
         }
     }
 
@@ -331,7 +357,11 @@ public struct QuorumOperation: Sendable {
             return placement.readers.allSatisfy(full.contains) ? .refused(error) : nil
         case (.write, .storing), (.put, .storing):
             let able = placement.members.filter { holders.contains($0) || !full.contains($0) }
-            return isEnough(able, of: placement.sets, \.writes) ? nil : .unknown
+            let spare = terms.isSloppy ? placement.substitutes.count(where: able.contains) : 0
+            let isPossible = placement.sets.allSatisfy { set in
+                set.count(where: able.contains) + spare >= terms.among(set.count).writes
+            }
+            return isPossible ? nil : .unknown
         default: return nil
         }
     }
@@ -383,12 +413,14 @@ public struct QuorumOperation: Sendable {
             }
             for (request, replica) in questions(toOwnersOnly: asksOwnersOnly)
             where !answers.contains(where: { $0.replica == replica }) {
+                availability.didSend(to: replica, now: now)
                 effects.append(.send(request, to: replica))
             }
         } else if let record {
             var isNew = false
             if case .write = goal { isNew = true }
             for replica in targets + substitutes where !holders.contains(replica) {
+                availability.didSend(to: replica, now: now)
                 effects.append(.send(.store(record, isNew: isNew), to: replica))
             }
         }

@@ -299,18 +299,23 @@ public struct QuorumRouter {
         } else {
             refusing.remove(message.replica)
         }
-        receive(answer.content, to: message, now: now, map, into: &effects)
+        // A replica that cannot serve at all reports no epoch.
+        let hasOtherEpoch = answer.epoch != .none && answer.epoch != message.epoch
+        receive(
+            answer.content, to: message, hasOtherEpoch: hasOtherEpoch, now: now, map, into: &effects
+        )
         beginReady(now: now, map, into: &effects)
     }
 
     private mutating func receive(
-        _ content: QuorumAnswer.Content, to message: Message, now: Instant, _ map: ClusterMap,
-        into effects: inout QuorumEffects
+        _ content: QuorumAnswer.Content, to message: Message, hasOtherEpoch: Bool = false,
+        now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
         step(message.serial, now: now, map, into: &effects) { work, key, clock, steps in
             work.receive(
-                content, from: message.replica, epoch: message.epoch, key, clock: &clock, now: now,
-                into: &steps)
+                content, from: message.replica, epoch: message.epoch, hasOtherEpoch: hasOtherEpoch,
+                key,
+                clock: &clock, now: now, into: &steps)
         }
     }
 

@@ -83,16 +83,18 @@ enum QuorumWork {
         }
     }
 
-    /// `epoch`: that of the request which is answered.
+    /// `epoch`: that of the request which is answered. `hasOtherEpoch`: the replica reports a different one.
     mutating func receive(
-        _ content: QuorumAnswer.Content, from replica: ReplicaID, epoch: Epoch, _ key: Bytes,
-        clock: inout QuorumOperation.Clock, now: Instant, into steps: inout [Step]
+        _ content: QuorumAnswer.Content, from replica: ReplicaID, epoch: Epoch,
+        hasOtherEpoch: Bool = false, _ key: Bytes, clock: inout QuorumOperation.Clock, now: Instant,
+        into steps: inout [Step]
     ) {
         switch (self, content) {
         case (.key(var operation), .key(let reply)):
             var effects: [QuorumOperation.Effect] = []
             operation.receive(
-                reply, from: replica, epoch: epoch, clock: &clock, now: now, into: &effects)
+                reply, from: replica, epoch: epoch, hasOtherEpoch: hasOtherEpoch, clock: &clock,
+                now: now, into: &effects)
             take(operation, key, effects, into: &steps)
         case (.page(var listing), .page(let page)):
             var effects: [QuorumListing.Effect] = []
@@ -100,7 +102,9 @@ enum QuorumWork {
             take(listing, effects, into: &steps)
         case (.page(var listing), .key(.notTaken)):
             var effects: [QuorumListing.Effect] = []
-            listing.receive(nil, from: replica, epoch: epoch, now: now, into: &effects)
+            listing.receive(
+                nil, from: replica, epoch: epoch, hasOtherEpoch: hasOtherEpoch, now: now,
+                into: &effects)
             take(listing, effects, into: &steps)
         default: break
         }

@@ -165,6 +165,9 @@ private struct Bench {
         bench.tick()
         bench.tick(after: 100)
         bench.answer(1, 4)
+        // The third owner was asked later, and has not timed out yet.
+        bench.tick(after: 100)
+        bench.answer(1, 4)
         bench.tick(after: 100)
         bench.answer(1, 4)
         #expect(bench.outcomes.count == 1 && bench.held[3]?.values.first?.bytes == [1])
@@ -174,8 +177,10 @@ private struct Bench {
         var bench = Bench(.write([1]), isSloppy: true)
         bench.tick()
         bench.refuse(2)
+        bench.refuse(3)
         bench.answer(1, 4)
         bench.refuse(2)
+        bench.refuse(3)
         bench.answer(1, 4)
         #expect(bench.outcomes.count == 1 && bench.operation.isOver)
     }

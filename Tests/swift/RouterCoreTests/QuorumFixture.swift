@@ -20,6 +20,8 @@ struct QuorumFixture {
     private(set) var answers: [UInt32: QuorumEffects.Result] = [:]
     /// Nodes that take requests and do not answer.
     var frozen: Set<NodeID> = []
+    /// Nodes that respond before the others.
+    var fast: Set<NodeID> = []
     private(set) var seen: [QuorumRequest] = []
     private var slot: UInt32 = 0
     private var revision: UInt64 = 1
@@ -151,7 +153,10 @@ struct QuorumFixture {
                 #expect(answers[ending.destination.slot] == nil, "answered twice")
                 answers[ending.destination.slot] = ending.result
             }
-            for (node, request) in current.requests {
+            let requests =
+                current.requests.filter { fast.contains($0.node) }
+                + current.requests.filter { !fast.contains($0.node) }
+            for (node, request) in requests {
                 seen.append(request)
                 guard !frozen.contains(node) else { continue }
                 let answer = answer(request)
@@ -200,6 +205,14 @@ struct QuorumFixture {
         placement = next
         for shard in Self.shards {
             for replica in replicas[shard]!.keys { replicas[shard]![replica]!.adopt(next.epoch) }
+        }
+    }
+
+    /// Only these replicas know of it, and the router when `follow` is called.
+    mutating func place(_ next: QuorumPlacement, on nodes: [UInt32]) {
+        placement = next
+        for shard in Self.shards {
+            for node in nodes { replicas[shard]![ReplicaID(node)]!.adopt(next.epoch) }
         }
     }
 

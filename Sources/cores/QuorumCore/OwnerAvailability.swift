@@ -1,0 +1,83 @@
+// Decides when hint nodes may count towards a sloppy quorum.
+
+import KVBase
+
+/// What one operation has learned about the owners in one epoch. Hint nodes hold almost none of a table's records, so
+/// they must not win a race against an owner that is about to respond.
+struct OwnerAvailability: Sendable {
+    private struct Pending {
+        let replica: ReplicaID
+        /// The first request since its last success.
+        let since: Instant
+        var hasRefused = false
+        var isUnavailable = false
+    }
+
+    /// How many request timeouts an owner may remain in another epoch before it is unavailable.
+    private static let epochPatience: UInt64 = 5
+
+    private let terms: QuorumPolicy
+    private let patience: Nanoseconds
+    /// Replicas whose last request has not succeeded. Always empty for a strict table.
+    private var pending: [Pending] = []
+
+    init(terms: QuorumPolicy, patience: Nanoseconds) {
+        self.terms = terms
+        self.patience = patience
+    }
+
+    mutating func reset() { pending = [] }
+
+    mutating func didSend(to replica: ReplicaID, now: Instant) {
+        guard terms.isSloppy else { return }
+        if let index = index(of: replica) {
+            pending[index].hasRefused = false
+        } else {
+            pending.append(Pending(replica: replica, since: now))
+        }
+    }
+
+    mutating func didSucceed(at replica: ReplicaID) {
+        if let index = index(of: replica) { pending.remove(at: index) }
+    }
+
+    /// A new placement reaches routers and replicas at slightly different times, so a refusal for that reason is an
+    /// outage only if it lasts.
+    mutating func didRefuse(at replica: ReplicaID, hasOtherEpoch: Bool, now: Instant) {
+        guard let index = index(of: replica) else { return }
+        pending[index].hasRefused = true
+        if !hasOtherEpoch || now - pending[index].since >= patience * Self.epochPatience {
+            pending[index].isUnavailable = true
+        }
+    }
+
+    /// The requests sent so far have timed out. Returns whether that made one of `owners` unavailable.
+    mutating func didTimeOut(owners: [ReplicaID]) -> Bool {
+        var isChanged = false
+        for index in pending.indices
+        where !pending[index].hasRefused && !pending[index].isUnavailable {
+            pending[index].isUnavailable = true
+            isChanged = isChanged || owners.contains(pending[index].replica)
+        }
+        return isChanged
+    }
+
+    /// Whether the responses of `replicas` are a quorum of `needed` for `owners`. Those of `substitutes` count only once
+    /// every owner has responded or is unavailable.
+    func isQuorum(
+        _ replicas: [ReplicaID], of owners: [ReplicaID], substitutes: [ReplicaID], needed: Int
+    ) -> Bool {
+        let count = owners.count(where: replicas.contains)
+        guard count < needed else { return true }
+        return terms.isSloppy && count + substitutes.count(where: replicas.contains) >= needed
+            && owners.allSatisfy { replicas.contains($0) || isUnavailable($0) }
+    }
+
+    private func isUnavailable(_ replica: ReplicaID) -> Bool {
+        index(of: replica).map { pending[$0].isUnavailable } ?? false
+    }
+
+    private func index(of replica: ReplicaID) -> Int? {
+        pending.firstIndex { $0.replica == replica }
+    }
+}
