@@ -96,7 +96,9 @@ public struct AntiEntropyWorker: Sendable {
     private var opened: [ReplicaID] = []
     private var hintsAt = Instant.origin
     private var rounds: RoundSchedule
-    /// Which owners a new one is filled from, and which substitute is looked at: others each time.
+    /// The placement's substitutes, the one that has waited longest for a job first.
+    private var substituteQueue: [ReplicaID]
+    /// Counts the jobs that choose among owners, so that each retry chooses others.
     private var turn = 0
     /// The newest delete as it was then, and as it was at least `deleteAge` earlier.
     private var sampled: (at: Instant, delete: Sequencer)
@@ -126,6 +128,7 @@ public struct AntiEntropyWorker: Sendable {
         self.terms = terms
         self.placement = placement
         self.tuning = tuning
+        substituteQueue = placement.substitutes
         sampled = (now, .zero)
         rounds = RoundSchedule(placement, tuning: tuning, now: now)
         uncopied = range
@@ -145,6 +148,7 @@ public struct AntiEntropyWorker: Sendable {
         job = nil
         restingSince = nil
         opened = []
+        substituteQueue = placement.substitutes
         uncopied = range
         isFilled = false
     }
@@ -245,9 +249,9 @@ public struct AntiEntropyWorker: Sendable {
         func begin(_ purpose: Purpose, _ round: RangeRound? = nil) {
             job = Job(purpose: purpose, progressAt: now, round: round)
         }
-        turn += 1
         if let newcomer = placement.newcomer {
             guard !isFilled else { return }
+            turn += 1
             let readers = placement.readers
             let turned = readers.indices.map { readers[(turn + $0) % readers.count] }
             // Mostly it comes for an owner that is dead.
@@ -264,20 +268,24 @@ public struct AntiEntropyWorker: Sendable {
         // Neither substitutes nor owners keep the others waiting for ever.
         if now >= hintsAt, hintsAt <= rounds.dueAt {
             let present = placement.owners.filter { !rounds.away.contains($0) }
-            if !present.isEmpty,
-                let closed = placement.substitutes.first(where: {
-                    !opened.contains($0) && !rounds.away.contains($0)
-                })
-            {
-                let owner = present[turn % present.count]
-                hintsAt = now + tuning.patience
-                return begin(.open(closed), RangeRound(opening: closed, from: owner))
+            let next = substituteQueue.firstIndex { substitute in
+                // A substitute forgets only what all owners have.
+                !rounds.away.contains(substitute)
+                    && (opened.contains(substitute)
+                        ? present == placement.owners : !present.isEmpty)
             }
-            // A substitute forgets only what all owners have.
-            if !opened.isEmpty, present == placement.owners {
+            if let next {
+                let substitute = substituteQueue.remove(at: next)
+                substituteQueue.append(substitute)
+                guard opened.contains(substitute) else {
+                    turn += 1
+                    let owner = present[turn % present.count]
+                    hintsAt = now + tuning.patience
+                    return begin(.open(substitute), RangeRound(opening: substitute, from: owner))
+                }
                 // One after the other, each as often as the interval says.
                 hintsAt = now + Nanoseconds(tuning.hintsInterval.count / UInt64(opened.count))
-                return begin(.deliver(from: opened[turn % opened.count]))
+                return begin(.deliver(from: substitute))
             }
         }
         if let round = rounds.next(in: placement, floor: oldDelete, now: now) {

@@ -338,6 +338,23 @@ import Testing
         #expect(world.records(3).count == 1_100)
     }
 
+    @Test func bothSubstitutesDeliverTheirHints() {
+        let world = World(substitutes: [4, 5])
+        world.run(seconds: 15)
+        world.write(key(1), [1], at: 10, on: [1, 4])
+        world.write(key(2), [1], at: 10, on: [1, 5])
+        world.run(seconds: 11)
+        #expect(world.records(4).isEmpty && world.records(5).isEmpty)
+    }
+
+    @Test func aStoppedSubstituteDoesNotBlockTheOther() {
+        let world = World(substitutes: [4, 5])
+        world.hosts[ReplicaID(4)]!.isUp = false
+        world.write(key(1), [1], at: 10, on: [1, 5])
+        world.run(seconds: 60)
+        #expect(world.records(5).isEmpty && world.records(3).count == 1)
+    }
+
     /// It gets what the sources hold together, deletes included, in pages.
     @Test(arguments: [0, 20] as [UInt64])
     func aNewOwnerIsFilled(lossPercent: UInt64) {
