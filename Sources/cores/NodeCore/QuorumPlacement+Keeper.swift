@@ -8,13 +8,23 @@ extension QuorumPlacement {
     public func isKeeper(_ replica: ReplicaID, at level: FormatVersion, isUp: (ReplicaID) -> Bool)
         -> Bool
     {
-        var order = owners
-        // The owner that is being replaced may have stopped on a node that is up.
-        if level >= .sixth {
-            let stays = { (owner: ReplicaID) in sets.allSatisfy { $0.contains(owner) } }
-            order = order.filter(stays) + order.filter { !stays($0) }
-        }
+        let order = keeperOrder(at: level)
         guard let position = order.firstIndex(of: replica) else { return false }
         return !order[..<position].contains(where: isUp)
+    }
+
+    /// Whether `replica`, which has taken over a neglected shard, stops on hearing from the keeper at `rival`. Of two owners
+    /// that took over at the same time, exactly one does.
+    public func keeper(_ replica: ReplicaID, yieldsTo rival: ReplicaID, at level: FormatVersion)
+        -> Bool
+    {
+        keeperOrder(at: level).first { $0 == replica || $0 == rival } != replica
+    }
+
+    private func keeperOrder(at level: FormatVersion) -> [ReplicaID] {
+        guard level >= .sixth else { return owners }
+        // The owner that is being replaced may have stopped on a node that is up.
+        let stays = { (owner: ReplicaID) in sets.allSatisfy { $0.contains(owner) } }
+        return owners.filter(stays) + owners.filter { !stays($0) }
     }
 }

@@ -26,6 +26,19 @@ import Testing
         #expect(keepers(settled, level, up: [4, 5]).isEmpty)
     }
 
+    @Test(arguments: [FormatVersion.fifth, .sixth])
+    func exactlyOneOfTwoKeepersYields(level: FormatVersion) {
+        let filling = settled.filling(ReplicaID(4), for: ReplicaID(1))
+        for one in filling.owners {
+            for other in filling.owners where other != one {
+                #expect(
+                    filling.keeper(one, yieldsTo: other, at: level)
+                        != filling.keeper(other, yieldsTo: one, at: level))
+            }
+        }
+        #expect(filling.keeper(ReplicaID(3), yieldsTo: ReplicaID(2), at: level))
+    }
+
     @Test func ownersThatStayComeFirstFromTheSixthLevel() {
         let filling = settled.filling(ReplicaID(4), for: ReplicaID(1))
         #expect(keepers(filling, .fifth, up: [1, 2, 3, 4]) == [1])

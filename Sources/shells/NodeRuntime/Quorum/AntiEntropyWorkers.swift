@@ -92,7 +92,15 @@ final class AntiEntropyWorkers {
     func keeps(_ shard: ShardID) -> Bool { kept[shard] != nil }
 
     /// Another node looks after the shard.
-    func didHear(of shard: ShardID, at now: Instant) { heardAt[shard] = now }
+    func didHear(of held: HeldRange, from peer: NodeID, at node: NodeServer) {
+        if keeps(held.shard.id),
+            let rival = held.placement.owners.first(where: { node.home(of: $0, held) == peer }),
+            !held.placement.keeper(held.core.id, yieldsTo: rival, at: node.level)
+        {
+            return
+        }
+        heardAt[held.shard.id] = node.now
+    }
 
     func didLose(_ peer: NodeID) { lost.insert(peer) }
 

@@ -20,8 +20,10 @@ extension NodeServer {
         guard let replica = ranges[request.replica], !replica.isFailed, replica.core.canPropose,
             !refusesRequests, !isBusy(asker)
         else { return answer(asker, request.number, .none, .key(.notTaken)) }
-        if case .node = asker { keepers.didHear(of: request.shard, at: now) }
         let held = replica.store.ranges?[request.shard]
+        if case .node(let peer) = asker, let held {
+            keepers.didHear(of: held, from: peer, at: self)
+        }
         let epoch = held?.core.epoch ?? Epoch.none
         guard epoch == request.epoch else {
             return answer(asker, request.number, epoch, .key(.notTaken))
