@@ -149,7 +149,11 @@ extension RequestRouter {
                 sendAgain(fate.token, now: now)
                 return ResolvedReplies(write: .held)
             }
-            guard fate.error.settlesWrite,
+            // Only the former leader can confirm `ACKS ALL`. After a transfer, its response may still be in flight.
+            let awaitsFormerLeader =
+                operation.flags.contains(.acksAll) && fate.error == nil && operation.state == .sent
+                && now - operation.submitted < tuning.formerLeaderPatience
+            guard fate.error.settlesWrite, !awaitsFormerLeader,
                 reads.isEmpty || fate.hasPrevious && !twins[hash]!.isBlocked
             else {
                 if operation.state == .lost {

@@ -11,6 +11,9 @@ public struct RouterTuning: Hashable, Sendable {
     public var backoffMax = Nanoseconds.milliseconds(50)
     /// How long a replica is waited for when another one may answer as well.
     public var replicaPatience = Nanoseconds.milliseconds(100)
+    /// Until it is this old, an `ACKS ALL` write waits for its leader's response even if a successor reports the outcome.
+    /// It exceeds the time that a leader transfer waits for such writes.
+    public var formerLeaderPatience = Nanoseconds.milliseconds(500)
     /// Bytes of operations that are sent to one node and not answered yet.
     public var nodePendingBytesMax = 64 << 20
     /// Bytes of all operations that are sent or held.

@@ -179,6 +179,29 @@ import Testing
         #expect(inquiry.writes.map(\.after) == [1])
     }
 
+    /// After a leader transfer, the successor's report may overtake the former leader's response.
+    @Test(arguments: [true, false])
+    func theFormerLeaderHasTimeToConfirmAcksAll(responds: Bool) throws {
+        var fixture = fixture()
+        let write = fixture.submit(.put, "a", "1", acks: .all)
+        let sent = fixture.flush()[0]
+        fixture.announce(1, node: 2, term: 2)
+        let (node, inquiry) = try #require(fixture.takeInquiries().first)
+        #expect(fixture.answer(inquiry, from: node, [nil]).map(\.write) == [.dropped])
+        #expect(fixture.takeFailures() == [:])
+        if responds {
+            #expect(fixture.answer(sent, holders: .all).slot == write)
+        } else {
+            fixture.wait(.milliseconds(500))
+            fixture.announce(1, node: 2, term: 2)
+            let (_, again) = try #require(fixture.takeInquiries().first)
+            _ = fixture.answer(again, from: node, [nil])
+            #expect(fixture.takeFailures() == [write: .unknownOutcome])
+            #expect(fixture.answer(sent, holders: .all) == .dropped)
+        }
+        #expect(fixture.router.pendingOperations == 0)
+    }
+
     @Test func whenNotAllAreKnownToHaveAWriteItsOutcomeIsUnknown() throws {
         var fixture = fixture()
         let whole = fixture.submit(.put, "a", "1", acks: .all)
