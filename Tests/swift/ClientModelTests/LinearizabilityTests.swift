@@ -134,6 +134,16 @@ struct LinearizabilityTests {
         #expect(s.isCorrect == isValid)
     }
 
+    @Test(arguments: [true, false]) func onlyAnEqualExpiryTimeKeepsTheSequencer(isValid: Bool) {
+        let s = Script()
+        s.add(0...1, Records.put(s.x, "1"), .bulk("s1"))
+        s.add(2...3, Keys.expire(s.x, after: 1_000), .integer(1))
+        s.add(4...5, Records.get(s.x), .values("1", "s2"))
+        s.add(6...7, Keys.expire(s.x, after: isValid ? 996 : 2_000), .integer(1))
+        s.add(8...9, Records.get(s.x), .values("1", "s2"))
+        #expect(s.isCorrect == isValid)
+    }
+
     @Test(arguments: [true, false]) func oneCompareAndSetWins(isValid: Bool) {
         let s = Script()
         let version = Family.Version(values: ["1"], token: "s1")

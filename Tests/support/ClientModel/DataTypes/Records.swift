@@ -86,8 +86,10 @@ enum Records: DataType {
         return .write(write.words + ["IF", version?.token ?? "ABSENT"], key) { store, observed in
             var isMet = store[key].value == version?.values[0]
             if isMet, let version {
+                let hasPassed = observed != failure
                 isMet =
-                    key.mayBeInline ? observed != failure : store[key].has(sequencer: version.token)
+                    key.mayBeInline
+                    ? hasPassed : store.has(sequencer: version.token, key, ifUnsure: hasPassed)
             }
             return isMet ? write.model(&store, observed) : failure
         }

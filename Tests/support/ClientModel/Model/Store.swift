@@ -31,6 +31,8 @@ struct Cell: Hashable {
     /// The latest that a reply has shown.
     fileprivate var sequencer = ""
     fileprivate var isSequencerCurrent = false
+    /// The writes since `sequencer` was shown may all have changed nothing.
+    fileprivate var mayKeepSequencer = false
     /// One bit for each client that has watched the key since its last change.
     var watchers: UInt64 = 0
     /// The watchers whose transactions may abort although it has not changed.
@@ -39,7 +41,6 @@ struct Cell: Hashable {
     var exists: Bool { !items.isEmpty }
     var value: String? { items.first }
 
-    func has(sequencer: String) -> Bool { isSequencerCurrent && self.sequencer == sequencer }
     func accepts(_ type: String) -> Bool { !exists || self.type == type }
 
     mutating func expire() { self = Cell(sequencer: sequencer) }
@@ -83,6 +84,7 @@ struct Store {
         }
         (cell.type, cell.items, cell.watchers) = (items.isEmpty ? "none" : type, items, 0)
         cell.doubtfulWatchers = 0
+        cell.mayKeepSequencer = false
         if written & (1 << key.slot) == 0 { cell.isSequencerCurrent = false }
         written |= 1 << key.slot
         cells[key.slot] = cell
@@ -100,7 +102,14 @@ struct Store {
     }
 
     mutating func setLifetime(_ key: Key, _ lifetime: Lifetime) {
-        write(key, type: self[key].type, self[key].items, lifetime)
+        let old = self[key]
+        write(key, type: old.type, old.items, lifetime)
+        // Setting the expiry time that a key already has changes nothing.
+        guard let before = old.expiry, self[key].expiry?.overlaps(before) == true else { return }
+        cells[key.slot].watchers = old.watchers
+        allowConflict(on: key)
+        cells[key.slot].mayKeepSequencer =
+            !self[key].isSequencerCurrent && (old.isSequencerCurrent || old.mayKeepSequencer)
     }
 
     mutating func rename(_ source: Key, to target: Key) {
@@ -118,14 +127,27 @@ struct Store {
         cells[key.slot].doubtfulWatchers = self[key].watchers
     }
 
+    /// `ifUnsure` decides whether writes that may have changed nothing kept the sequencer.
+    mutating func has(sequencer: String, _ key: Key, ifUnsure isKept: Bool) -> Bool {
+        guard self[key].sequencer == sequencer else { return false }
+        if self[key].mayKeepSequencer {
+            cells[key.slot].mayKeepSequencer = false
+            cells[key.slot].isSequencerCurrent = isKept
+            if isKept { written &= ~(1 << key.slot) }
+        }
+        return self[key].isSequencerCurrent
+    }
+
     /// The first reply after a write defines its sequencer, which must exceed the previous one.
     mutating func sequencer(of key: Key, observed: Reply?) -> Reply {
-        if !self[key].isSequencerCurrent {
+        if !has(sequencer: observed?.text ?? "", key, ifUnsure: true), !self[key].isSequencerCurrent
+        {
             guard let text = observed?.text, text > self[key].sequencer else {
                 return .status("a sequencer above '\(self[key].sequencer)'")
             }
             cells[key.slot].sequencer = text
             cells[key.slot].isSequencerCurrent = true
+            cells[key.slot].mayKeepSequencer = false
         }
         return .bulk(self[key].sequencer)
     }
