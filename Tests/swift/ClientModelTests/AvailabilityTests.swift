@@ -26,6 +26,13 @@ struct AvailabilityTests {
         #expect(s.isAvailable == isValid)
     }
 
+    @Test(arguments: [true, false]) func aSnapshotExcusesOnlyTheWritesThatWaitForIt(isValid: Bool) {
+        let s = Script()
+        s.history.faults.noteSnapshotWait(at: .origin + .milliseconds(isValid ? 2 : 1))
+        s.add(2...3, Records.put(s.x, "1", acks: "all"), .unknown)
+        #expect(s.isAvailable == isValid)
+    }
+
     @Test(arguments: [true, false]) func aLaterWriteToTheSameKeyMayOvertake(isValid: Bool) {
         let s = Script()
         s.add(0...2, Strings.set(s.a, "1"), .unavailable)

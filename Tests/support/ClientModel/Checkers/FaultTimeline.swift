@@ -13,10 +13,21 @@ public enum ClusterCondition: Comparable, Sendable {
 struct FaultTimeline {
     private var changes = [(time: Instant.origin, condition: ClusterCondition.faulty)]
 
+    /// When an `ACKS ALL` write was waiting for a replica that needed a snapshot, in order.
+    private var snapshotWaits: [Instant] = []
+
     var current: ClusterCondition { changes[changes.count - 1].condition }
 
     mutating func set(_ condition: ClusterCondition, at time: Instant) {
         if condition != current { changes.append((time, condition)) }
+    }
+
+    mutating func noteSnapshotWait(at time: Instant) {
+        if snapshotWaits.last != time { snapshotWaits.append(time) }
+    }
+
+    func hasSnapshotWait(from start: Instant, to end: Instant) -> Bool {
+        snapshotWaits.last { $0 <= end }.map { $0 >= start } ?? false
     }
 
     func worst(from start: Instant, to end: Instant) -> ClusterCondition {

@@ -79,6 +79,9 @@ public final class Workload {
         set { history.faults.set(newValue, at: host.now) }
     }
 
+    /// An `ACKS ALL` write is waiting for a replica that needs a snapshot, so its outcome may remain unknown.
+    public func noteSnapshotWait() { history.faults.noteSnapshotWait(at: host.now) }
+
     /// The version that all daemons have reached.
     public var formatVersion: Int {
         get { generator.formatVersion }

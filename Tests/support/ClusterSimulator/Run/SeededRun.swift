@@ -104,6 +104,9 @@ public final class SeededRun {
         plan.environment.prepare(cluster, &random)
         workload.clockError = plan.environment.hasClockJumps ? nil : plan.environment.wallSkewMax
         workload.acknowledgesEarly = options.canary == .hastyAnswers
+        cluster.replicaInvariants.didWaitForSnapshot = { [weak workload] in
+            workload?.noteSnapshotWait()
+        }
         try cluster.start()
         recorder.trace("node ids: \(cluster.nodes.map { "\($0.name) is \($0.id)" })")
         if let name = workload.shardedDatabase {

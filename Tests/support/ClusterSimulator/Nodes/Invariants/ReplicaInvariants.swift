@@ -18,6 +18,8 @@ public final class ReplicaInvariants {
     public var isPastLost = false
     /// No replication message reaches this replica.
     public var starved = ReplicaID.none
+    /// Called while an `ACKS ALL` write waits for a voter that is receiving a snapshot.
+    var didWaitForSnapshot: (() -> Void)?
 
     private let recorder: Recorder
     private var registered: [() -> SimulatedNode?] = []
