@@ -5,6 +5,7 @@ import ClusterSimulator
 import ControllerCore
 import KVBase
 import RESP
+import ShardCore
 import SimulatedHosts
 import Testing
 
