@@ -135,8 +135,10 @@ import Testing
         let cluster = try SimulatedCluster.start(ClusterConfiguration(seed: seed, routers: 2))
         defer { cluster.shutDown() }
         try cluster.say("HSET h:1 n 0, HSET other f v")
-        let client = cluster.connect()
-        cluster.connect(router: 1).send([["KV.PUT", "h:1", "p", "1"]]) { _ in }
+        let (client, converter) = (cluster.connect(), cluster.connect(router: 1))
+        defer { converter.close() }
+        var converted: [RESPReply]?
+        converter.send([["KV.PUT", "h:1", "p", "1"]]) { converted = $0 }
         var count = 0
         repeat {
             try cluster.expect(
@@ -148,6 +150,7 @@ import Testing
             )
             count += 3
         } while !cluster.routers[0].knows(table: "h:1") && count < 3_000
+        try cluster.wait("the conversion") { converted != nil }
         try cluster.expect("KV.TABLES, HLEN h:1", "[h:1 other] 2")
     }
 
@@ -202,7 +205,9 @@ import Testing
         router.restart()
         try cluster.run(for: .milliseconds(100))
         var replies: [RESPReply]?
-        cluster.connect().send([["HSET", "h:1", "f", "v"]]) { replies = $0 }
+        let client = cluster.connect()
+        defer { client.close() }
+        client.send([["HSET", "h:1", "f", "v"]]) { replies = $0 }
         try cluster.run(for: .milliseconds(100))
         cluster.healNetwork()
         try cluster.wait("the reply") { replies != nil }
