@@ -16,14 +16,14 @@ public enum CollectionLimits {
     /// A scan returns a collection of at most this many elements in one call.
     public static let wholeScanElementsMax = 128
 
-    static func check(member count: Int) throws(DatabaseError) {
+    public static func check(member count: Int) throws(DatabaseError) {
         guard count > memberBytesMax else { return }
         throw DatabaseError(
             .tooLarge,
             "member or field too large: \(count) bytes, at most \(memberBytesMax) are allowed")
     }
 
-    static func check(element count: Int) throws(DatabaseError) {
+    public static func check(element count: Int) throws(DatabaseError) {
         guard count > elementBytesMax else { return }
         throw DatabaseError(
             .tooLarge, "element too large: \(count) bytes, at most \(elementBytesMax) are allowed")

@@ -134,3 +134,12 @@ final class CollectionRecord {
         return NewValue(kind: kind, deadline: deadline, content: writer.take())
     }
 }
+
+extension StoredValue {
+    /// Of a collection's pages, which are three quarters full on average; 0 for other values.
+    public var estimatedPageBytes: Int {
+        guard pageOwner != 0 else { return 0 }
+        var rest = ByteSlice(content.dropFirst(8).prefix(8))
+        return min((try? rest.takeCount()) ?? 0, Int(UInt32.max)) * Page.bytesMax * 3 / 4
+    }
+}

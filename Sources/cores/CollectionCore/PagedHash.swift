@@ -3,7 +3,7 @@
 // Value in the member tree: flags 1 | [deadline 8] | [sequencer 16] | content. Deadlines are big-endian.
 //
 // A *versioned* hash can stand in for a table. Its fields have sequencers, and the second tree also has the key
-// 0xFF | field for each, which sorts after all deadlines. Its attributes are the sequencer of the fields that store none.
+// 0xFF | field for each, which sorts after all deadlines. Its attributes are the least sequencer of its fields.
 
 import KVBase
 import ValueCore
@@ -44,8 +44,8 @@ public struct PagedHash {
 
     private let record: CollectionRecord
     private let now: Timestamp
-    /// Nil unless the hash is versioned.
-    private let baseSequencer: Sequencer?
+    /// Nil unless the hash is versioned. It stays the same until the key is replaced, and no field's is lower.
+    public private(set) var baseSequencer: Sequencer?
     /// For the fields that this command writes.
     private var newSequencer: Sequencer?
     /// Each may expire later, so `save` removes more expired fields than this.
@@ -69,11 +69,9 @@ public struct PagedHash {
     ) throws(DatabaseError) {
         record = CollectionRecord(.pagedHash, key: key, in: store, replacing: inline != nil)
         now = store.now
-        baseSequencer = !isVersioned ? nil : inline == nil ? .zero : try store.sequencer(of: key)
-        if let baseSequencer {
-            var writer = ByteWriter()
-            writer.write(baseSequencer)
-            record.attributes = writer.take()[...]
+        if isVersioned {
+            // A new hash gets that of its first write.
+            setBaseSequencer(inline == nil ? .zero : try store.sequencer(of: key))
             // Routers read no paged hash in a database that is split, and only pages prevent a split.
             record.pages.retainKeyPage()
         }
@@ -104,16 +102,21 @@ public struct PagedHash {
     }
 
     public func field(_ name: ByteSlice) throws(DatabaseError) -> HashField? {
+        try storedField(name).flatMap { $0.deadline < now ? nil : $0 }
+    }
+
+    private func storedField(_ name: ByteSlice) throws(DatabaseError) -> HashField? {
         guard let value = try record.primary.value(of: MemberKey.of(name)) else { return nil }
         var field = try Self.decode(name, value)
-        if field.sequencer == .zero { field.sequencer = baseSequencer ?? .zero }
-        return field.deadline < now ? nil : field
+        field.sequencer = max(field.sequencer, baseSequencer ?? .zero)
+        return field
     }
 
     /// In the order of their hashes.
     public func fields() -> Elements<HashField> { tree.all() }
 
-    /// In the order of their names, beginning at `start`. Reads all fields first unless the hash is versioned.
+    /// In the order of their names, beginning at `start`. May include expired fields, so that the caller can bound its work.
+    /// Reads all fields first unless the hash is versioned.
     public func fields(from start: ByteSlice) throws(DatabaseError) -> Elements<HashField> {
         guard isVersioned else {
             var rest = try fields().all().filter { !$0.name.sorts(before: start) }
@@ -122,7 +125,7 @@ public struct PagedHash {
         }
         let first = try record.secondary.seek(Self.namePrefix + start).position
         return Elements(record.secondary.entries(first..<record.secondaryCount)) {
-            (entry) throws(DatabaseError) in try field(entry.key.dropFirst())
+            (entry) throws(DatabaseError) in try storedField(entry.key.dropFirst())
         }
     }
 
@@ -157,9 +160,22 @@ public struct PagedHash {
         try record.save()
     }
 
+    /// Gives all fields a new sequencer.
+    mutating func renewSequencers() {
+        if isVersioned { setBaseSequencer(sequencerOfWrites()) }
+    }
+
+    private mutating func setBaseSequencer(_ sequencer: Sequencer) {
+        baseSequencer = sequencer
+        var writer = ByteWriter()
+        writer.write(sequencer)
+        record.attributes = writer.take()[...]
+    }
+
     private mutating func sequencerOfWrites() -> Sequencer {
         let sequencer = newSequencer ?? record.store.nextSequencer()
         newSequencer = sequencer
+        if baseSequencer == .zero { setBaseSequencer(sequencer) }
         return sequencer
     }
 

@@ -21,6 +21,15 @@ extension RecordStore {
         guard owner != 0 else { return }
         try setPage(
             PageID(owner: owner, number: PageID.keyPageNumber), of: destination, to: destination)
+        try renewSequencers(of: value, at: destination)
+    }
+
+    /// A condition that was read from the key before it was replaced must not hold again.
+    private func renewSequencers(of value: NewValue, at key: Bytes) throws(DatabaseError) {
+        guard value.kind == .pagedHash else { return }
+        var hash = try PagedHash(value, key: key, in: self)
+        hash.renewSequencers()
+        try hash.save()
     }
 
     /// `value`: that of `source`. Its pages keep their numbers, under a new owner.
@@ -48,5 +57,6 @@ extension RecordStore {
             $0.storeBytes(of: owner.littleEndian, as: UInt64.self)
         }
         try setValue(copy, of: destination)
+        try renewSequencers(of: copy, at: destination)
     }
 }

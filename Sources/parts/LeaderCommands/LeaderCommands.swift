@@ -20,7 +20,12 @@ public enum LeaderCommands {
     private static let index = CommandIndex(native + adapted)
 
     private static let recordIndex = CommandIndex(
-        DataCommand.topLevel.filter { $0.target == .records }.map(LeaderCommand.init(adapting:)))
+        DataCommand.topLevel.filter { $0.target == .records }.map(LeaderCommand.init(adapting:)) + [
+            RecordOperations.identity
+        ])
+
+    /// The name of a command that tells whether the parts of a long read have seen the same hash.
+    public static let hashIdentity = "kv.identity"
 
     /// Also finds the `KV.` commands on the records of a hash, which scripts cannot call.
     public static func findIncludingRecords(_ command: ParsedCommand) -> LeaderCommand? {

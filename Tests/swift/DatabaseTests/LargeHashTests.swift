@@ -122,6 +122,71 @@ import Testing
         #expect(replies[2...].map(\.brief) == ["11999", "[f011999 last]"])
     }
 
+    @Test func fewLargeValuesAreReadInPartsAndCheckedFirst() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let (names, value) = (Self.names(0..<10), String(repeating: "v", count: 990_000))
+        let fill = ["HSET", "h:1"] + names.flatMap { [$0, value] }
+        let replies = try cluster.pipeline(
+            [
+                fill + ["x", value + value.prefix(20_000)], ["HLEN", "h:1"], fill,
+                ["HMGET", "h:1"] + names,
+            ],
+            on: cluster.connect())
+        #expect(replies[..<3].map(\.brief) == ["TOOLARGE", "0", "10"])
+        #expect(replies[3].elements?.map(\.bytes?.count) == names.map { _ in value.count })
+    }
+
+    @Test func aReadInPartsNeverMixesTwoHashes() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill("h:1", 100, bytes: 200_000) + ", " + Self.fill("h:2"))
+        let client = cluster.connect()
+        defer { client.close() }
+        func hashReads() -> Double {
+            cluster.routers[0].metric("kvrouter_upstream_duration_seconds_count") ?? 0
+        }
+        var replies: [RESPReply]?
+        let before = hashReads()
+        client.send([["HGETALL", "h:1"]]) { replies = $0 }
+        try cluster.wait("some parts") { hashReads() > before + 3 }
+        try cluster.expect("RENAME h:2 h:1", "OK")
+        try cluster.wait("the reply") { replies != nil }
+        #expect(replies?.map(\.isError) == [true])
+    }
+
+    @Test func scansPassExpiredFieldsInSteps() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let expiring = Self.names(0..<2_400).joined(separator: " ")
+        try cluster.say(
+            Self.fill("h:1", 2_402, bytes: 20) + ", HPEXPIRE h:1 50 FIELDS 2400 " + expiring)
+        try cluster.run(for: .milliseconds(100))
+        let page = try cluster.redis("KV.LIST", "h:1")
+        #expect(page.elements?[0] != .null && page.elements?[1] == .array([]))
+        try cluster.expect("HSCAN h:1 0 NOVALUES", "[0 [f002400 f002401]]")
+    }
+
+    @Test(arguments: ["RENAME copy:1 h:1", "COPY copy:1 h:1 REPLACE"])
+    func aConditionDoesNotReturnWithACopy(command: String) throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill("h:1"))
+        let old = try cluster.say("KV.PUT h:1 a 1")
+        try cluster.say("COPY h:1 copy:1, HSET h:1 a 2, \(command)")
+        try cluster.expect("KV.PUT h:1 a 3 IF \(old), HGET h:1 a", "CONDITION 1")
+    }
+
+    @Test func aLongPipelineOfRecordsOutlastsTheDeadline() throws {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(routerSettings: ["request.deadline": "100ms"]))
+        defer { cluster.shutDown() }
+        try cluster.say("SET k v")
+        try cluster.say(Self.fill("h:1") + ", " + Self.fill("h:2"))
+        let reads = (0..<1_000).map { ["KV.GET", "h:\($0 % 2 + 1)", "none"] }
+        #expect(Set(try cluster.pipeline(reads, on: cluster.connect())) == [.null])
+    }
+
     @Test func aTransactionWithATableFailsWhole() throws {
         let cluster = try SimulatedCluster.start(
             ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
@@ -129,6 +194,7 @@ import Testing
         let script = "MULTI, HINCRBY t f 1, HINCRBY h:1 f 1, EXEC, HGET t f"
         try cluster.expect("HSET t f 0, \(script)", "1 OK QUEUED QUEUED [1 1] 1")
         try cluster.expect("\(Self.fill("h:1")), \(script)", "400 OK QUEUED QUEUED ERR 1")
+        try cluster.expect("MULTI, KV.PUT h:1 f 2, HSET t f 2, EXEC", "OK QUEUED QUEUED ERR")
     }
 
     @Test(arguments: 1...UInt64(5)) func aPipelineFollowsItsHashIntoATable(seed: UInt64) throws {

@@ -10,6 +10,9 @@ struct HashScan {
     private static let needsParts = DatabaseError(
         .tooLarge, "the hash is too large to scan at once")
 
+    /// More would probably exceed the limit of a reply, after holding the event loop in vain.
+    private static let atomicFieldsMax = 100_000
+
     private let request: ScanRequest
     private let evaluation: Evaluation
 
@@ -48,7 +51,7 @@ struct HashScan {
         case .matching, .range: return false
         case .count: request.reply.header(ScanSummary(count: try hash.count()), &evaluation.reply)
         case .all:
-            if isDivisible, try hash.count() > Limits.listPageMax { throw Self.needsParts }
+            if isDivisible, try hash.count() > Self.atomicFieldsMax { throw Self.needsParts }
             try Evaluation.checkReply(elements: hash.count())
             try write(sorting: hash.fields().all())
         // Only routers can make cursors that keep the order of a table's scan.

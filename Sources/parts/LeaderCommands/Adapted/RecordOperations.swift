@@ -7,10 +7,25 @@ import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
+import SecurityCore
 import ShardCore
 import ValueCore
 
 struct RecordOperations {
+    /// Only routers send it. Its reply changes when the key is deleted or replaced, but not with its fields.
+    static let identity = LeaderCommand(
+        CommandSpec(
+            name: LeaderCommands.hashIdentity, arity: 2, group: .rangekeeper, access: .names(.read),
+            keyPosition: 1, summary: "")
+    ) { (command, evaluation) throws(DatabaseError) in
+        let (key, store) = (command.bytes(1), evaluation.store)
+        guard let value = try store.liveValue(of: key), value.kind == .pagedHash else {
+            return evaluation.reply.null()
+        }
+        evaluation.reply.bulk(
+            try PagedHash(value, key: key, in: store).baseSequencer?.description ?? "")
+    }
+
     private let definition: DataCommand
     private let command: ParsedCommand
     private let evaluation: Evaluation
@@ -51,17 +66,19 @@ struct RecordOperations {
         guard case .range(let range) = request.selection else { throw .notEvaluated(definition) }
         // The zero byte makes the least key above `from`.
         let fields = try open().fields(from: (range.from + (range.isFromExclusive ? [0] : []))[...])
-        let limit = min(range.limit, CollectionLimits.orderedPageFieldsMax)
-        var (page, byteCount) = ([HashField](), 0)
-        var lastKey: Bytes?
+        var (page, visited, byteCount) = ([HashField](), 0, 0)
+        var (last, lastKey) = (ByteSlice(), Bytes?.none)
         while let field = try fields.next(),
             range.to.map({ field.name.sorts(before: $0[...]) }) ?? true
         {
-            if let last = page.last, page.count == limit || byteCount >= Limits.listPageBytesMax {
-                lastKey = Bytes(last.name)
+            if page.count == range.limit || visited == CollectionLimits.orderedPageFieldsMax
+                || byteCount >= Limits.listPageBytesMax
+            {
+                lastKey = Bytes(last)
                 break
             }
-            page.append(field)
+            if store.now <= field.deadline { page.append(field) }
+            (last, visited) = (field.name, visited + 1)
             byteCount += field.name.count + field.value.count
         }
         request.reply.header(ScanSummary(count: page.count, lastKey: lastKey), &evaluation.reply)

@@ -166,16 +166,8 @@ public enum RecordCommands {
             return ScanRequest(selection: .range(try ScanRange(command)), reply: reply)
         })
 
-    /// The KV.LIST command for a page of at most `limit` records.
-    public static func listPage(of table: Bytes, from start: Bytes, isExclusive: Bool, limit: Int)
-        -> [Bytes]
-    {
-        let position =
-            isExclusive
-            ? [Bytes("CURSOR".utf8), KeyCursor.text(of: start)] : [Bytes("FROM".utf8), start]
-        return [Bytes("KV.LIST".utf8), table] + position
-            + [Bytes("LIMIT".utf8), Bytes("\(min(limit, Limits.listPageMax))".utf8)]
-    }
+    /// The cursor of KV.LIST that continues after `key`.
+    public static func cursor(after key: Bytes) -> Bytes { KeyCursor.text(of: key) }
 
     // MARK: Shared
 

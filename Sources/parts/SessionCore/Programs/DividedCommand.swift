@@ -1,162 +1,201 @@
 // A command on a hash of database 0 that is too large for one evaluation, and runs in parts as it would on a table.
 
+import CollectionCore
 import KVBase
+import LeaderCommands
 import RESP
 import RedisCommands
 import RouterCore
 import ShardCore
 
-/// Call `next`, send the part that it returns, and pass the RESP2 reply to `receive`.
+/// Call `next`, run the commands that it returns atomically, and pass their RESP2 replies to `receive`.
 struct DividedCommand {
     enum Step {
-        case send([Bytes])
-        case reply((inout RESPWriter) -> Void)
+        case send([[Bytes]])
+        case reply(Bytes)
     }
 
     private enum Kind {
-        /// HSET, HMSET, HDEL or HMGET. `stride`: the arguments of one field.
-        case fields(stride: Int)
+        /// HSET, HMSET or HDEL. `stride`: the arguments of one field.
+        case write(stride: Int)
+        /// HMGET.
+        case read
         case all(ScanReply)
-        case page(ScanPage, ScanOptions, ScanReply)
+        case page(RouterCore.ScanPage, ScanOptions, ScanReply)
     }
 
-    /// Each field may change a page in both trees, and its branch.
-    private static let partFieldsMax = 500
     private static let partBytesMax = 256 << 10
+    private static let wasReplaced = DatabaseError(
+        .overloaded, "the hash was deleted or replaced while it was read in parts; try again")
 
     private var kind: Kind
-    /// The name of the command, and the key.
-    private let head: [Bytes]
+    private let name: Bytes
+    private let key: Bytes
     private var unsent: ArraySlice<Bytes> = []
-    /// The replies to the parts so far, combined.
-    private var combined: RESPReply?
-    private var records: [ListedRecord] = []
-    private var hasMore = true
-    private var byteCount = 0
+    /// Each field may change a page in both trees, and its branch.
+    private var partFieldsMax = 500
+    /// Where KV.LIST continues, and how many records it is asked for.
+    private var cursor: Bytes?
+    private var limit = Limits.listPageMax
+    /// The entries of the reply so far.
+    private var body: RESPWriter
+    /// Entries, or the sum of the writes' replies.
+    private var count = 0
+    private var contentBytes = 0
+    private var identity: RESPReply?
+    private var finalReply: Bytes?
+
+    var bufferedBytes: Int { body.count }
 
     /// Nil if the command has no parts.
-    init?(_ command: ParsedCommand, _ id: CommandID, cursors: CursorTable) throws(DatabaseError) {
+    init?(_ command: ParsedCommand, _ id: CommandID, version: RESPVersion, cursors: CursorTable)
+        throws(DatabaseError)
+    {
         guard id.traits.target == .fields, case .store(let operation) = id.definition.body else {
             return nil
         }
-        head = [command.bytes(0), command.bytes(1)]
+        (name, key, body) = (command.bytes(0), command.bytes(1), RESPWriter(version: version))
         switch operation {
-        case .put(ifAbsent: false, _) where command.count > 4: kind = .fields(stride: 2)
-        case .delete where command.count > 3: kind = .fields(stride: 1)
-        case .get(_, let parse) where try parse(command).positions == 2..<command.count:
-            guard command.count > 3 else { return nil }
-            kind = .fields(stride: 1)
+        case .put(ifAbsent: false, let parse):
+            // Before the first part is written.
+            for field in try parse(command).positions {
+                try CollectionLimits.check(member: command[field].count)
+                try CollectionLimits.check(element: command[field].count + command[field + 1].count)
+            }
+            kind = .write(stride: 2)
+        case .delete: kind = .write(stride: 1)
+        case .get(_, let parse):
+            guard command.count > 3, try parse(command).positions == 2..<command.count else {
+                return nil
+            }
+            kind = .read
         case .scan(let parse):
             let request = try parse(command)
             switch request.selection {
             case .all: kind = .all(request.reply)
             case .page(let cursor, let options):
-                let page = ScanPage(
+                let page = RouterCore.ScanPage(
                     table: command.bytes(1), cursor: cursor, count: options.count, cursors: cursors)
                 guard let page else { throw .invalidCursor }
                 kind = .page(page, options, request.reply)
             default: return nil
             }
+            return
         default: return nil
         }
-        if case .fields = kind { unsent = (2..<command.count).map(command.bytes)[...] }
+        unsent = (2..<command.count).map(command.bytes)[...]
+    }
+
+    /// The last part has exceeded a limit. False if it cannot be smaller.
+    mutating func shrinkParts() -> Bool {
+        guard !unsent.isEmpty, partFieldsMax > 1 else { return false }
+        partFieldsMax = max(1, partFieldsMax / 8)
+        return true
     }
 
     mutating func next(_ cursors: inout CursorTable) -> Step {
-        if case .error(let line) = combined {
-            return .reply { writer in
-                Bytes("-\(line)\r\n".utf8).withUnsafeBytes { writer.append(encoded: $0) }
-            }
-        }
+        if let finalReply { return .reply(finalReply) }
+        let identify = [Bytes(LeaderCommands.hashIdentity.utf8), key]
         switch kind {
-        case .fields(let stride):
-            guard unsent.isEmpty else { return .send(head + unsent.prefix(partCount(stride))) }
-            return .reply { [combined] in Self.write(combined ?? .null, into: &$0) }
-        case .all(let format):
-            guard hasMore else { return .reply { [records] in format.write(records, into: &$0) } }
-            return .send(
-                RecordCommands.listPage(
-                    of: head[1], from: records.last?.key ?? [], isExclusive: !records.isEmpty,
-                    limit: .max))
+        case .write: return .send([[name, key] + unsent.prefix(partCount)])
+        case .read: return .send([[name, key] + unsent.prefix(partCount), identify])
+        case .all: return .send([list(from: []), identify])
+        case .page where cursor != nil: return .send([list(from: [])])
         case .page(var page, let options, let format):
             defer { kind = .page(page, options, format) }
             switch page.next(&cursors) {
             case .ask(let query):
-                return .send(
-                    RecordCommands.listPage(
-                        of: head[1], from: query.from, isExclusive: query.isFromExclusive,
-                        limit: query.limit))
+                if query.isFromExclusive { cursor = RecordCommands.cursor(after: query.from) }
+                limit = min(query.limit, Limits.listPageMax)
+                return .send([list(from: query.from)])
             case .answer(let records, let cursor):
-                return .reply { writer in
-                    format.write(
-                        records.filter { options.matches($0.key) }, cursor: cursor, into: &writer)
-                }
+                format.write(
+                    records.filter { options.matches($0.key) }, cursor: cursor, into: &body)
+                return .reply(body.take())
             }
         }
     }
 
-    mutating func receive(_ reply: RESPReply) throws(DatabaseError) {
-        guard !reply.isError else {
-            combined = reply
+    mutating func receive(_ replies: [Bytes]) throws(DatabaseError) {
+        let reply = try RESPReply(parsing: replies.first ?? [])
+        if replies.count > 1 {
+            let found = try RESPReply(parsing: replies[1])
+            guard found == identity ?? found else { throw Self.wasReplaced }
+            identity = found
+        }
+        if case .error(let line) = reply {
+            if line.prefix(while: { $0 != " " }) != "TOOLARGE" || !shrinkParts() {
+                finalReply = replies[0]
+            }
             return
         }
         switch kind {
-        case .fields(let stride):
-            unsent.removeFirst(partCount(stride))
-            switch (combined.take(), reply) {
-            case (.integer(let sum)?, .integer(let count)): combined = .integer(sum + count)
-            case (.array(let values)?, .array(let more)): combined = .array(values + more)
-            default: combined = reply
+        case .write:
+            unsent.removeFirst(partCount)
+            guard case .integer(let added) = reply else {
+                if unsent.isEmpty { finalReply = replies[0] }
+                return
             }
-            byteCount += reply.elements?.reduce(0) { $0 + ($1.bytes?.count ?? 0) } ?? 0
-            guard byteCount <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
-        case .all:
-            let page = try Self.page(in: reply)
-            records += page.records
-            (hasMore, byteCount) = (page.hasMore, byteCount + page.records.byteCount)
-            guard records.count <= ReplyLimits.recordsMax, byteCount <= ReplyLimits.bytesMax else {
+            count += Int(added)
+            if unsent.isEmpty { finish { [count] in $0.integer(Int64(count)) } }
+        case .read:
+            unsent.removeFirst(partCount)
+            for value in reply.elements ?? [] {
+                if let bytes = value.bytes { body.bulk(bytes) } else { body.null() }
+                (count, contentBytes) = (count + 1, contentBytes + (value.bytes?.count ?? 0))
+            }
+            guard contentBytes <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
+            if unsent.isEmpty { finish { [count] in $0.array(count: count) } }
+        case .all(let format):
+            let records = try takePage(reply)
+            for record in records { format.write(entry: record, into: &body) }
+            (count, contentBytes) = (count + records.count, contentBytes + records.byteCount)
+            guard count <= ReplyLimits.recordsMax, contentBytes <= ReplyLimits.bytesMax else {
                 throw .recordsTooLarge
             }
+            if cursor == nil { finish { [count] in format.header(ScanSummary(count: count), &$0) } }
         case .page(var page, let options, let format):
-            let found = try Self.page(in: reply)
-            page.receive(found.records, hasMore: found.hasMore)
+            let records = try takePage(reply)
+            // Only expired fields so far.
+            if records.isEmpty, cursor != nil { return }
+            page.receive(records, hasMore: cursor.take() != nil)
             kind = .page(page, options, format)
         }
     }
 
+    private mutating func finish(header: (inout RESPWriter) -> Void) {
+        var writer = RESPWriter(version: body.version)
+        header(&writer)
+        body.take().withUnsafeBytes { writer.append(encoded: $0) }
+        finalReply = writer.take()
+    }
+
     /// The arguments of the next part.
-    private func partCount(_ stride: Int) -> Int {
+    private var partCount: Int {
+        let stride = if case .write(let stride) = kind { stride } else { 1 }
         var (count, bytes) = (0, 0)
-        while count < min(unsent.count, stride * Self.partFieldsMax), bytes < Self.partBytesMax {
+        while count < min(unsent.count, stride * partFieldsMax), bytes < Self.partBytesMax {
             bytes += unsent.dropFirst(count).prefix(stride).reduce(0) { $0 + $1.count }
             count += stride
         }
-        return min(count, unsent.count)
+        return count
     }
 
-    /// Decodes the reply to KV.LIST.
-    private static func page(in reply: RESPReply) throws(DatabaseError) -> (
-        records: [ListedRecord], hasMore: Bool
-    ) {
+    /// `start` applies while there is no cursor.
+    private func list(from start: Bytes) -> [Bytes] {
+        let position = cursor.map { [Bytes("CURSOR".utf8), $0] } ?? [Bytes("FROM".utf8), start]
+        return [Bytes("KV.LIST".utf8), key, Bytes("LIMIT".utf8), Bytes("\(limit)".utf8)] + position
+    }
+
+    /// Decodes the reply to KV.LIST, and keeps its cursor.
+    private mutating func takePage(_ reply: RESPReply) throws(DatabaseError) -> [ListedRecord] {
         guard let parts = reply.elements, parts.count == 2, let words = parts[1].elements,
             words.count.isMultiple(of: 3)
         else { throw DatabaseError(.malformed, "protocol error: invalid page of a hash") }
-        let records = Swift.stride(from: 0, to: words.count, by: 3).map {
+        cursor = parts[0].bytes
+        return stride(from: 0, to: words.count, by: 3).map {
             ListedRecord(
                 key: words[$0].bytes ?? [], value: words[$0 + 1].bytes ?? [], sequencer: .zero)
-        }
-        return (records, parts[0] != .null)
-    }
-
-    private static func write(_ reply: RESPReply, into writer: inout RESPWriter) {
-        switch reply {
-        case .simple: writer.ok()
-        case .integer(let number): writer.integer(number)
-        case .bulk(let bytes): writer.bulk(bytes)
-        case .array(let elements):
-            writer.array(count: elements.count)
-            for element in elements { write(element, into: &writer) }
-        default: writer.null()
         }
     }
 }

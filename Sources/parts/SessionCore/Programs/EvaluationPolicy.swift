@@ -66,6 +66,9 @@ struct EvaluationPolicy: SessionComponent {
         else { return false }
         if session.deferred.needsEvaluation { return true }
         if id.traits.target == .fields { return hasPages && !hashes.createsTable(command, id) }
+        if id.traits.target == .records {
+            return session.database.hasTables && programs.endsWithRecords(of: command[1])
+        }
         // Commands on several keys have higher limits than a program.
         return id.isAdaptable && id.hasOneKey(command)
     }

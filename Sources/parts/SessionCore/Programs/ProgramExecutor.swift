@@ -60,6 +60,15 @@ struct ProgramExecutor: SessionComponent {
         destination.part == Self.part && session.programState.sentCount != nil
     }
 
+    var bufferedBytes: Int { session.programState.divided?.bufferedBytes ?? 0 }
+
+    /// Whether the queue ends with a `KV.` command on this key, which has therefore just been found to have pages.
+    func endsWithRecords(of key: UnsafeRawBufferPointer) -> Bool {
+        guard let last = session.programState.queue.last, last.lookup == nil else { return false }
+        return commandID(last.slot).traits.target == .records
+            && last.key?.elementsEqual(key) == true
+    }
+
     var hasBlocked: Bool { session.programState.blocked != nil }
 
     var isWaitingForWrite: Bool { session.programState.blocked?.timeoutReply != nil }
@@ -92,8 +101,9 @@ struct ProgramExecutor: SessionComponent {
 
     /// Starts the running barrier over, as a program.
     func takeOver() {
-        session.startOver()
-        if !session.deferred.isEmpty { session.deferred.requireEvaluation() }
+        session.takeBack()
+        session.deferred.requireEvaluation()
+        session.proceed()
     }
 
     // MARK: Queueing
@@ -279,12 +289,14 @@ struct ProgramExecutor: SessionComponent {
     /// The first command has had no effect. It fails with `error` unless it has parts.
     private func divideFirst(after error: DatabaseError) {
         let first = session.programState.queue.first!
+        if session.programState.divided?.shrinkParts() == true { return }
         var error = error
         if session.programState.divided.take() == nil, mayDivide(commandID(first.slot)) {
             CommandReader.read(first.encoded) { command in
                 do throws(DatabaseError) {
                     session.programState.divided = try DividedCommand(
-                        command, commandID(first.slot), cursors: router.cursors)
+                        command, commandID(first.slot), version: session.version,
+                        cursors: router.cursors)
                 } catch let invalid {
                     error = invalid
                 }
@@ -296,15 +308,13 @@ struct ProgramExecutor: SessionComponent {
     private func sendPart(_ destination: Destination) {
         let first = session.programState.queue.first!
         switch session.programState.divided!.next(&router.cursors) {
-        case .send(let arguments):
+        case .send(let commands):
             var program = Program(version: .two)
-            CommandEncoder.append(arguments, to: &program.commands)
+            program.isTransaction = true
+            for command in commands { CommandEncoder.append(command, to: &program.commands) }
             session.programState.sentCount = 1
             submit(program, isLogged: first.isWrite, to: route(of: first.key), destination)
-        case .reply(let write):
-            var writer = RESPWriter(version: session.version)
-            write(&writer)
-            finishFirst(with: writer.take(), destination)
+        case .reply(let reply): finishFirst(with: reply, destination)
         }
     }
 
@@ -328,7 +338,10 @@ struct ProgramExecutor: SessionComponent {
             }
             if let error = answer.databaseError { throw error }
             let result = try ProgramResult(answer.payload)
-            guard result.replies.count <= session.programState.sentCount! else {
+            guard
+                result.replies.count <= session.programState.sentCount!
+                    || session.programState.divided != nil
+            else {
                 throw DatabaseError(.malformed, "protocol error: more replies than commands")
             }
             try receive(result, destination)
@@ -344,7 +357,8 @@ struct ProgramExecutor: SessionComponent {
         case .conflict: return session.endTransaction(nil)
         case .failed(let error) where isOptionalTransaction:
             session.transaction.setEvaluationError(error)
-            return session.startOver()
+            session.takeBack()
+            return session.proceed()
         case .failed(let error): if session.programState.transaction != nil { throw error }
         case .blocked(let retry):
             let last = session.programState.queue.startIndex + answers.count - 1
@@ -359,14 +373,12 @@ struct ProgramExecutor: SessionComponent {
                 _ in
             }
         }
-        for reply in answers {
-            if session.programState.divided == nil {
-                finishFirst(with: reply, destination)
-            } else {
-                try session.programState.divided!.receive(RESPReply(parsing: reply))
-                // Each part has the whole deadline for its retries.
-                replies[destination.slot].opened = router.now
-            }
+        if session.programState.divided == nil {
+            for reply in answers { finishFirst(with: reply, destination) }
+        } else if !answers.isEmpty {
+            try session.programState.divided!.receive(result.replies)
+            // Each part has the whole deadline for its retries.
+            replies[destination.slot].opened = router.now
         }
         if case .claimed(let table) = result.ending { return resolveClaim(of: table) }
         if case .failed(let error) = result.ending, !isEmpty { divideFirst(after: error) }

@@ -1,11 +1,13 @@
 // MEMORY: the size of a key or table, and the memory of the router.
 
+import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
 import RouterCore
 import SecurityCore
 import ShardCore
+import ValueCore
 
 extension CommandTable {
     static let memoryCommands: [CommandDefinition] =
@@ -56,7 +58,9 @@ extension CommandTable {
             return { result, writer in
                 guard let value = result.value else { return writer.null() }
                 // A record begins with a flags byte, and its expiry time if it has one.
-                writer.integer(Int64(keyBytes + (result.deadline == .never ? 1 : 9) + value.count))
+                let record = keyBytes + (result.deadline == .never ? 1 : 9) + value.count
+                let pages = StoredValue(kind: result.kind, content: value).estimatedPageBytes
+                writer.integer(Int64(record + pages))
             }
         }
         var definition = CommandDefinition(

@@ -283,14 +283,8 @@ extension ClientSession {
             // Another client was faster with what WATCH named.
             return endTransaction(nil)
         case .refused where answer.databaseError == .isPagedHash:
-            if let error = transaction.evaluationError, error.code == .tooLarge {
-                return endTransaction(error)
-            }
-            // The hash has got its pages since the leader was asked, or since the map was read.
-            transaction.setEvaluationError(nil)
-            if evaluation.need(of: transaction.commands) != nil { return startOver() }
-            let isStale = !evaluation.takesHashes && !evaluation.convertsHashes
-            return endTransaction(isStale ? .mapLacksPages : .isPagedHash)
+            guard let error = planDidMeetPagedHash() else { return startOver() }
+            return endTransaction(error)
         default: return endTransaction(answer.databaseError)
         }
         do throws(DatabaseError) {
@@ -305,6 +299,15 @@ extension ClientSession {
         } catch {
             endTransaction(error)
         }
+    }
+
+    /// Nil if EXEC can be evaluated when it runs again.
+    func planDidMeetPagedHash() -> DatabaseError? {
+        if let error = transaction.evaluationError, error.code == .tooLarge { return error }
+        // The hash may have got its pages since the leader was asked, or since the map was read.
+        transaction.setEvaluationError(nil)
+        guard evaluation.need(of: transaction.commands) == nil else { return nil }
+        return evaluation.takesHashes || evaluation.convertsHashes ? .isPagedHash : .mapLacksPages
     }
 
     /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map

@@ -59,6 +59,11 @@ extension ClientSession {
             guard let self, mode == .waitingForTable else { return }
             guard let error else { return proceed() }
             if error.code == .tableExists {
+                if isHash, transaction.isOpen, evaluation.takesHashes,
+                    let refusal = planDidMeetPagedHash()
+                {
+                    return giveUp(refusal)
+                }
                 // Nobody could look: the command is a part of EXEC, or another client was faster. Or that one had
                 // asked for a table that is none of a hash. Or the hash has pages by now, which a lookup will show.
                 deferred.learn(isHash: !isHash || !evaluation.takesHashes)

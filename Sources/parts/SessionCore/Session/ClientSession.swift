@@ -73,7 +73,9 @@ public final class ClientSession {
     var address: SocketAddress { transport.address }
     var version: RESPVersion { replies.version }
     /// Values that have arrived for replies that are not yet complete.
-    var collectedBytes: Int { collector.bufferedBytes + multiKey.bufferedBytes }
+    var collectedBytes: Int {
+        collector.bufferedBytes + multiKey.bufferedBytes + programs.bufferedBytes
+    }
 
     /// What must hold at the end of every turn.
     var violatedInvariant: String? {
