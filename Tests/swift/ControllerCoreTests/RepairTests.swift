@@ -407,6 +407,36 @@ import Testing
         #expect(repaired.firstIndex(of: group.id) == (isDeletionLate ? 2 : 0), "\(repaired)")
     }
 
+    /// Both need the empty node, and the drain could start its next part before the next pass of repair.
+    @Test func aDrainLeavesItsTargetToWaitingRepairs() throws {
+        var options = ClusterSimulation.Options()
+        options.nodes = 5
+        options.settings.groupsInitial = 24
+        let simulation = ClusterSimulation(seed: 16, options)
+        simulation.crash(node: 4)
+        simulation.run(for: .seconds(5))
+        simulation.request(1, ControllerSimulationTests.create("t"))
+        simulation.run(for: .seconds(2))
+        simulation.start(node: 4)
+        simulation.nodes[4].isDeaf = true
+        simulation.run(for: .seconds(2))
+        simulation.operate(2, .drain(node: simulation.nodes[0].name))
+        simulation.run(for: .seconds(1))
+        simulation.crash(node: 1)
+        var isRepairDue: Bool { simulation.controller?.rules.repair.claims.isEmpty == false }
+        simulation.run(for: .seconds(20)) { isRepairDue }
+        try #require(isRepairDue, "\(why(simulation))")
+        let known = simulation.store.durable.operations.count
+        simulation.nodes[4].isDeaf = false
+        simulation.run(for: .seconds(60))
+        let areRepairs = simulation.store.durable.operations.dropFirst(known).map {
+            $0.origin == "repair"
+        }
+        try #require(areRepairs.count { $0 } >= 6 && areRepairs.contains(false), "\(areRepairs)")
+        // The drain had both disks when the repairs became due.
+        #expect(areRepairs.prefix(2) == [true, true], "\(areRepairs)")
+    }
+
     /// The only free node has room for one copy, and the paused one has reserved it.
     @Test func aPausedCopyLeavesItsSpaceToRepair() throws {
         var options = ClusterSimulation.Options()

@@ -267,6 +267,10 @@ extension Controller {
             case .failure(let error): obstacle = error.message
             case .success(let plan):
                 if busy.contains(where: plan.new.sharesDisk) { break search }
+                guard !rules.repair.awaitedDisks.contains(where: plan.new.sharesDisk) else {
+                    obstacle = "a repair needs the target disk of group \(group) first"
+                    break search
+                }
                 busy.append(plan.new)
                 places.take(plan.new, bytes: plan.bytes, isReceiving: true)
                 start(

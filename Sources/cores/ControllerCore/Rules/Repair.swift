@@ -49,6 +49,8 @@ struct Repair: Sendable {
     private(set) var wait: Wait?
     /// Groups that are about to be repaired, with the node of the lost replica. Other operations avoid them.
     private(set) var claims: [(group: GroupID, node: NodeID)] = []
+    /// The disks on which repairs start as soon as another copy has ended. A drain must not take them first.
+    private(set) var awaitedDisks: [Placement] = []
     /// Why the brakes stop all replacements; nil if they do not.
     private(set) var brake: String?
 
@@ -240,11 +242,12 @@ struct Repair: Sendable {
                 if !isFreeSoon { claims.removeAll { $0.group == id } }
                 acts.append(.refuse(damage, error.message))
             case .success(let plan):
+                let isTaken = taken.contains(where: plan.new.sharesDisk)
+                if damage.need == .lost, mode == .auto, isTaken || running != nil {
+                    awaitedDisks.append(plan.new)
+                }
                 // An operation that is rolled back frees its target.
-                guard
-                    !taken.contains(where: plan.new.sharesDisk)
-                        || running?.record.new.node == plan.node
-                        || mode == .propose
+                guard !isTaken || running?.record.new.node == plan.node || mode == .propose
                 else { continue }
                 room -= 1
                 taken.append(plan.new)

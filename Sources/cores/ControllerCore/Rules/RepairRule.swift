@@ -16,6 +16,7 @@ struct RepairRule: Rule {
 
     var wait: Repair.Wait? { last?.wait }
     var claims: [(group: GroupID, node: NodeID)] { last?.claims ?? [] }
+    var awaitedDisks: [Placement] { last?.awaitedDisks ?? [] }
 
     func foundNoNode(for group: GroupID) -> Bool { triedAt[group] != nil }
 
