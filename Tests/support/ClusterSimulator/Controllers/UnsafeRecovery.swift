@@ -27,6 +27,8 @@ public final class UnsafeRecovery {
     private var survivingShards: [GroupID: [ShardHolding]] = [:]
     /// Limited, because a new controller refuses recoveries until it knows which nodes are down.
     private var controllerCrashesLeft = 5
+    private var hasAddedNode = false
+    private var nextReplacementAt = Instant.origin
 
     public init(_ cluster: SimulatedCluster, _ operators: Operators) {
         self.cluster = cluster
@@ -44,6 +46,7 @@ public final class UnsafeRecovery {
         try cluster.waitUntilResolved(timeout: Self.timeout) {
             operators.resumeAll()
             crashControllerAtTimes(&random)
+            replaceVoterThatBlocksResync()
             return recoverNextGroup(&random) ?? mismatchWithMap()
         }
         compare(before, try servedRecords())
@@ -95,6 +98,25 @@ public final class UnsafeRecovery {
         controllerCrashesLeft -= 1
         active.crash()
         cluster.world.schedule(after: .seconds(5)) { active.start() }
+    }
+
+    /// A suspect follower is resynchronized only while its group has a majority without it, and a move waits for that.
+    /// So the operator replaces the group's lost voter, on a new node.
+    private func replaceVoterThatBlocksResync() {
+        guard cluster.world.now >= nextReplacementAt, operators.isIdle else { return }
+        nextReplacementAt = cluster.world.now + .seconds(30)
+        for move in cluster.operations where move.step == .verifying {
+            guard let id = move.work?.target, let group = cluster.core?.groups[id] else { continue }
+            let hosts = group.record.placements.compactMap { cluster.node($0.node) }
+            guard let lost = hosts.first(where: { !$0.process.isRunning }),
+                hosts.contains(where: {
+                    $0.process.isRunning && $0.server?.replica(id)?.store.isSuspect == true
+                })
+            else { continue }
+            if !hasAddedNode { cluster.addNode().start() }
+            hasAddedNode = true
+            return operators.send(API.Replace(node: lost.name, group: id.rawValue))
+        }
     }
 
     /// One group at a time. Nil once all have a leader.
