@@ -8,7 +8,8 @@ environment variable enables one. A fault in units or packages gets its own copy
 
 Every simulator searches for a fault for up to --seconds of CPU time. `kvsim cluster` runs the production daemons, so
 that includes faults in their shells. A fault that needs a real process, disk or tool names a randomized test instead,
-which tries seeds for that long. No search is aimed at its fault, and without a fault it must find nothing.
+which starts seeds for that long. No search is aimed at its fault, and without a fault it must find nothing. Faults in
+size limits that a search takes minutes to reach name a Swift suite with tests of those limits.
 
 Exit status: 0 if 95 % are found; 1 if fewer are, or a search fails without a fault; 2 if a fault does not match the
 sources.
@@ -193,12 +194,12 @@ def draw(fault: Fault, seconds: int) -> Finding | None:
     for seed in [1] if is_swift(fault.test) else itertools.count(1):
         text = failure(fault.test, seed, fault.number, root)
         spent = time.monotonic() - start
-        if spent > seconds:
-            break
         if text:
             if anyway := failure(fault.test, seed, 0):
                 return Finding(fault.test, spent, f"WITHOUT THE FAULT TOO: seed {seed}: {anyway}", is_unrelated=True)
             return Finding(fault.test, spent, f"seed {seed}: {text}")
+        if spent > seconds:
+            break
     return None
 
 

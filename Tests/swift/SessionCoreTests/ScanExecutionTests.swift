@@ -28,6 +28,33 @@ import Testing
         #expect(replies == ["nil", "OK", "[ab b]", "3", "[0 [a ab]]"])
     }
 
+    @Test func aListContinuesBehindTheLongestKey() {
+        let (client, key) = (host.connect(), String(repeating: "a", count: Limits.keyBytesMax - 1))
+        #expect(host.exchange(client, "HSET t \(key) 1", "HSET t b 2") == ["1", "1"])
+        let first = host.exchange(client, "KV.LIST t LIMIT 1").joined().utf8
+        let cursor = String(decoding: first.dropFirst().prefix { $0 != 0x20 }, as: UTF8.self)
+        let second = host.exchange(client, "KV.LIST t LIMIT 5 CURSOR \(cursor)").joined()
+        #expect(second.prefix(10) == "[nil [b 2 ")
+    }
+
+    @Test func aScanContinuesAtAnotherRouter() {
+        let hosts = [host, TestHost(seed: 2)]
+        let clients = hosts.map { $0.connect() }
+        for (host, client) in zip(hosts, clients) {
+            #expect(host.exchange(client, "HSET t a 1 b 2 c 3 d 4 e 5 z 6") == ["6"])
+        }
+        // A cursor of this scan must not be mistaken for one of the other router.
+        #expect(hosts[1].exchange(clients[1], "HSCAN t 0 COUNT 4").count == 1)
+        var (cursor, found) = ("0", "")
+        for turn in 0..<6 where turn == 0 || cursor != "0" {
+            let page = hosts[turn % 2]
+                .exchange(clients[turn % 2], "HSCAN t \(cursor) COUNT 1 NOVALUES").joined()
+            cursor = page.filter(\.isNumber)
+            found += page.filter(\.isLetter)
+        }
+        #expect(found == "abcdez" && cursor == "0")
+    }
+
     @Test func aFailedScanDoesNotAffectTheNext() {
         let client = host.connect()
         #expect(host.exchange(client, "HSET t a 1 z 2") == ["2"])

@@ -27,6 +27,17 @@ import Testing
         #expect(!client.isPaused)
     }
 
+    @Test func bytesInFlightAreBounded() {
+        host.isHolding = true
+        let command = "HSET t a " + String(repeating: "x", count: 100_000)
+        let client = host.connect { $0.send(Array(repeating: command, count: 60)) }
+        host.run()
+        // The command that takes the total above 4 MiB is the last.
+        #expect(host.responses.count == 42 && client.isPaused)
+        host.isHolding = false
+        #expect(host.exchange(client).count == 60)
+    }
+
     @Test func repliesBehindASlowCommandAreBounded() {
         host.isHolding = true
         let echo = "*2\r\n$4\r\nECHO\r\n$500000\r\n\(String(repeating: "x", count: 500_000))\r\n"
