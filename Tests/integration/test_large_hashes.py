@@ -45,6 +45,20 @@ def test_a_hash_with_pages_is_exported_and_imported_as_a_key(cluster, tmp_path):
     assert client.hgetall("copy-moved:1") == FIELDS and client.expire("copy-moved:1", 1_000)
 
 
+def test_a_hash_grows_in_transactions_with_a_table(tmp_path):
+    settings = tmp_path / "kvcontrollerd.ini"
+    settings.write_text("groups.initial = 1\n")
+    with running(Cluster(tmp_path / "cluster", environment={"KVCONTROLLERD_CONFIG": str(settings)})) as cluster:
+        cluster.wait_until_risen()
+        client = cluster.redis(decode_responses=True)
+        client.hset("totals", "fields", 0)
+        for number in range(200):
+            replies = client.pipeline().hset("cart:1", number, "v" * 2_000).hincrby("totals", "fields", 1).execute()
+            assert replies == [1, number + 1]
+        assert client.execute_command("KV.TABLES") == ["totals"]
+        assert client.expire("cart:1", 1_000) and client.hlen("cart:1") == 200
+
+
 def test_a_hash_becomes_a_table_while_clients_count_in_it(converting):
     test_plain_keys.test_a_hash_gets_pages_while_clients_count_in_it(converting.resp_port, "counted")
     client = converting.redis()

@@ -36,6 +36,8 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
     case wrongKind = 17
     /// The name is that of a table.
     case isTable = 18
+    /// The hash has pages, which only a leader's evaluation reads. Format version 6, and only between nodes and routers.
+    case hasPages = 19
 }
 
 extension ErrorCode? {

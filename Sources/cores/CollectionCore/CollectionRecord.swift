@@ -2,6 +2,7 @@
 //
 // Content: owner 8, little-endian | page count | allocations | attributes | element count, root | [element count, root].
 // Counts are varints; attributes and roots follow their varint lengths. The second tree is omitted while it is empty.
+// A hash can end with a `PagedHashExpiry`.
 
 import KVBase
 import ValueCore
@@ -16,6 +17,8 @@ final class CollectionRecord {
     /// Defined by the type.
     var attributes: ByteSlice = [] { didSet { hasNewAttributes = true } }
     var deadline = Timestamp.never
+    /// Only of a hash: see `PagedHashExpiry`.
+    var lastFieldDeadline = Timestamp.never
     /// The key has a value, which `save` replaces.
     private(set) var exists: Bool
 
@@ -36,6 +39,12 @@ final class CollectionRecord {
 
     init(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         var rest = value.content[...]
+        deadline = value.deadline
+        if value.kind == .pagedHash {
+            let expiry = try value.withStored(PagedHashExpiry.init)
+            (deadline, lastFieldDeadline) = (expiry.own, expiry.lastField)
+            rest.removeLast(expiry.byteCount)
+        }
         let owner = try rest.takeOrdered().byteSwapped
         let (pageCount, allocations) = (try rest.takeCount(), try rest.takeCount())
         guard (owner == 0) == (pageCount == 0) else {
@@ -49,7 +58,6 @@ final class CollectionRecord {
         }
         self.pages = pages
         kind = value.kind
-        deadline = value.deadline
         exists = true
         attributes = try rest.takeCounted()
         primary = try takeTree()
@@ -62,7 +70,7 @@ final class CollectionRecord {
     static func open(_ kind: ValueKind, key: Bytes, in store: any RecordStore)
         throws(DatabaseError) -> CollectionRecord
     {
-        guard let value = try store.liveValue(of: key) else {
+        guard let value = try store.value(of: key) else {
             return CollectionRecord(kind, key: key, in: store, replacing: false)
         }
         guard value.kind == kind else { throw .wrongKind }
@@ -131,7 +139,11 @@ final class CollectionRecord {
                 "collection too large: it would have \(writer.count) bytes, and this database"
                     + " keeps each collection in one record of at most \(Limits.valueBytesMax)")
         }
-        return NewValue(kind: kind, deadline: deadline, content: writer.take())
+        guard kind == .pagedHash else {
+            return NewValue(kind: kind, deadline: deadline, content: writer.take())
+        }
+        return PagedHashExpiry(own: deadline, lastField: lastFieldDeadline)
+            .record(root: writer.take())
     }
 }
 

@@ -95,12 +95,6 @@ public struct PagedHash {
 
     public func count() throws(DatabaseError) -> Int { try record.primary.count - expiredCount() }
 
-    /// Reads no page unless every field has a TTL.
-    func isEmpty() throws(DatabaseError) -> Bool {
-        guard deadlineCount == record.primary.count else { return false }
-        return try count() == 0
-    }
-
     public func field(_ name: ByteSlice) throws(DatabaseError) -> HashField? {
         try storedField(name).flatMap { $0.deadline < now ? nil : $0 }
     }
@@ -156,7 +150,8 @@ public struct PagedHash {
     public func save() throws(DatabaseError) {
         guard record.isChanged else { return }
         try purge()
-        if record.primary.count > 0, try isEmpty() { record.discard() }
+        record.lastFieldDeadline = try lastFieldDeadline()
+        if record.lastFieldDeadline < now { record.discard() }
         try record.save()
     }
 
@@ -255,6 +250,16 @@ public struct PagedHash {
     /// The number of fields with a TTL.
     private var deadlineCount: Int {
         record.secondaryCount - (isVersioned ? record.primary.count : 0)
+    }
+
+    /// `.never`, without reading a page, unless every field has a TTL.
+    private func lastFieldDeadline() throws(DatabaseError) -> Timestamp {
+        guard deadlineCount > 0, deadlineCount == record.primary.count else { return .never }
+        var entries = record.secondary.entries(deadlineCount - 1..<deadlineCount)
+        guard var key = try entries.next()?.key else {
+            throw .corruptCollection("its two trees disagree")
+        }
+        return Timestamp(milliseconds: try key.takeOrdered())
     }
 
     private func expiredCount() throws(DatabaseError) -> Int {

@@ -4,13 +4,6 @@ import KVBase
 import ValueCore
 
 extension RecordStore {
-    /// Like `value(of:)`, but a paged hash whose fields have all expired is missing too.
-    public func liveValue(of key: Bytes) throws(DatabaseError) -> NewValue? {
-        guard let value = try value(of: key) else { return nil }
-        guard value.kind == .pagedHash else { return value }
-        return try PagedHash(value, key: key, in: self).isEmpty() ? nil : value
-    }
-
     /// `value`: that of `source`. The keys must differ, and keep their pages in the same place.
     public func move(_ value: NewValue, from source: Bytes, to destination: Bytes)
         throws(DatabaseError)

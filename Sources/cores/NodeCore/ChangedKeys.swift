@@ -71,7 +71,8 @@ public struct ChangedKeys: Sendable {
     private mutating func note(_ operation: ClientOperation) throws(DatabaseError) {
         guard operation.code != .transact else {
             var reader = ByteReader(operation.value)
-            for part in try Transaction(from: &reader).operations where part.code.isWrite {
+            let transaction = try Transaction(from: &reader)
+            for part in transaction.operations + transaction.effects where part.code.isWrite {
                 try note(part)
             }
             return

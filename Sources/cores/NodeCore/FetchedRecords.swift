@@ -6,7 +6,7 @@ import ShardCore
 
 extension Transaction {
     /// An empty one takes a place in its entry too.
-    public var recordCount: Int { max(1, watched.count + operations.count) }
+    public var recordCount: Int { max(1, watched.count + encodedCount) }
 
     /// It has an entry of the log to itself.
     public var isLarge: Bool { recordCount > RequestQueue.entryOperationsMax }

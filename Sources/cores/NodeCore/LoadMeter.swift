@@ -229,7 +229,9 @@ public struct LoadMeter: Sendable {
         of transaction: Transaction, now: Instant, tableOf: (ShardID) -> TableID?
     ) {
         let watched = transaction.watched.lazy.map { (shard: $0.shard, key: $0.key) }
-        let accessed = transaction.operations.lazy.map { (shard: $0.shard, key: $0.key) }
+        let operations =
+            transaction.program.map { transaction.operations + [$0] } ?? transaction.operations
+        let accessed = operations.lazy.map { (shard: $0.shard, key: $0.key) }
         guard let first = accessed.first ?? watched.first else { return }
         func differs(_ record: (shard: ShardID, key: UnsafeRawBufferPointer)) -> Bool {
             record.shard != first.shard || !record.key.elementsEqual(first.key)

@@ -262,10 +262,12 @@ public struct StoredRecord {
 
     /// What a read is answered, unless it wants fields of an inline hash (`ClientOperation.fieldNames`).
     public func answer(to operation: ClientOperation) -> UnsafeRawBufferPointer {
-        answer(
-            to: operation.code,
-            withoutValue: operation.flags.contains(.withoutValue)
-                || operation.code == .look && !operation.value.isEmpty)
+        let namesFields = operation.code == .look && !operation.value.isEmpty
+        // TTL asks for no fields, and needs the `PagedHashExpiry` in the content.
+        if namesFields, value.kind == .pagedHash, value.deadline != .never { return body }
+        return answer(
+            to: operation.code, withoutValue: operation.flags.contains(.withoutValue) || namesFields
+        )
     }
 
     /// The same without an operation.

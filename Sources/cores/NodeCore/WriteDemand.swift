@@ -61,7 +61,9 @@ extension ClientOperation {
     public var needsRoom: Bool {
         guard code == .transact else { return (try? demand())?.needsRoom ?? false }
         var reader = ByteReader(value)
-        return (try? Transaction(from: &reader))?.operations.contains(where: \.needsRoom) ?? false
+        guard let transaction = try? Transaction(from: &reader) else { return false }
+        return transaction.operations.contains(where: \.needsRoom)
+            || transaction.effects.contains(where: \.needsRoom)
     }
 
     /// Of one on a single record. Reads an update to its end: what no replica could read must not be logged.

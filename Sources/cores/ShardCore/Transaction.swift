@@ -25,6 +25,18 @@ public struct Transaction {
     public var watched: [Watched]
     /// In order; each sees what those before it did. No lists, and no transactions.
     public var operations: [ClientOperation]
+    /// Only in a request, from format version 6: an `execute`, whose keys `operations` do not use. It is encoded and
+    /// answered after them.
+    public private(set) var program: ClientOperation?
+    /// Only in a log, in place of `program`.
+    public private(set) var result: ClientOperation?
+    /// The program's `store` and `delete` operations. They are encoded after `result`, and have no answers.
+    public private(set) var effects: [ClientOperation] = []
+
+    /// The length of the encoded list.
+    public var encodedCount: Int {
+        operations.count + (program == nil && result == nil ? 0 : 1) + effects.count
+    }
 
     /// Reads to the end, and checks all lengths and counts against `Limits`.
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -39,19 +51,18 @@ public struct Transaction {
             return watched
         }
         operations = try reader.readList(elementBytesMin: ClientOperation.headerByteCount) {
-            (reader) throws(DatabaseError) in
-            let operation = try ClientOperation(from: &reader)
-            guard operation.code != .list, operation.code != .transact, operation.code != .lookMany,
-                !operation.code.isProgram, !operation.code.isEffect,
-                !operation.flags.contains(.previousImported)
-            else {
-                throw DatabaseError(
-                    .malformed,
-                    "operation \(operation.code) with flags \(operation.flags.rawValue) is not"
-                        + " valid in a transaction")
-            }
-            return operation
+            (reader) throws(DatabaseError) in try ClientOperation(from: &reader)
         }
+        if let place = operations.firstIndex(where: { $0.code == .result }) {
+            (result, effects) = (operations[place], Array(operations[(place + 1)...]))
+            operations.removeSubrange(place...)
+        } else if operations.last?.code == .execute {
+            program = operations.removeLast()
+        }
+        try Self.check(operations) {
+            $0 != .list && $0 != .transact && $0 != .lookMany && !$0.isProgram && !$0.isEffect
+        }
+        try Self.check(effects) { $0 == .store || $0 == .delete }
         let count = max(watched.count, operations.count)
         guard count <= Limits.atomicOperationsMax else {
             throw DatabaseError(
@@ -60,6 +71,18 @@ public struct Transaction {
                     + " \(Limits.atomicOperationsMax) are allowed")
         }
         try reader.expectEnd()
+    }
+
+    private static func check(_ operations: [ClientOperation], isValid: (OperationCode) -> Bool)
+        throws(DatabaseError)
+    {
+        for operation in operations
+        where !isValid(operation.code) || operation.flags.contains(.previousImported) {
+            throw DatabaseError(
+                .malformed,
+                "operation \(operation.code) with flags \(operation.flags.rawValue) is not"
+                    + " valid in a transaction")
+        }
     }
 }
 

@@ -102,21 +102,13 @@ public struct RecordUpdate {
             return try update.apply(to: present, at: time, isField: false)
         }
         guard !update.readsValue else { throw .wrongKind }
-        guard present.kind == .hash else {
-            var outcome = try update.apply(to: present, at: time, isField: false)
-            if case .keep = update.change, case .put(var value) = outcome.effect {
-                value.kind = present.kind
-                outcome.effect = .put(value)
-            }
-            return outcome
-        }
-        let hash = try InlineHash(present)
-        // Its deadline is the hash's own, and nobody looks at its bytes.
+        // No change that remains looks at the content.
         let whole = StoredValue(
-            deadline: hash.deadline, content: UnsafeRawBufferPointer(start: nil, count: 0))
+            deadline: try present.ownDeadline(),
+            content: UnsafeRawBufferPointer(start: nil, count: 0))
         var outcome = try update.apply(to: whole, at: time, isField: false)
         if case .keep = update.change, case .put(let value) = outcome.effect {
-            outcome.effect = try hash.renewed(until: value.deadline, at: time)
+            outcome.effect = try present.renewed(until: value.deadline, at: time)
         }
         return outcome
     }

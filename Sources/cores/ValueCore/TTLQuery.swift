@@ -21,7 +21,7 @@ public struct TTLQuery: Hashable, Sendable {
         _ value: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> Int64 {
         guard let value, !value.isOver(at: time) else { return -2 }
-        let deadline = value.kind == .hash ? try InlineHash(value).deadline : value.deadline
+        let deadline = try value.ownDeadline()
         guard deadline != .never else { return -1 }
         let moment = deadline.milliseconds
         let count = asksMoment ? moment : moment - time.milliseconds

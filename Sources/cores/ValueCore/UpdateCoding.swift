@@ -198,9 +198,12 @@ extension StoredValue {
         case .table:
             throw DatabaseError(.malformed, "a table cannot be renamed or copied to another key")
         case .list, .set, .sortedSet, .stream, .pagedHash, .page:
-            guard kind.isCollection, pageOwner == 0, content.count <= Limits.valueBytesMax else {
+            guard kind.isCollection, pageOwner == 0,
+                content.count <= Limits.valueBytesMax + StoredValue.overheadMax
+            else {
                 throw DatabaseError(.malformed, "a record that refers to pages cannot be copied")
             }
+            _ = try ownDeadline()
         }
     }
 }

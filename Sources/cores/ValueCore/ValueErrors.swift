@@ -12,13 +12,15 @@ extension DatabaseError {
 
     /// Only a leader's evaluation reads the pages of a hash.
     public static let isPagedHash = DatabaseError(
-        .refused,
+        .hasPages,
         "the hash has more than \(Limits.smallHashBytes >> 10) KiB and is stored in pages: it cannot"
-            + " share a transaction with a table, or be used through a router with hashes.convert")
+            + " be used through a router with hashes.convert, or in a transaction in which one command"
+            + " names both a table and another key")
 
-    /// The hash and the shard of its new table are no longer whole in one group.
+    /// The hash and the shard of its new table are no longer whole in one group. It has the code of `noHash`, after
+    /// which routers of every release look the key up again.
     public static let conversionMetMove = DatabaseError(
-        .refused, "cannot convert the hash to a table during a split or move; try again")
+        .tableNotFound, "cannot convert the hash to a table during a split or move; try again")
 
     /// One was to become a table.
     static let noHash = DatabaseError(.tableNotFound, "there is no hash of that name")

@@ -42,6 +42,8 @@ public final class Evaluation {
     public var reply: RESPWriter
     /// Set by a blocking command that found nothing. It also writes the reply that it would give after its timeout.
     public var wait: Wait?
+    /// A hash command has outgrown the inline form.
+    public internal(set) var hasGrownHash = false
 
     public init(
         store: any RecordStore, version: RESPVersion, largeHashes: LargeHashes = .paged,

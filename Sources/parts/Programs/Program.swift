@@ -34,7 +34,7 @@ public struct Program: Sendable {
     /// All commands take effect, or none. Otherwise each is atomic alone, and the leader may stop after any of them.
     public var isTransaction = false
     public var largeHashes = LargeHashes.paged
-    /// The transaction fails without effect unless it meets a paged hash. The router has a better way for other keys.
+    /// The transaction fails without effect unless a hash has pages or outgrows its record. Otherwise the router plans it.
     public var requiresPagedHash = false
     /// A table whose claim on a key is to be ignored.
     public var droppedTable = TableID.none

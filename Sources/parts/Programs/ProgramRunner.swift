@@ -117,7 +117,7 @@ public struct ProgramRunner {
                 return workspace.failure == nil
             }
         }
-        if program.requiresPagedHash, !workspace.hasFoundPagedHash {
+        if program.requiresPagedHash, !workspace.hasFoundPagedHash, !evaluation.hasGrownHash {
             workspace.fail(Self.lacksPagedHash)
         }
         checkLimits(replyBytes: replyBytes)

@@ -32,6 +32,8 @@ public struct UnappliedEffects {
     private var staged: [(key: Key, shard: ShardID, epoch: Epoch)] = []
     /// In log order.
     private var logged: [(entry: LogIndex, keys: [Key])] = []
+    /// The last entry with pages that are not among `versions`, for each table.
+    private var otherPages: [TableID: LogIndex] = [:]
     /// An upper bound of their size in the log.
     public private(set) var stagedBytes = 0
 
@@ -44,7 +46,13 @@ public struct UnappliedEffects {
     }
 
     public func hasPages(of table: TableID) -> Bool {
-        versions.contains { $0.key.table == table && $0.value.value?.kind == .page }
+        otherPages[table] != nil
+            || versions.contains { $0.key.table == table && $0.value.value?.kind == .page }
+    }
+
+    /// For pages that no program can read before `entry` is applied.
+    public mutating func notePages(of table: TableID, in entry: LogIndex) {
+        otherPages[table] = entry
     }
 
     public mutating func stage(
@@ -74,6 +82,7 @@ public struct UnappliedEffects {
     }
 
     public mutating func didApply(through applied: LogIndex) {
+        if !otherPages.isEmpty { otherPages = otherPages.filter { $0.value > applied } }
         let count = logged.prefix { $0.entry <= applied }.count
         guard count < logged.count || !staged.isEmpty else {
             logged = []

@@ -3,22 +3,35 @@
 import KVBase
 import RESP
 
-extension RESPWriter {
-    /// An error reply; its first word tells programs what to do (docs/redis-protocol.md).
-    public mutating func error(_ error: DatabaseError) {
-        switch error.code {
-        case .tooLarge: self.error("TOOLARGE", error.message)
-        case .conditionFailed: self.error("CONDITION", error.message)
-        case .unknownOutcome: self.error("UNKNOWN", error.message)
-        case .overloaded: self.error("TRYAGAIN", error.message)
-        case .notLeader, .staleEpoch, .unavailable, .deadlineExceeded:
-            self.error("UNAVAILABLE", error.message)
-        case .unauthenticated: self.error("NOAUTH", error.message)
-        case .wrongKind: self.error("WRONGTYPE", error.message)
+extension ErrorCode {
+    /// The first word of an error reply, which tells programs what to do (docs/redis-protocol.md).
+    fileprivate var replyCode: StaticString {
+        switch self {
+        case .tooLarge: "TOOLARGE"
+        case .conditionFailed: "CONDITION"
+        case .unknownOutcome: "UNKNOWN"
+        case .overloaded: "TRYAGAIN"
+        case .notLeader, .staleEpoch, .unavailable, .deadlineExceeded: "UNAVAILABLE"
+        case .unauthenticated: "NOAUTH"
+        case .wrongKind: "WRONGTYPE"
         case .invalidRequest, .tableNotFound, .tableExists, .storageFailed, .fenced, .refused,
-            .malformed, .isTable:
-            self.error("ERR", error.message)
+            .malformed, .isTable, .hasPages:
+            "ERR"
         }
+    }
+}
+
+extension RESPReply {
+    /// Several error codes can share one reply code.
+    public func isError(_ code: ErrorCode) -> Bool {
+        guard case .error(let line) = self else { return false }
+        return line.prefix { $0 != " " } == code.replyCode.description
+    }
+}
+
+extension RESPWriter {
+    public mutating func error(_ error: DatabaseError) {
+        self.error(error.code.replyCode, error.message)
     }
 
     /// A sequencer as text, without a string in between.

@@ -51,7 +51,7 @@ struct Failure: Error {
         case .notLeader, .staleEpoch, .unavailable, .overloaded, .storageFailed: .unhealthy
         case .deadlineExceeded: .timeout
         case .tableNotFound, .tableExists, .conditionFailed, .fenced, .refused, .tooLarge,
-            .wrongKind, .isTable:
+            .wrongKind, .isTable, .hasPages:
             .refused
         case .unknownOutcome, .malformed: .failure
         }

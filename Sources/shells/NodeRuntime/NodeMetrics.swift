@@ -263,7 +263,7 @@ enum RequestResult: UInt8, CaseIterable {
         switch code {
         case .conditionFailed: self = .condition
         case .invalidRequest, .tooLarge, .tableNotFound, .tableExists, .unauthenticated, .refused,
-            .wrongKind, .isTable:
+            .wrongKind, .isTable, .hasPages:
             self = .invalid
         case .notLeader: self = .notLeader
         case .staleEpoch: self = .stale

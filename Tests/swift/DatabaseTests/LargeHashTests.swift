@@ -155,6 +155,27 @@ import Testing
         #expect(replies?.map(\.isError) == [true])
     }
 
+    @Test(arguments: [0, 1]) func aHashEndsWithItsLastField(database: Int) throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let (select, names) = ("SELECT \(database)", Self.names(0..<400).joined(separator: " "))
+        for key in ["h:1", "h:2", "h:3"] {
+            try cluster.say("\(select), \(Self.fill(key)), HEXPIRE \(key) 5 FIELDS 400 \(names)")
+        }
+        // Each runs alone, so that replicas apply it.
+        for (command, reply) in [
+            ("TTL h:1", "-1"), ("EXPIRE h:1 99", "1"), ("TTL h:1", "99"), ("HLEN h:1", "400"),
+            ("EXPIRE h:2 99 NX", "1"), ("PERSIST h:2", "1"), ("PERSIST h:2", "0"),
+            ("EXPIRE h:3 99", "1"), ("HPERSIST h:3 FIELDS 1 f000007", "[1]"), ("TTL h:3", "99"),
+        ] {
+            try cluster.expect("\(select), \(command)", "OK \(reply)")
+        }
+        try cluster.run(for: .seconds(6))
+        try cluster.expect(
+            "\(select), EXISTS h:1, TYPE h:2, GET h:1, TTL h:1, SET h:2 v NX, KEYS *, HKEYS h:3",
+            "OK 0 none nil -2 OK [h:2 h:3] [f000007]")
+    }
+
     @Test func scansPassExpiredFieldsInSteps() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
@@ -187,14 +208,14 @@ import Testing
         #expect(Set(try cluster.pipeline(reads, on: cluster.connect())) == [.null])
     }
 
-    @Test func aTransactionWithATableFailsWhole() throws {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
+    @Test func aHashGrowsIntoPagesBesideARecordCommand() throws {
+        let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
-        let script = "MULTI, HINCRBY t f 1, HINCRBY h:1 f 1, EXEC, HGET t f"
-        try cluster.expect("HSET t f 0, \(script)", "1 OK QUEUED QUEUED [1 1] 1")
-        try cluster.expect("\(Self.fill("h:1")), \(script)", "400 OK QUEUED QUEUED ERR 1")
-        try cluster.expect("MULTI, KV.PUT h:1 f 2, HSET t f 2, EXEC", "OK QUEUED QUEUED ERR")
+        for count in [400, 401] {
+            try cluster.say("MULTI, \(Self.fill("h:1", count)), KV.GET h:1 none, EXEC")
+            try cluster.run(for: .seconds(2))
+        }
+        try cluster.expect("KV.TABLES, HLEN h:1, EXPIRE h:1 99", "[] 401 1")
     }
 
     @Test(arguments: 1...UInt64(5)) func aPipelineFollowsItsHashIntoATable(seed: UInt64) throws {

@@ -78,6 +78,7 @@ import ValueCore
                 "HGETDEL h FIELDS 1 \(a)", "HPTTL h FIELDS 2 \(a) \(b)",
                 "HGETEX h PX \(ttl) FIELDS 1 \(a)",
                 "HMGET h \(a) \(b)", "HLEN h", "HGETALL h", "HSCAN h 0 NOVALUES", "EXISTS h",
+                "PEXPIRE h \(9_000 + ttl)", "PERSIST h", "PTTL h",
             ]
             let line = lines[Int(generator.below(UInt64(lines.count)))]
             #expect(try client.run(line) == inline.run(line), "\(line.prefix(40))")

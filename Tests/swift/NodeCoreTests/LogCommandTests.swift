@@ -205,6 +205,13 @@ import ValueCore
         #expect(!entry([]).addsRecords && !entry([write(.put)], .membership).addsRecords)
         #expect(entry([update(.value(ValueUpdate(.add(1))))]).addsRecords)
         #expect(!entry([update(.value(ValueUpdate(.remove))), update(.expire)]).addsRecords)
+        for effect in [OperationCode.store, .delete] {
+            let transaction = released(OperationCode.transact.rawValue) {
+                $0.writeTransaction(watched: [], operations: 3)
+                for code in [.get, .result, effect] { $0.writeRaw(write(code)) }
+            }
+            #expect(entry([transaction]).addsRecords == (effect == .store))
+        }
     }
 
     /// A replica that guessed would differ from the others in silence.

@@ -130,9 +130,10 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
         }
         let expectations: [([RecordUpdate.Action], RecordUpdate.Action, ErrorCode?)] = [
             ([fields], .claim(table), .tableExists),
-            ([fields], .claim(table, into: ShardID(9)), .refused),
-            ([fields], .claim(TableID(9), into: ShardID(2)), .refused),
-            ([fields], .claim(TableID(8), into: ShardID(3)), .refused),
+            // The table's shard is not here, or not whole. The router looks the key up again.
+            ([fields], .claim(table, into: ShardID(9)), .tableNotFound),
+            ([fields], .claim(TableID(9), into: ShardID(2)), .tableNotFound),
+            ([fields], .claim(TableID(8), into: ShardID(3)), .tableNotFound),
             (
                 [fields, .value(ValueUpdate(.keep, .lasting(1_000)))],
                 .claim(table, into: ShardID(2)), .refused

@@ -116,7 +116,8 @@ public struct OpenAPIDocument {
     }
 
     private static var errorSchema: JSONValue {
-        let codes = JSONValue.array(ErrorCode.allCases.map { .string("\($0)") })
+        let codes = JSONValue.array(
+            ErrorCode.allCases.filter { $0 != .hasPages }.map { .string("\($0)") })
         let properties: JSONValue = [
             "ok": ["const": false], "code": ["type": "string", "enum": codes],
             "message": ["type": "string"],

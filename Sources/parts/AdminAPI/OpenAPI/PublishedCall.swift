@@ -80,7 +80,7 @@ extension ErrorCode {
         case .invalidRequest: 400
         case .unauthenticated: 401
         case .tableNotFound: 404
-        case .refused, .tableExists, .conditionFailed, .wrongKind, .isTable: 409
+        case .refused, .tableExists, .conditionFailed, .wrongKind, .isTable, .hasPages: 409
         case .tooLarge: 413
         case .overloaded: 429
         case .storageFailed, .malformed: 500

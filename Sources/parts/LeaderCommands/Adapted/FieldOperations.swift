@@ -43,7 +43,7 @@ struct FieldOperations {
     // MARK: Reading
 
     private func get(_ positions: Range<Int>) throws(DatabaseError) {
-        let value = try store.liveValue(of: key)
+        let value = try store.value(of: key)
         var results = try ResultWriter(
             definition, command, count: positions.count, into: evaluation)
         if let value, value.kind == .pagedHash {
@@ -68,7 +68,7 @@ struct FieldOperations {
     }
 
     private func scan(_ request: ScanRequest) throws(DatabaseError) {
-        let value = try store.liveValue(of: key)
+        let value = try store.value(of: key)
         let scan = HashScan(request, into: evaluation)
         if let value, value.kind == .pagedHash {
             guard try scan.write(PagedHash(value, key: key, in: store)) else {
@@ -110,7 +110,7 @@ struct FieldOperations {
     private func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
         throws(DatabaseError)
     {
-        let value = try store.liveValue(of: key)
+        let value = try store.value(of: key)
         let answers: [ValueAnswer]?
         if let value, value.kind == .pagedHash {
             answers = try update(PagedHash(value, key: key, in: store), updates, condition)
@@ -141,6 +141,7 @@ struct FieldOperations {
                 converting: value, key: key, in: store,
                 isVersioned: evaluation.largeHashes == .versioned)
         {
+            evaluation.hasGrownHash = true
             return try update(paged, updates, condition)
         }
         let outcome = try attempt.get()

@@ -49,7 +49,7 @@ struct KeyOperations {
     private func value(of key: Bytes, skipsTables: Bool = false) throws(DatabaseError) -> NewValue?
     {
         do {
-            return try store.liveValue(of: key)
+            return try store.value(of: key)
         } catch {
             guard skipsTables, error.code == .isTable else { throw error }
             return nil
@@ -93,7 +93,6 @@ struct KeyOperations {
         switch outcome.effect {
         case .unchanged: break
         case .put(let value): try store.setValue(value, of: key)
-        // Also removes a paged hash whose fields have all expired.
         case .removed: if try store.value(of: key) != nil { try store.setValue(nil, of: key) }
         }
         return outcome.answer

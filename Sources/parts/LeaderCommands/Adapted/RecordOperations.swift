@@ -19,7 +19,7 @@ struct RecordOperations {
             keyPosition: 1, summary: "")
     ) { (command, evaluation) throws(DatabaseError) in
         let (key, store) = (command.bytes(1), evaluation.store)
-        guard let value = try store.liveValue(of: key), value.kind == .pagedHash else {
+        guard let value = try store.value(of: key), value.kind == .pagedHash else {
             return evaluation.reply.null()
         }
         evaluation.reply.bulk(
@@ -116,7 +116,7 @@ struct RecordOperations {
 
     /// An inline or missing hash is converted in memory, and stays as it is unless that is saved.
     private func open() throws(DatabaseError) -> PagedHash {
-        let value = try store.liveValue(of: key)
+        let value = try store.value(of: key)
         if let value, value.kind == .pagedHash { return try PagedHash(value, key: key, in: store) }
         let converted = try value.withStored { (inline) throws(DatabaseError) in
             try PagedHash(converting: inline, key: key, in: store, isVersioned: true)

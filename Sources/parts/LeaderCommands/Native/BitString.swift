@@ -13,7 +13,7 @@ struct BitString {
     private let store: any RecordStore
 
     init(_ key: Bytes, in store: any RecordStore) throws(DatabaseError) {
-        stored = try store.liveValue(of: key)
+        stored = try store.value(of: key)
         guard stored == nil || stored?.kind == .string else { throw .wrongKind }
         bytes = stored?.content ?? []
         self.key = key

@@ -57,7 +57,7 @@ struct CommonSubsequence {
     private static func string(_ key: Bytes, in store: any RecordStore) throws(DatabaseError)
         -> Bytes
     {
-        guard let value = try store.liveValue(of: key) else { return [] }
+        guard let value = try store.value(of: key) else { return [] }
         guard value.kind == .string else {
             throw .invalid("The specified keys must contain string values")
         }

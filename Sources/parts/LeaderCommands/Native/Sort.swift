@@ -102,7 +102,7 @@ struct Sort {
     private func ascending(_ key: Bytes, in store: any RecordStore) throws(DatabaseError)
         -> [ByteSlice]
     {
-        guard let value = try store.liveValue(of: key) else { return [] }
+        guard let value = try store.value(of: key) else { return [] }
         let source: Elements<ByteSlice> =
             switch try CollectionContents(value, key: key, in: store) {
             case .list(let elements), .set(let elements): elements

@@ -15,7 +15,7 @@ struct DroppedTables: SessionComponent {
     }
 
     /// A retried write recreates the table, and a retried read finds what has the name now.
-    private static let tryAgain = DatabaseError(
+    static let tryAgain = DatabaseError(
         .overloaded, "the table was dropped; nothing applied")
 
     let session: ClientSession

@@ -23,6 +23,9 @@ struct InlineHashExecutor: SessionComponent {
 
     let session: ClientSession
 
+    /// Otherwise a large hash gets pages with the next write that the leader evaluates.
+    private var convertsByGrowth: Bool { hashes.hasImplicitTables && !evaluation.hasPages }
+
     // MARK: Reads
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
@@ -91,7 +94,7 @@ struct InlineHashExecutor: SessionComponent {
             if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
                 return session.postpone(command, .waitingForEarlier)
             }
-            if hashes.hasImplicitTables, !session.isHashFound,
+            if convertsByGrowth, !session.isHashFound,
                 !router.growth.admits(command.byteCount, to: name, now: router.now)
             {
                 return session.awaitGrowth(command)
@@ -153,7 +156,7 @@ struct InlineHashExecutor: SessionComponent {
                 end(slot, id) { write(read, command, id, fields, answer.sequencer, &$0) }
             }
         } catch {
-            let isStale = error == .isPagedHash && !evaluation.convertsHashes
+            let isStale = error.code == .hasPages && !evaluation.convertsHashes
             let error = isStale ? .mapLacksPages : error
             end(slot, id, error) { $0.error(error) }
         }
@@ -167,7 +170,7 @@ struct InlineHashExecutor: SessionComponent {
         if target == .records, !fields[0].answer.isMet {
             throw .conditionFailed(found: fields[0].answer.existed ? answer.sequencer : .zero)
         }
-        if hash.isLarge, target != .records, hashes.hasImplicitTables {
+        if hash.isLarge, target != .records, convertsByGrowth {
             try replay.withCommand(of: slot) { router.noteLarge($0.bytes(1), isNew: !hash.existed) }
         }
         var format = id.definition.reply

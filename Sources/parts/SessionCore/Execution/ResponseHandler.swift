@@ -13,6 +13,7 @@ struct ResponseHandler: SessionComponent {
         // A scan that failed leaves pages in flight.
         guard session.isWaiting(for: destination) else { return }
         if programs.isWaiting(for: destination) { return programs.receive(destination, answer) }
+        if evaluator.isWaiting(for: destination) { return evaluator.receive(destination, answer) }
         if multiKey.isWaiting(for: destination) { return multiKey.receive(destination, answer) }
         if droppedTables.receiveLookup(destination, answer) { return }
         let slot = replies[destination.slot]
@@ -35,7 +36,7 @@ struct ResponseHandler: SessionComponent {
     /// Takes an error of the router itself as the response.
     func receive(_ destination: Destination, _ error: DatabaseError) {
         if error.code == .tableNotFound, session.isWaiting(for: destination),
-            !programs.isWaiting(for: destination)
+            !programs.isWaiting(for: destination), !evaluator.isWaiting(for: destination)
         {
             return droppedTables.tableWasDropped(destination)
         }

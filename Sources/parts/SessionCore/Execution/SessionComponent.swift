@@ -37,6 +37,8 @@ extension SessionComponent {
     var responses: ResponseHandler { ResponseHandler(session: session) }
     var collector: ReplyCollector { ReplyCollector(session: session) }
     var programs: ProgramExecutor { ProgramExecutor(session: session) }
+    var evaluator: TransactionEvaluator { TransactionEvaluator(session: session) }
+    var programSender: ProgramSender { ProgramSender(session: session) }
     var evaluation: EvaluationPolicy { EvaluationPolicy(session: session) }
     var scripts: ScriptResolver { ScriptResolver(session: session) }
     var pubSub: PubSubExecutor { PubSubExecutor(session: session) }

@@ -123,10 +123,8 @@ struct DividedCommand {
             guard found == identity ?? found else { throw Self.wasReplaced }
             identity = found
         }
-        if case .error(let line) = reply {
-            if line.prefix(while: { $0 != " " }) != "TOOLARGE" || !shrinkParts() {
-                finalReply = replies[0]
-            }
+        if case .error = reply {
+            if !reply.isError(.tooLarge) || !shrinkParts() { finalReply = replies[0] }
             return
         }
         switch kind {

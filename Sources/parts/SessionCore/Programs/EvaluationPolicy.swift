@@ -8,7 +8,8 @@ import RouterCore
 import ShardCore
 
 struct EvaluationPolicy: SessionComponent {
-    /// Why a transaction is evaluated. Unless that is `required`, it can be planned instead, but not on paged hashes.
+    /// Why a transaction is evaluated. Unless that is `required`, its commands on tables are planned and sent with the
+    /// program, and all of it can be planned instead, but not on paged hashes.
     enum Need {
         case required
         case hashes
@@ -31,7 +32,7 @@ struct EvaluationPolicy: SessionComponent {
     /// Whether hashes that are not tables may have pages, outside a transaction that is planned.
     var takesHashes: Bool { !session.transaction.isPlanning && hasPages }
 
-    private var hasPages: Bool {
+    var hasPages: Bool {
         router.level >= .sixth && router.core.map.table(of: session.database) != nil
             && largeHashes != .inline
     }
@@ -57,7 +58,10 @@ struct EvaluationPolicy: SessionComponent {
 
     private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if session.transaction.isPlanning {
-            guard programs.isPlanning else { return false }
+            guard let need = evaluator.need else { return false }
+            if need != .required, id.traits.usesRecords, names(of: command, id).tables > 0 {
+                return false
+            }
             guard id.traits.target == .records else { return id.isAdaptable || id.isPublish }
             return hasPages && (session.database.hasTables || !id.spec.isWrite)
         }
@@ -84,12 +88,25 @@ struct EvaluationPolicy: SessionComponent {
             if isRequired(id) || id.isPublish || id.traits.handler == .exchange {
                 need = .required
             } else if allowsHashes, id.traits.usesRecords {
-                let keys = id.definition.spec.keyPositions(in: command.count)
-                if keys?.contains(where: { isTable(command[$0]) }) == true { allowsHashes = false }
+                let names = names(of: command, id)
+                guard names.tables == 0 else {
+                    // Only a plan can use a table, and it would not see what the program does to the other keys.
+                    if names.others > 0 { allowsHashes = false }
+                    return
+                }
                 if id.traits.target == .records { need = .records }
                 if id.traits.target == .fields { need = need ?? .hashes }
             }
         }
         return allowsHashes || need == .required ? need : nil
+    }
+
+    private func names(of command: ParsedCommand, _ id: CommandID) -> (tables: Int, others: Int) {
+        guard let positions = id.definition.spec.keyPositions(in: command.count) else {
+            return (0, 0)
+        }
+        return positions.reduce(into: (tables: 0, others: 0)) { count, position in
+            if isTable(command[position]) { count.tables += 1 } else { count.others += 1 }
+        }
     }
 }

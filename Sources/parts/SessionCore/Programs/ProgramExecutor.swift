@@ -1,4 +1,5 @@
-// Sends the commands that a leader evaluates: collections, hashes, scripts, and transactions that contain them.
+// Sends the commands that a leader evaluates: collections, hashes and scripts. Within EXEC it hands them to
+// `TransactionEvaluator`.
 //
 // A connection has one program in flight, and beside it only commands on tables. That keeps the commands on each key in
 // order through any retry. Commands that arrive meanwhile form the next program, so a pipeline still needs few round trips.
@@ -19,11 +20,8 @@ struct ProgramExecutor: SessionComponent {
         fileprivate var queue: ArraySlice<QueuedCommand> = []
         /// The commands at the front of the queue that are in flight; nil if no program is.
         fileprivate var sentCount: Int?
-        /// The queue is the body of this transaction.
-        fileprivate var transaction: EvaluatedTransaction?
         /// The last command of the queue, if it can block.
         fileprivate var blocked: BlockedCommand?
-        fileprivate var droppedTable = TableID.none
         /// The first command of the queue, if it runs in parts.
         fileprivate var divided: DividedCommand?
         /// Of the map, when the queue was last empty.
@@ -31,33 +29,19 @@ struct ProgramExecutor: SessionComponent {
         fileprivate var mayBlock = true
     }
 
-    private static let part = UInt32.max - 2
-    private static let retryDelay = Nanoseconds.milliseconds(20)
-
     static let needsFormatVersion6 = DatabaseError(
         .refused,
         "lists, sets, sorted sets, streams and scripts require cluster format version 6: see"
             + " kvctl upgrade status")
-    private static let tooLarge = DatabaseError(
-        .tooLarge,
-        "command too large: a command or transaction on collections, or a script with its"
-            + " arguments, can have at most \(Limits.programBytesMax >> 20) MiB")
-    static let usesTable = DatabaseError(
-        .wrongKind,
-        "a key is a table, which collection commands, scripts and transactions with them cannot"
-            + " use; hashes are not tables if their keys contain a colon, or in another database")
 
     let session: ClientSession
 
     var isEmpty: Bool { session.programState.queue.isEmpty }
     /// Commands wait to be sent.
     var isPending: Bool { !isEmpty && session.programState.sentCount == nil }
-    var isPlanning: Bool {
-        session.transaction.isPlanning && session.programState.transaction != nil
-    }
 
     func isWaiting(for destination: Destination) -> Bool {
-        destination.part == Self.part && session.programState.sentCount != nil
+        destination.part == ProgramSender.part && session.programState.sentCount != nil
     }
 
     var bufferedBytes: Int { session.programState.divided?.bufferedBytes ?? 0 }
@@ -80,6 +64,7 @@ struct ProgramExecutor: SessionComponent {
         let mayBlock = session.programState.mayBlock
         session.programState = State()
         session.programState.mayBlock = mayBlock
+        programSender.forgetClaim()
     }
 
     // MARK: Choosing commands
@@ -109,10 +94,7 @@ struct ProgramExecutor: SessionComponent {
     // MARK: Queueing
 
     func take(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
-        if id.isPublish {
-            let slot = session.openSlot(id)
-            return session.programState.transaction!.publish(command, id, slot: slot)
-        }
+        if id.isPublish { return evaluator.publish(command, id) }
         guard router.level >= .sixth else {
             guard router.knowsLevel || session.isMapConfirmed else {
                 return session.confirmMap(command)
@@ -120,7 +102,7 @@ struct ProgramExecutor: SessionComponent {
             throw Self.needsFormatVersion6
         }
         guard router.core.map.table(of: session.database) != nil else {
-            guard isEmpty || isPlanning else {
+            guard isEmpty || evaluator.isPlanning else {
                 return session.postpone(command, .waitingForEarlier)
             }
             return try answerWithoutDatabase(command, id)
@@ -130,10 +112,11 @@ struct ProgramExecutor: SessionComponent {
         var queued = QueuedCommand(command, id)
         guard try scripts.prepare(&queued, command, id) else { return }
         guard queued.byteCount <= Limits.programBytesMax || mayDivide(id) else {
-            throw Self.tooLarge
+            throw ProgramSender.tooLarge
         }
         queued.slot = session.openSlot(id, hasValues: true)
-        if let timeout, !isPlanning {
+        if evaluator.isPlanning { return evaluator.append(queued) }
+        if let timeout {
             session.programState.blocked = BlockedCommand(
                 slot: queued.slot, timeout: timeout, now: router.now,
                 wallClock: router.host.wallClock)
@@ -169,26 +152,19 @@ struct ProgramExecutor: SessionComponent {
         session.markResumable()
     }
 
-    /// Call while EXEC is planned, before its commands.
-    func beginTransaction(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
-        session.programState.transaction = EvaluatedTransaction(slot: slot, need: need)
-    }
-
     // MARK: Sending
 
     /// Sends the next program, if the connection's earlier commands are answered.
     func send() {
         while session.programState.sentCount == nil, let slot = nextSlot {
             if session.programState.blocked?.slot == slot, endsBlocking() { continue }
-            let destination = Destination(session.client, slot, Self.part)
-            if session.programState.transaction != nil {
-                sendProgram(destination)
-            } else if namesTable {
+            let destination = Destination(session.client, slot, ProgramSender.part)
+            if namesTable {
                 runOnTables()
             } else if session.programState.divided != nil {
                 sendPart(destination)
             } else if session.programState.queue.first!.byteCount > Limits.programBytesMax {
-                divideFirst(after: Self.tooLarge)
+                divideFirst(after: ProgramSender.tooLarge)
             } else {
                 sendProgram(destination)
             }
@@ -196,64 +172,33 @@ struct ProgramExecutor: SessionComponent {
     }
 
     private var nextSlot: UInt32? {
-        let first = session.programState.queue.first?.slot
-        if let transaction = session.programState.transaction { return first ?? transaction.slot }
-        return first.flatMap { replies.ring.isHead($0) ? $0 : nil }
+        session.programState.queue.first.flatMap { replies.ring.isHead($0.slot) ? $0.slot : nil }
     }
 
     private func sendProgram(_ destination: Destination) {
-        var program = Program(version: session.version)
-        program.isTransaction = session.programState.transaction != nil
-        program.requiresPagedHash = session.programState.transaction?.need == .records
-        if program.isTransaction {
-            program.watched = session.transaction.watched.map {
-                Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
-            }
+        var route = programSender.route(of: session.programState.queue.first!.key)
+        let batch = ProgramBatch(pipeline: session.programState.queue) {
+            programSender.route(of: $0.key)?.location.shard == route?.location.shard
         }
-        let queue = session.programState.queue
-        let key =
-            program.isTransaction
-            ? program.watched.first?.key ?? queue.lazy.compactMap(\.key).first : queue.first?.key
-        var route = route(of: key)
-        let batch =
-            program.isTransaction
-            ? ProgramBatch(transaction: queue)
-            : ProgramBatch(pipeline: queue) {
-                self.route(of: $0.key)?.location.shard == route?.location.shard
-            }
         session.programState.sentCount = batch.count
-        guard batch.count == queue.count || !program.isTransaction else {
-            return fail(Self.tooLarge)
-        }
-        program.commands = batch.commands
-        if batch.hasScript, !session.isFree { program.rules = session.account?.rules ?? [] }
+        var program = programSender.program(of: batch)
         if let blocked = session.programState.blocked, blocked.slot == destination.slot {
             program.blocking = blocked.wait(
                 now: router.now, requestDeadline: router.core.tuning.requestDeadline)
         }
         if batch.needsAllReplicas { route?.acks = .all }
-        submit(
-            program, isLogged: batch.isLogged || !program.watched.isEmpty, to: route, destination)
+        submit(program, isLogged: batch.isLogged, to: route, destination)
     }
 
     private func submit(
         _ program: consuming Program, isLogged: Bool, to route: ClusterMap.Route?,
         _ destination: Destination
     ) {
-        guard let route else { return fail(ClientSession.lacksTableOfNames) }
-        program.largeHashes = evaluation.largeHashes
-        program.droppedTable = session.programState.droppedTable
-        let encoded = program.encode()
-        guard encoded.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
-            return fail(Self.tooLarge)
+        do {
+            try programSender.submit(program, isLogged: isLogged, to: route, destination)
+        } catch {
+            fail(error)
         }
-        let code: OperationCode = program.blocking != nil ? .wait : isLogged ? .execute : .query
-        encoded.withUnsafeBytes { sender.submit(code, [], nil, route, .noBytes, $0, destination) }
-    }
-
-    /// Commands without a key go where the scripts are stored.
-    private func route(of key: Bytes?) -> ClusterMap.Route? {
-        (key ?? ReservedKey.script([])).withUnsafeBytes { keyRoute($0) }
     }
 
     // MARK: Keys that have become tables
@@ -283,7 +228,7 @@ struct ProgramExecutor: SessionComponent {
     // MARK: Commands in parts
 
     private func mayDivide(_ id: CommandID) -> Bool {
-        id.traits.target == .fields && session.database.hasTables && !isPlanning
+        id.traits.target == .fields && session.database.hasTables && !evaluator.isPlanning
     }
 
     /// The first command has had no effect. It fails with `error` unless it has parts.
@@ -302,7 +247,7 @@ struct ProgramExecutor: SessionComponent {
                 }
             }
         }
-        if session.programState.divided == nil { finish(removeFirst(), error) }
+        if session.programState.divided == nil { programSender.finish(removeFirst(), error) }
     }
 
     private func sendPart(_ destination: Destination) {
@@ -313,7 +258,9 @@ struct ProgramExecutor: SessionComponent {
             program.isTransaction = true
             for command in commands { CommandEncoder.append(command, to: &program.commands) }
             session.programState.sentCount = 1
-            submit(program, isLogged: first.isWrite, to: route(of: first.key), destination)
+            submit(
+                program, isLogged: first.isWrite, to: programSender.route(of: first.key),
+                destination)
         case .reply(let reply): finishFirst(with: reply, destination)
         }
     }
@@ -332,8 +279,6 @@ struct ProgramExecutor: SessionComponent {
         }
         do throws(DatabaseError) {
             if answer.error == .staleEpoch {
-                // Its keys may be in several shards now.
-                if isOptionalTransaction { return session.startOver() }
                 return retry(destination, after: answer.databaseError!)
             }
             if let error = answer.databaseError { throw error }
@@ -341,9 +286,7 @@ struct ProgramExecutor: SessionComponent {
             guard
                 result.replies.count <= session.programState.sentCount!
                     || session.programState.divided != nil
-            else {
-                throw DatabaseError(.malformed, "protocol error: more replies than commands")
-            }
+            else { throw ProgramSender.invalidReplyCount }
             try receive(result, destination)
         } catch {
             fail(error)
@@ -353,26 +296,14 @@ struct ProgramExecutor: SessionComponent {
     private func receive(_ result: ProgramResult, _ destination: Destination) throws(DatabaseError)
     {
         var answers = result.replies[...]
-        switch result.ending {
-        case .conflict: return session.endTransaction(nil)
-        case .failed(let error) where isOptionalTransaction:
-            session.transaction.setEvaluationError(error)
-            session.takeBack()
-            return session.proceed()
-        case .failed(let error): if session.programState.transaction != nil { throw error }
-        case .blocked(let retry):
+        if case .blocked(let retry) = result.ending, !answers.isEmpty {
             let last = session.programState.queue.startIndex + answers.count - 1
-            guard !answers.isEmpty, isBlocked(session.programState.queue[last].slot) else { break }
-            session.programState.blocked!.didFindNothing(timeoutReply: answers.removeLast())
-            if !retry.isEmpty { session.programState.queue[last].replace(with: retry) }
-        case .finished: if session.programState.transaction != nil { commitTransaction() }
-        case .claimed: break
-        }
-        for message in result.messages {
-            router.publish(message.payload, to: message.channel, isSharded: message.isSharded) {
-                _ in
+            if isBlocked(session.programState.queue[last].slot) {
+                session.programState.blocked!.didFindNothing(timeoutReply: answers.removeLast())
+                if !retry.isEmpty { session.programState.queue[last].replace(with: retry) }
             }
         }
+        programSender.publish(result.messages)
         if session.programState.divided == nil {
             for reply in answers { finishFirst(with: reply, destination) }
         } else if !answers.isEmpty {
@@ -383,41 +314,11 @@ struct ProgramExecutor: SessionComponent {
         if case .claimed(let table) = result.ending { return resolveClaim(of: table) }
         if case .failed(let error) = result.ending, !isEmpty { divideFirst(after: error) }
         session.programState.sentCount = nil
-        session.programState.droppedTable = .none
-    }
-
-    private var isOptionalTransaction: Bool {
-        session.programState.transaction.map { $0.need != .required } ?? false
-    }
-
-    private func commitTransaction() {
-        let transaction = session.programState.transaction.take()!
-        let count = session.transaction.count
-        session.transaction.reset()
-        session.count(.other, nil, slot: transaction.slot)
-        session.finish(transaction.slot) { $0.array(count: count) }
-        transaction.sendMessages(of: session)
+        programSender.forgetClaim()
     }
 
     private func finishFirst(with reply: Bytes, _ destination: Destination) {
-        let command = removeFirst()
-        if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
-        if command.slot != destination.slot, let route = route(of: command.key) {
-            // `OperationSender` has charged the first command, with the bytes of all.
-            session.charge(
-                route, isWrite: command.isWrite, 0, Destination(session.client, command.slot, 0))
-        }
-        // A write has been applied, so its reply is sent in any case.
-        guard session.admitsValue(of: reply.count) || command.isWrite else {
-            return finish(command, .outputBufferFull)
-        }
-        let isError = reply.first == UInt8(ascii: "-")
-        session.count(
-            commandID(command.slot).traits.operationClass, isError ? .invalidRequest : nil,
-            slot: command.slot)
-        session.finish(command.slot) { writer in
-            reply.withUnsafeBytes { writer.append(encoded: $0) }
-        }
+        programSender.finish(removeFirst(), with: reply, chargedSlot: destination.slot)
     }
 
     private func removeFirst() -> QueuedCommand {
@@ -431,69 +332,46 @@ struct ProgramExecutor: SessionComponent {
         return command
     }
 
-    private func finish(_ command: QueuedCommand, _ error: DatabaseError) {
-        guard command.lookup == nil else { return scripts.lookUpDidFail(error, command.slot) }
-        var error = error
-        if error.code == .unknownOutcome, !command.isWrite { error.code = .unavailable }
-        session.count(commandID(command.slot).traits.operationClass, error.code, slot: command.slot)
-        session.finish(command.slot) { $0.error(error) }
-    }
-
-    /// Fails the commands in flight, or the transaction.
+    /// Fails the commands in flight.
     private func fail(_ error: DatabaseError) {
-        guard session.programState.transaction == nil else { return session.endTransaction(error) }
-        for _ in 0..<session.programState.sentCount! { finish(removeFirst(), error) }
+        for _ in 0..<session.programState.sentCount! { programSender.finish(removeFirst(), error) }
         session.programState.sentCount = nil
-        session.programState.droppedTable = .none
+        programSender.forgetClaim()
         session.markResumable()
     }
 
     /// Nothing of the program has taken effect.
     private func retry(_ destination: Destination, after error: DatabaseError) {
-        guard router.now - replies[destination.slot].opened < router.core.tuning.requestDeadline
-        else { return fail(error) }
+        guard programSender.mayRetry(destination) else { return fail(error) }
         session.programState.sentCount = nil
         session.markResumable()
     }
 
-    /// The first command of the queue, or the transaction, has met the name of a table.
+    /// The first command of the queue has met the name of a table.
     private func resolveClaim(of table: TableID) {
         guard let slot = nextSlot else {
             session.programState.sentCount = nil
             return
         }
-        let destination = Destination(session.client, slot, Self.part)
+        let destination = Destination(session.client, slot, ProgramSender.part)
         session.programState.sentCount = 1
-        func resume(_ session: ClientSession?, _ body: (ProgramExecutor) -> Void) {
-            guard let session, session.isWaiting(for: destination) else { return }
-            session.router.tick()
-            body(session.programs)
+        programSender.resolveClaim(of: table, for: destination) { session, claim in
+            switch claim {
+            case .table: session.programs.awaitTable(destination)
+            case .dropped: session.programs.retry(destination, after: .tableIsBeingDropped)
+            case .unknown(let error): session.programs.fail(error)
+            }
         }
-        switch router.core.claimant(table) {
-        case .table where isOptionalTransaction: session.awaitTableOfHash(table)
-        case .table:
-            guard session.programState.transaction == nil,
-                session.programState.queue.first!.acceptsTable
-            else { return fail(Self.usesTable) }
-            // `send` runs it on the table, once the map has that.
-            router.host.schedule(after: namesTable ? .zero : CommandReplay.tablePollInterval) {
-                [weak session] in
-                resume(session) { $0.retry(destination, after: .conversionPending) }
-            }
-        case .gone where session.programState.droppedTable == .none:
-            session.programState.droppedTable = table
-            retry(destination, after: .tableIsBeingDropped)
-        case .gone:
-            // A program can ignore one claim only. The controller is about to release the others.
-            router.host.schedule(after: Self.retryDelay) { [weak session] in
-                resume(session) { $0.retry(destination, after: .tableIsBeingDropped) }
-            }
-        case .unknown:
-            router.ask(about: table) { [weak session] error in
-                resume(session) { programs in
-                    if let error { programs.fail(error) } else { programs.resolveClaim(of: table) }
-                }
-            }
+    }
+
+    /// `send` runs the first command on its table, once the map has that.
+    private func awaitTable(_ destination: Destination) {
+        guard session.programState.queue.first!.acceptsTable else {
+            return fail(ProgramSender.usesTable)
+        }
+        let delay = namesTable ? .zero : CommandReplay.tablePollInterval
+        programSender.schedule(after: delay, for: destination) {
+            $0.programs.retry(destination, after: .conversionPending)
         }
     }
 
@@ -514,7 +392,7 @@ struct ProgramExecutor: SessionComponent {
             router.now >= blocked.deadline || !session.programState.mayBlock
         else { return false }
         replies[blocked.slot].opened = router.now
-        finishFirst(with: reply, Destination(session.client, blocked.slot, Self.part))
+        finishFirst(with: reply, Destination(session.client, blocked.slot, ProgramSender.part))
         return true
     }
 }

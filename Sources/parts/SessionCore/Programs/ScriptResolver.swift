@@ -71,7 +71,9 @@ struct ScriptResolver: SessionComponent {
         case .scriptExists: break
         }
         // The stored scripts have a slot of their own.
-        if programs.isPlanning, databases.isSharded { throw ClientSession.isRefusedWithin(id.spec) }
+        if evaluator.isPlanning, databases.isSharded {
+            throw ClientSession.isRefusedWithin(id.spec)
+        }
         return true
     }
 

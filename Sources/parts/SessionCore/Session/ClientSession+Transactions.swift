@@ -215,7 +215,7 @@ extension ClientSession {
         postpone(command, .working)
         let slot = openSlot(.exec)
         transaction.beginPlan(watches, foundHash: isHashFound)
-        if let need { programs.beginTransaction(slot, need) }
+        if let need { evaluator.begin(slot, need) }
         let commands = transaction.commands
         do throws(DatabaseError) {
             try commands.withRawBytes { (bytes) throws(DatabaseError) in
@@ -230,15 +230,14 @@ extension ClientSession {
         }
         // Else a command waits for a table.
         guard let plan = transaction.endPlan() else { return }
-        if isEvaluated {
-            return plan.route == nil ? markResumable() : endTransaction(ProgramExecutor.usesTable)
-        }
-        guard plan.route != nil else { return transactionDidEnd([]) }
-        if plan.obstacle == nil {
+        if need == .required, plan.route != nil { return endTransaction(ProgramSender.usesTable) }
+        if plan.route != nil, plan.obstacle == nil {
             for (charge, table) in transaction.takeRequestCharges() {
                 chargeQuotas(charge, table: table)
             }
         }
+        if isEvaluated { return evaluator.endPlanning(plan) }
+        guard plan.route != nil else { return transactionDidCommit([]) }
         submit(plan, Destination(client, slot, 0))
     }
 
@@ -282,7 +281,7 @@ extension ClientSession {
         case .conditionFailed:
             // Another client was faster with what WATCH named.
             return endTransaction(nil)
-        case .refused where answer.databaseError == .isPagedHash:
+        case .hasPages:
             guard let error = planDidMeetPagedHash() else { return startOver() }
             return endTransaction(error)
         default: return endTransaction(answer.databaseError)
@@ -295,7 +294,7 @@ extension ClientSession {
                     "protocol error: received \(parts.count) responses to \(transaction.destinations.count) requests"
                 )
             }
-            transactionDidEnd(parts)
+            transactionDidCommit(parts)
         } catch {
             endTransaction(error)
         }
@@ -323,7 +322,8 @@ extension ClientSession {
         }
     }
 
-    private func transactionDidEnd(_ answers: [OperationAnswer]) {
+    /// `answers`: those of the planned operations.
+    func transactionDidCommit(_ answers: [OperationAnswer]) {
         let (slot, count, destinations) = (
             replies.ring.head, transaction.count, transaction.destinations
         )

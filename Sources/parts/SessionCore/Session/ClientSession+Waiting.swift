@@ -69,7 +69,7 @@ extension ClientSession {
                 deferred.learn(isHash: !isHash || !evaluation.takesHashes)
                 return proceed()
             }
-            if error.code == .tableNotFound || error == .conversionMetMove {
+            if error.code == .tableNotFound {
                 // The hash, of which this client or another wanted a table, was deleted or moved meanwhile.
                 deferred.learn(isHash: false)
                 // A busy key can lose this race repeatedly, so the deadline limits it instead of a count.

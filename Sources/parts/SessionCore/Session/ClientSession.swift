@@ -54,6 +54,8 @@ public final class ClientSession {
     @exclusivity(unchecked) var pubSubState = PubSubExecutor.State()
     @exclusivity(unchecked) var pushState = PushWriter.State()
     @exclusivity(unchecked) var programState = ProgramExecutor.State()
+    @exclusivity(unchecked) var evaluatorState = TransactionEvaluator.State()
+    @exclusivity(unchecked) var programSenderState = ProgramSender.State()
     @exclusivity(unchecked) var scriptState = ScriptResolver.State()
     var scanState = ScanExecutor.State()
     var exchangeState = ExchangeExecutor.State()
@@ -242,6 +244,7 @@ public final class ClientSession {
         collector.reset()
         exchange.reset()
         programs.reset()
+        evaluator.reset()
     }
 
     /// Ends the wait. The deferred command runs at the end of the turn.
@@ -272,6 +275,7 @@ public final class ClientSession {
         guard lifecycle.beginResume() else { return }
         if replay.isPending { replay.runPending() }
         programs.send()
+        evaluator.send()
         switch mode {
         // A replayed scan leaves its state behind.
         case .waitingForEarlier where replies.ring.isEmpty: scans.reset()

@@ -18,7 +18,7 @@ public enum CommandResult: Int, CaseIterable, Sendable {
     init(_ code: ErrorCode) {
         switch code {
         case .invalidRequest, .tooLarge, .tableNotFound, .tableExists, .unauthenticated, .refused,
-            .wrongKind, .isTable:
+            .wrongKind, .isTable, .hasPages:
             self = .invalid
         case .conditionFailed: self = .condition
         case .unknownOutcome: self = .unknown

@@ -21,7 +21,10 @@ struct ArchivedCollection {
         else { preconditionFailure("internal error: a \(value.kind) is not a collection") }
         self.key = key
         self.contents = contents
-        parts = KeyAssembler(key: key, type, expires: value.deadline.finite)
+        let deadline = try value.withStored { (value) throws(DatabaseError) in
+            try value.ownDeadline()
+        }
+        parts = KeyAssembler(key: key, type, expires: deadline.finite)
     }
 
     /// Reads some elements, and returns the part that they complete.

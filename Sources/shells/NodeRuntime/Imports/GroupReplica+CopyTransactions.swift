@@ -111,7 +111,7 @@ extension GroupReplica {
                 return copies.transactions.putBack(token)
             }
             try enqueueImport(record, owned)
-            let entry = LogIndex(core.lastPosition.index.rawValue + UInt64(requests.unlogged.count))
+            let entry = lastQueuedEntry
             let bytes = record.withStored { $0.value.content.count }
             copies.transactions.didLog(token, bytes: bytes, in: entry)
         } catch {

@@ -20,6 +20,7 @@ final class ProgramQueue {
         let epoch: Epoch
         let number: RequestNumber?
         let program: Program
+        let transaction: EnclosingTransaction?
         let waiter: Waiter
         let seed: UInt64
         let deadline: Instant
@@ -30,7 +31,7 @@ final class ProgramQueue {
         var misses: [Bytes] = []
         var notBefore = Instant.origin
 
-        var byteCount: Int { program.commands.count + 256 }
+        var byteCount: Int { program.commands.count + (transaction?.byteCount ?? 0) + 256 }
     }
 
     private static let bytesMax = 64 << 20
@@ -45,6 +46,9 @@ final class ProgramQueue {
     private var jobs: [Job] = []
     private var jobBytes = 0
     private var reserved: Set<Int> = []
+    /// The slots that logged transactions with programs write, and the entry of the last. Ordinary writes may queue behind
+    /// such a transaction despite reservations, or a series of them would keep those out forever.
+    private var transactionSlots: [Int: LogIndex] = [:]
     private var blocked = BlockedClients<Waiter>()
     /// The encoded `result` operations that belong to the staged effects.
     private var results: [(operation: Bytes, waiter: Waiter)] = []
@@ -65,12 +69,17 @@ final class ProgramQueue {
     }
 
     func isReserved(_ keyHash: UInt64) -> Bool {
-        !reserved.isEmpty && reserved.contains(RequestQueue.slot(keyHash))
+        guard !reserved.isEmpty else { return false }
+        let slot = RequestQueue.slot(keyHash)
+        return reserved.contains(slot) && transactionSlots[slot] == nil
     }
 
     // MARK: Events
 
-    func take(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) {
+    func take(
+        _ operation: ClientOperation, _ waiter: Waiter,
+        within transaction: EnclosingTransaction? = nil
+    ) throws(DatabaseError) {
         guard node.level >= .sixth else {
             throw DatabaseError(
                 .unavailable,
@@ -81,8 +90,12 @@ final class ProgramQueue {
         if waiter.acks == .all { try replica.checkVoters() } else { waiter.acks = .majority }
         let job = Job(
             code: operation.code, shard: operation.shard, epoch: operation.epoch,
-            number: operation.number, program: try Program(operation.value), waiter: waiter,
-            seed: node.random.next(), deadline: node.now + ShardCopies.operationWait)
+            number: operation.number, program: try Program(operation.value),
+            transaction: transaction, waiter: waiter, seed: node.random.next(),
+            deadline: node.now + ShardCopies.operationWait)
+        guard transaction == nil || job.program.isTransaction else {
+            throw DatabaseError(.invalidRequest, "protocol error: a pipeline within a transaction")
+        }
         jobs.append(job)
         jobBytes += job.byteCount
         replica.markDirty()
@@ -95,7 +108,11 @@ final class ProgramQueue {
                 respond(to: restarted(waiter), with: ProgramResult())
             }
         }
-        unapplied.didApply(through: replica.store.state.applied.index)
+        let applied = replica.store.state.applied.index
+        unapplied.didApply(through: applied)
+        if !transactionSlots.isEmpty {
+            transactionSlots = transactionSlots.filter { $0.value > applied }
+        }
         if replica.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
         if hasWaiting { replica.markDirty() }
     }
@@ -118,7 +135,7 @@ final class ProgramQueue {
         let waiters =
             jobs.map(\.waiter) + results.map(\.waiter) + blocked.removeAll().map(restarted)
         (jobs, jobBytes, reserved, results, resultBytes) = ([], 0, [], [], 0)
-        (unapplied, former) = (UnappliedEffects(), FormerRecords())
+        (unapplied, former, transactionSlots) = (UnappliedEffects(), FormerRecords(), [:])
         unknownThrough = LogPosition(
             index: replica.core.lastPosition.index, term: replica.core.term)
         for waiter in waiters { replica.answerNotLeader(waiter) }
@@ -133,11 +150,14 @@ final class ProgramQueue {
         let end = node.shares.programs.end(from: node.now)
         var isOutOfTime = false
         var waiting: [Job] = []
+        // A job with a transaction yields only to the reservations of earlier jobs, so no two wait for each other.
+        reserved = []
         for var job in exchange(&jobs, with: []) {
             // An error of the engine can end the replica at once.
             isOutOfTime = isOutOfTime || node.now > end || replica.isFailed
             if isOutOfTime || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
                 waiting.append(job)
+                reserved.formUnion(job.reserved)
             }
             if unapplied.stagedBytes + resultBytes >= RequestQueue.entryBytes
                 || results.count >= RequestQueue.entryOperationsMax
@@ -149,7 +169,6 @@ final class ProgramQueue {
         jobs = waiting
         guard !replica.isFailed else { return abandon() }
         jobBytes = waiting.reduce(0) { $0 + $1.byteCount }
-        reserved = waiting.reduce(into: []) { $0.formUnion($1.reserved) }
         if isOutOfTime { node.postpone(replica) }
         if hasWaiting { pollSoon() }
     }
@@ -186,6 +205,9 @@ final class ProgramQueue {
             guard isStateKnown, !isLogFull else { return false }
             let view = ShardView(owned, .logged, of: replica, wallClock: wallClock, seed: job.seed)
             guard let output = try run(&job, on: view, owned) else { return false }
+            if let transaction = job.transaction {
+                return try log(output, of: job, on: view, in: owned, within: transaction)
+            }
             if job.code == .wait {
                 block(job, output, in: owned)
             } else {
@@ -274,56 +296,62 @@ final class ProgramQueue {
         guard result.count <= Limits.programBytesMax + (512 << 10) else {
             throw DatabaseError(.tooLarge, "the replies are too large; nothing was applied")
         }
-        let (table, store) = (owned.shard.table, replica.store)
         for effect in output.effects {
-            unapplied.stage(effect, of: table, in: job.shard, job.epoch)
-            if effect.value?.kind == .page { splitCheck.didStagePage(in: job.shard) }
-            guard !blocked.isEmpty || !store.absenceWatches.isEmpty,
-                !effect.key.bytes.withUnsafeBytes(ReservedKey.isReserved)
-            else { continue }
-            effect.key.bytes.withUnsafeBytes {
-                store.key.set(store.id, table, owned.partitioning, key: $0)
-            }
-            store.absenceWatches.didCreate(stableHash(store.key.bytes))
-            guard let kind = effect.value?.kind else { continue }
-            for waiter in blocked.wake(.init(table, effect.key), holding: kind) {
-                respond(to: restarted(waiter), with: ProgramResult())
-            }
+            unapplied.stage(effect, of: owned.shard.table, in: job.shard, job.epoch)
+            announce(effect, in: owned)
         }
         var writer = ByteWriter()
-        result.withUnsafeBytes {
-            writer.writeOperation(
-                group: replica.group, shard: job.shard, epoch: job.epoch, code: .result,
-                number: job.number, key: UnsafeRawBufferPointer(start: nil, count: 0), value: $0)
-        }
+        writer.writeResult(result, group: replica.group, job.shard, job.epoch, number: job.number)
         resultBytes += writer.count
         results.append((writer.take(), job.waiter))
         count(output, of: job, in: owned)
+    }
+
+    /// False if the job must wait.
+    private func log(
+        _ output: ProgramRunner.Output, of job: Job, on view: ShardView, in owned: OwnedShard,
+        within transaction: EnclosingTransaction
+    ) throws(DatabaseError) -> Bool {
+        // The program may have read what is staged.
+        logStaged()
+        guard try transaction.log(output, keyHashes: view.keyHashes, for: job.waiter, at: replica)
+        else { return false }
+        let entry = replica.lastQueuedEntry
+        for hash in view.keyHashes { transactionSlots[RequestQueue.slot(hash)] = entry }
+        for effect in output.effects { announce(effect, in: owned) }
+        if output.effects.contains(where: { $0.value?.kind == .page }) {
+            unapplied.notePages(of: owned.shard.table, in: entry)
+        }
+        count(output, of: job, in: owned)
+        return true
+    }
+
+    /// Tells the split check, watches and blocked clients about an effect that will be logged.
+    private func announce(_ effect: ProgramEffect, in owned: OwnedShard) {
+        let (table, store) = (owned.shard.table, replica.store)
+        if effect.value?.kind == .page { splitCheck.didStagePage(in: owned.shard.id) }
+        guard !blocked.isEmpty || !store.absenceWatches.isEmpty,
+            !effect.key.bytes.withUnsafeBytes(ReservedKey.isReserved)
+        else { return }
+        effect.key.bytes.withUnsafeBytes {
+            store.key.set(store.id, table, owned.partitioning, key: $0)
+        }
+        store.absenceWatches.didCreate(stableHash(store.key.bytes))
+        guard let kind = effect.value?.kind else { return }
+        for waiter in blocked.wake(.init(table, effect.key), holding: kind) {
+            respond(to: restarted(waiter), with: ProgramResult())
+        }
     }
 
     /// Effects and results share one entry, so a successor has both or neither.
     private func logStaged() {
         guard !results.isEmpty else { return }
         let entry = replica.requests.beginEntry(after: replica.core.lastPosition.index)
-        var (writer, body) = (ByteWriter(), ByteWriter())
+        var writer = ByteWriter()
         for record in unapplied.takeStaged(for: entry) {
             writer.removeAll()
-            body.removeAll()
-            if let value = record.value {
-                value.content.withUnsafeBytes {
-                    let stored = StoredValue(
-                        kind: value.kind, deadline: value.deadline, content: $0)
-                    body.write(stored.flags)
-                    stored.write(into: &body)
-                }
-            }
-            record.key.withUnsafeBytes { key in
-                body.bytes.withUnsafeBytes {
-                    writer.writeOperation(
-                        group: replica.group, shard: record.shard, epoch: record.epoch,
-                        code: record.value == nil ? .delete : .store, key: key, value: $0)
-                }
-            }
+            writer.writeEffect(
+                record.value, of: record.key, group: replica.group, record.shard, record.epoch)
             writer.bytes.withUnsafeBytes { replica.requests.extendEntry($0, .noOne) }
         }
         for (operation, waiter) in exchange(&results, with: []) {

@@ -103,7 +103,9 @@ extension ClientOperation {
     fileprivate func looks() throws(DatabaseError) -> [ClientOperation] {
         var reader = ByteReader(value)
         let parts = try Transaction(from: &reader)
-        guard parts.watched.isEmpty, parts.operations.allSatisfy({ $0.code == .look }) else {
+        guard parts.watched.isEmpty, parts.encodedCount == parts.operations.count,
+            parts.operations.allSatisfy({ $0.code == .look })
+        else {
             throw DatabaseError(
                 .invalidRequest, "protocol error: a multi-key read may contain only read operations"
             )

@@ -25,6 +25,11 @@ extension GroupReplica {
         markDirty()
     }
 
+    /// The entry that has the last queued write.
+    var lastQueuedEntry: LogIndex {
+        LogIndex(core.lastPosition.index.rawValue + UInt64(requests.unlogged.count))
+    }
+
     func queueIsFull() -> DatabaseError {
         node.metrics.groupQueueFull.increment()
         return DatabaseError(.overloaded, "the write queue of group \(group) is full")

@@ -23,10 +23,25 @@ extension GroupReplica {
         try checkLevel()
         var reader = ByteReader(operation.value)
         let transaction = try Transaction(from: &reader)
+        guard transaction.result == nil else {
+            throw DatabaseError(.invalidRequest, "protocol error: only a leader logs results")
+        }
         node.load.noteTables(of: transaction, now: node.now) { store.state.shards[$0]?.shard.table }
         // Records that there is no time to look up count as the worst that they can be.
         let end = node.now + NodeServer.engineShare
         if try holds(operation, transaction, waiter, lookingUntil: end) { return true }
+        guard let program = transaction.program else {
+            return try log(operation, transaction, waiter, lookingUntil: end)
+        }
+        try programs.take(program, waiter, within: EnclosingTransaction(operation))
+        return true
+    }
+
+    /// False as for `takeUpdate`. `programKeys`: those that the transaction's program has used.
+    func log(
+        _ operation: ClientOperation, _ transaction: Transaction, _ waiter: Waiter,
+        lookingUntil end: Instant, programKeys: [RequestQueue.Subject] = []
+    ) throws(DatabaseError) -> Bool {
         var subjects: [RequestQueue.Subject] = []
         for operation in transaction.operations {
             _ = try store.locate(operation)
@@ -41,7 +56,7 @@ extension GroupReplica {
         }
         let isTaken = try resolvingAbsences(in: transaction, operation).withRawBytes {
             (bytes) throws(DatabaseError) in
-            try log(bytes, subjects, waiter, recordCount: transaction.recordCount)
+            try log(bytes, subjects + programKeys, waiter, recordCount: transaction.recordCount)
         }
         guard isTaken else { return false }
         for one in transaction.operations { count(one, try store.locate(one)) }
@@ -66,7 +81,7 @@ extension GroupReplica {
         var writer = ByteWriter(reserving: operation.bytes.count)
         writer.writeRaw(
             UnsafeRawBufferPointer(rebasing: operation.bytes.dropLast(operation.value.count)))
-        writer.writeTransaction(watched: watched, operations: transaction.operations.count)
+        writer.writeTransaction(watched: watched, operations: transaction.encodedCount)
         writer.writeRaw(UnsafeRawBufferPointer(rebasing: operation.bytes[writer.count...]))
         return writer.take()
     }
@@ -113,7 +128,7 @@ extension GroupReplica {
         case .refused: throw queueIsFull()
         }
         guard !store.absenceWatches.isEmpty else { return true }
-        let entry = LogIndex(core.lastPosition.index.rawValue + UInt64(requests.unlogged.count))
+        let entry = lastQueuedEntry
         for subject in subjects where subject.demand.needsRoom {
             store.absenceWatches.didQueueWrite(subject.keyHash, at: entry)
         }

@@ -61,11 +61,15 @@ extension ReplicaStore {
         _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
         inherited: RequestNumber?
     ) {
-        guard (try? changes.contents.state.shards.owned(operation.shard, operation.epoch)) != nil
-        else { return end(waiter, Self.movedOn(operation.shard), .zero) }
+        guard owns(operation) else { return end(waiter, Self.movedOn(operation.shard), .zero) }
         settle(operation, nil)
         guard waiter != nil || inherited != nil else { return }
         end(waiter, nil, sequencer, answer: Bytes(operation.value), inherited: inherited)
+    }
+
+    /// Whether the batch so far leaves the operation's shard here, with that epoch.
+    func owns(_ operation: ClientOperation) -> Bool {
+        (try? changes.contents.state.shards.owned(operation.shard, operation.epoch)) != nil
     }
 
     /// Nobody waits for it.

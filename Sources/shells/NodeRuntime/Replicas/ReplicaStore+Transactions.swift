@@ -66,6 +66,7 @@ extension ReplicaStore {
             let error = try objection(watched.shard, watched.epoch, watched.key, watched)
             if let error { return error }
         }
+        if let result = transaction.result, !owns(result) { return Self.movedOn(result.shard) }
         return nil
     }
 
@@ -76,7 +77,7 @@ extension ReplicaStore {
         into answers: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         let end = changes.workBytes + Self.transactionWorkMax
-        answers.write(UInt32(transaction.operations.count))
+        answers.write(UInt32(transaction.encodedCount - transaction.effects.count))
         let joined = JoinedUpdates.all(in: transaction)
         /// Of operations that were carried out with an earlier one, by their places.
         var early: [Int: Bytes] = [:]
@@ -93,6 +94,11 @@ extension ReplicaStore {
             guard changes.workBytes <= end else { return Self.transactionIsTooLarge }
             guard answers.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
         }
+        guard let result = transaction.result else { return nil }
+        TransactionAnswer(found: false, sequencer: sequencer, payload: result.value)
+            .encode(into: &answers)
+        guard answers.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
+        for effect in transaction.effects { try apply(effect, sequencer, nil) }
         return nil
     }
 
@@ -139,7 +145,7 @@ extension ReplicaStore {
             operation, in: owned, sequencer, hash,
             asksPrevious: operation.flags.contains(.wantsPrevious))
         if let error = decision.error, operation.flags.contains(.abortsOnError) { return error }
-        if decision.error == .isPagedHash { return decision.error }
+        if decision.error?.code == .hasPages { return decision.error }
         if let error = decision.error, error.code == .isTable,
             case .fields = try RecordUpdate(operation.value).action
         {

@@ -1,0 +1,71 @@
+// When a paged hash ends, in a form that replicas can read and change without its pages.
+//
+// As for an inline hash, the record's deadline is when nothing is left. If it has one, the content ends with the hash's own
+// deadline 8 | that of its last field 8, little-endian.
+
+import KVBase
+
+public struct PagedHashExpiry: Sendable {
+    /// What EXPIRE sets.
+    public var own: Timestamp
+    /// The latest deadline of the fields; `.never` unless all have one.
+    public var lastField: Timestamp
+
+    public init(own: Timestamp, lastField: Timestamp) {
+        self.own = own
+        self.lastField = lastField
+    }
+
+    /// Precondition: `value` is a `.pagedHash`.
+    public init(_ value: StoredValue) throws(DatabaseError) {
+        self.init(own: .never, lastField: .never)
+        guard value.deadline != .never else { return }
+        var reader = ByteReader(UnsafeRawBufferPointer(rebasing: value.content.suffix(16)))
+        own = Timestamp(milliseconds: try reader.readUInt64())
+        lastField = Timestamp(milliseconds: try reader.readUInt64())
+        guard deadline == value.deadline else {
+            throw DatabaseError(
+                .malformed, "corrupt record: the expiry times of a hash with pages disagree")
+        }
+    }
+
+    /// What it takes at the end of the content.
+    public var byteCount: Int { deadline == .never ? 0 : 16 }
+
+    private var deadline: Timestamp { min(own, lastField) }
+
+    /// `root`: the content without expiry times.
+    public func record(root: consuming Bytes) -> NewValue {
+        guard deadline != .never else { return NewValue(kind: .pagedHash, content: root) }
+        var times = ByteWriter(reserving: byteCount)
+        times.write(own.milliseconds)
+        times.write(lastField.milliseconds)
+        return NewValue(kind: .pagedHash, deadline: deadline, content: root + times.take())
+    }
+}
+
+extension StoredValue {
+    /// What TTL reports. A hash can end earlier, with its last field.
+    public func ownDeadline() throws(DatabaseError) -> Timestamp {
+        switch kind {
+        case .hash: try InlineHash(self).deadline
+        case .pagedHash: try PagedHashExpiry(self).own
+        default: deadline
+        }
+    }
+
+    /// The effect of giving it that `ownDeadline`.
+    func renewed(until deadline: Timestamp, at time: Timestamp) throws(DatabaseError)
+        -> ValueOutcome.Effect
+    {
+        switch kind {
+        case .hash: return try InlineHash(self).renewed(until: deadline, at: time)
+        case .pagedHash:
+            var expiry = try PagedHashExpiry(self)
+            let root = Bytes(content.dropLast(expiry.byteCount))
+            expiry.own = deadline
+            return .put(expiry.record(root: root))
+        default: return .put(NewValue(kind: kind, deadline: deadline, content: Bytes(content)))
+        }
+    }
+}

@@ -1,0 +1,84 @@
+// A transaction on tables that contains a program, from its arrival to its log entry.
+
+import KVBase
+import NodeCore
+import Programs
+import ShardCore
+import ValueCore
+
+/// Its operations can still abort it when it is applied, so later programs cannot build on the program's effects. It is
+/// therefore logged like any transaction, as an ordinary write to each key that the program has used.
+struct EnclosingTransaction {
+    private static let tooLarge = DatabaseError(
+        .tooLarge,
+        "transaction too large: with a table, its commands, replies and changed pages can have at most"
+            + " \(Limits.atomicBytesMax >> 20) MiB; nothing was applied")
+
+    private let request: Bytes
+
+    /// Precondition: it is a valid `transact` with a program.
+    init(_ operation: ClientOperation) { request = Bytes(operation.bytes) }
+
+    var byteCount: Int { request.count }
+
+    /// False if it has to wait, as in `takeUpdate`. `keyHashes`: of the storage keys that the program has read.
+    func log(
+        _ output: ProgramRunner.Output, keyHashes: [UInt64], for waiter: Waiter,
+        at replica: GroupReplica
+    ) throws(DatabaseError) -> Bool {
+        // The program has checked the room for its effects. Their size only limits the reads that wait for them.
+        var demand = WriteDemand()
+        demand.updateCount = 0
+        demand.written = output.effects.reduce(0) { max($0, $1.value?.content.count ?? 0) }
+        let keys = keyHashes.map {
+            RequestQueue.Subject(keyHash: $0, presentBytes: 0, demand: demand)
+        }
+        return try Self.decode(replacingProgram(with: output)) {
+            (operation, transaction) throws(DatabaseError) in
+            try replica.log(
+                operation, transaction, waiter,
+                lookingUntil: replica.node.now + NodeServer.engineShare, programKeys: keys)
+        }
+    }
+
+    /// Only the result remains if the program did not finish, so that nothing takes effect.
+    private func replacingProgram(with output: ProgramRunner.Output) throws(DatabaseError) -> Bytes
+    {
+        try Self.decode(request) { (whole, transaction) throws(DatabaseError) in
+            let program = transaction.program!
+            let operations = output.result.ending == .finished ? transaction.operations : []
+            var value = ByteWriter(reserving: request.count)
+            value.writeTransaction(
+                watched: transaction.watched,
+                operations: operations.count + 1 + output.effects.count)
+            for operation in operations { value.writeRaw(operation.bytes) }
+            value.writeResult(
+                output.result.encode(), group: program.group, program.shard, program.epoch)
+            for effect in output.effects {
+                value.writeEffect(
+                    effect.value, of: effect.key.bytes, group: program.group, program.shard,
+                    program.epoch)
+            }
+            guard value.count <= Limits.atomicBytesMax else { throw Self.tooLarge }
+            var writer = ByteWriter(reserving: value.count + 64)
+            value.bytes.withUnsafeBytes {
+                writer.writeOperation(
+                    group: whole.group, shard: whole.shard, epoch: whole.epoch, code: .transact,
+                    flags: whole.flags.subtracting(.conditional), number: whole.number,
+                    key: whole.key, value: $0)
+            }
+            return writer.take()
+        }
+    }
+
+    private static func decode<Value>(
+        _ bytes: Bytes, _ body: (ClientOperation, Transaction) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> Value {
+        try bytes.withRawBytes { (bytes) throws(DatabaseError) in
+            var reader = ByteReader(bytes)
+            let operation = try ClientOperation(from: &reader)
+            reader = ByteReader(operation.value)
+            return try body(operation, Transaction(from: &reader))
+        }
+    }
+}

@@ -1,0 +1,209 @@
+// Transactions that use both a table and a hash, which may have pages.
+
+import AdminAPI
+import ClusterSimulator
+import ControllerCore
+import KVBase
+import RESP
+import ShardCore
+import SimulatedHosts
+import Testing
+
+@Suite struct TableTransactionTests {
+    private static let increments = "MULTI, HINCRBY t n 1, HINCRBY h:1 n 1, EXEC"
+
+    private static func fill(_ count: Int = 400, bytes: Int = 100) -> String {
+        let value = String(repeating: "v", count: bytes)
+        return "HSET h:1 " + (0..<count).map { "f\($0) \(value)" }.joined(separator: " ")
+    }
+
+    /// The table `t` and the hash `h:1` are in one group, and their fields `n` are 0.
+    private func start(isPaged: Bool, seed: UInt64 = 1) throws -> SimulatedCluster {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(
+                seed: seed, routers: 2, smallLimits: true,
+                controllerSettings: ["groups.initial": "1"]))
+        try cluster.say("HSET t n 0, HSET h:1 n 0" + (isPaged ? ", " + Self.fill() : ""))
+        return cluster
+    }
+
+    private func tableShard(_ cluster: SimulatedCluster) throws -> Shard {
+        let core = try #require(cluster.core)
+        return try #require(core.shards.elements.first { core.tables[$0.table]?.name == "t" })
+    }
+
+    @Test(arguments: [false, true]) func repliesKeepTheirOrder(isPaged: Bool) throws {
+        let cluster = try start(isPaged: isPaged)
+        defer { cluster.shutDown() }
+        try cluster.expect(
+            """
+            MULTI, HINCRBY h:1 n 2, HSET t a 1 b x, SET s v, HINCRBY t b 1, PING, HMGET t a n, \
+            KV.PUT t a 2 IF ABSENT, INCR s, TYPE t, HGET h:1 n, EXPIRE h:1 99, EXEC, \
+            HGET t b, GET s, TTL h:1
+            """,
+            "OK" + String(repeating: " QUEUED", count: 11)
+                + " [2 2 OK ERR PONG [1 0] CONDITION ERR hash 2 1] x v 99")
+        try cluster.expect(
+            "MULTI, KV.DEL h:1 n, HDEL t n, DEL h:1, EXEC, EXISTS h:1, KV.TABLES",
+            "OK QUEUED QUEUED QUEUED [1 1 \(isPaged ? 1 : 0)] 0 [t]")
+    }
+
+    @Test(arguments: [false, true]) func aConflictSparesTheTable(isPaged: Bool) throws {
+        let cluster = try start(isPaged: isPaged)
+        defer { cluster.shutDown() }
+        let client = cluster.connect()
+        try cluster.expect("WATCH h:1", "OK", on: client)
+        try cluster.expect(Self.increments, "OK QUEUED QUEUED [1 1]")
+        try cluster.expect(
+            "\(Self.increments), HGET t n, WATCH h:1, \(Self.increments)",
+            "OK QUEUED QUEUED nil 1 OK OK QUEUED QUEUED [2 2]", on: client)
+        try cluster.expect("WATCH new:1", "OK", on: client)
+        try cluster.say("MULTI, HGET t n, HSET new:1 f v, EXEC, DEL new:1")
+        try cluster.expect(Self.increments, "OK QUEUED QUEUED nil", on: client)
+    }
+
+    @Test func growthMakesNoTable() throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        for (count, bytes) in [(400, 100), (401, 100), (500, 3_000)] {
+            try cluster.say("MULTI, \(Self.fill(count, bytes: bytes)), HINCRBY t n 1, EXEC")
+            try cluster.run(for: .seconds(2))
+        }
+        try cluster.expect("KV.TABLES, HLEN h:1, HGET t n, RENAME h:1 h:2", "[t] 501 3 OK")
+    }
+
+    /// Such a transaction is planned, so replicas update the hash inline.
+    @Test func aCommandOnATableAndAKeyNeedsAnInlineHash() throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        let script = "MULTI, HINCRBY t n 1, \(Self.fill()), EXISTS t h:1, EXEC"
+        try cluster.expect(script, "OK QUEUED QUEUED QUEUED [1 400 2]")
+        try cluster.run(for: .seconds(2))
+        try cluster.expect(script, "OK QUEUED QUEUED QUEUED [2 0 2]")
+        try cluster.run(for: .seconds(2))
+        try cluster.expect(
+            "KV.TABLES, HSET h:1 a 1, \(script), HGET t n", "[t] 1 OK QUEUED QUEUED QUEUED ERR 2")
+    }
+
+    @Test func aTransactionThatIsTooLargeFailsWhole() throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill(6, bytes: 900_000))
+        try cluster.say("HSET t big \(String(repeating: "b", count: 900_000))")
+        // The leader refuses the changed pages of the first, and replicas the replies of the second.
+        let scripts = [
+            (0..<6).map { "HPEXPIRE h:1 99000 FIELDS 1 f\($0)" },
+            ["HSET h:1 f0 x"] + Array(repeating: "HGET t big", count: 5),
+        ]
+        for script in scripts {
+            let reply = try cluster.say(
+                "MULTI, HINCRBY t n 1, HINCRBY h:1 n 1, \(script.joined(separator: ",")), EXEC")
+            #expect(reply.hasSuffix("QUEUED TOOLARGE"))
+        }
+        try cluster.expect(
+            "HSTRLEN h:1 f0, HTTL h:1 FIELDS 1 f0, \(Self.increments)",
+            "900000 [-1] OK QUEUED QUEUED [1 1]")
+    }
+
+    @Test(arguments: [false, true], [false, true])
+    func bothMustBeInOneGroupWhichMayStillBeCopying(isPaged: Bool, movesTableFirst: Bool) throws {
+        let cluster = try start(isPaged: isPaged)
+        defer { cluster.shutDown() }
+        var shards = [try tableShard(cluster).id, cluster.shards(of: 0)[0].id]
+        if !movesTableFirst { shards.reverse() }
+        try cluster.admin(API.Move(shard: shards[0].rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        try cluster.expect(Self.increments, "OK QUEUED QUEUED ERR")
+        let target = try #require(cluster.core?.shards[shards[0]]?.group)
+        try cluster.admin(API.Move(shard: shards[1].rawValue, to: "\(target.rawValue)"))
+        try cluster.wait("the copy") { cluster.operations.last?.step == .copying }
+        try cluster.wait("the new owner") {
+            (try? cluster.say("MULTI, HGET t none, GET none, EXEC"))?.hasSuffix("]") == true
+        }
+        try cluster.expect(Self.increments, "OK QUEUED QUEUED [1 1]")
+        try cluster.waitUntilSettled()
+        try cluster.expect(Self.increments, "OK QUEUED QUEUED [2 2]")
+    }
+
+    @Test(arguments: 0..<12) func aSplitSeesPagesThatAreNotApplied(delay: Int) throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        let client = cluster.connect()
+        defer { client.close() }
+        var replies: [RESPReply]?
+        cluster.world.schedule(after: .milliseconds(UInt64(delay))) {
+            client.send(commands("MULTI, HSET t n 1, \(Self.fill()), EXEC")) { replies = $0 }
+        }
+        try cluster.admin(API.Split(table: "_keys", at: "m"))
+        try cluster.wait("the reply") { replies != nil }
+        try cluster.waitUntilSettled()
+        try cluster.expect("HSTRLEN h:1 f399, HGET t n", "100 1")
+    }
+
+    @Test func aBusyHashAdmitsOrdinaryWrites() throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        var (count, isStopping) = (0, false)
+        func run(on client: RedisConnection) {
+            client.send(commands(Self.increments)) { _ in
+                count += 1
+                if !isStopping { run(on: client) }
+            }
+        }
+        for _ in 0..<6 { run(on: cluster.connect(router: 1)) }
+        try cluster.wait("increments") { count > 20 }
+        let before = count
+        try cluster.expect("EXPIRE h:1 99", "1")
+        isStopping = true
+        #expect(count - before < 20)
+    }
+
+    @Test func aTableThatIsMissingFromTheMapIsFoundInAnotherGroup() throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        try cluster.admin(API.Move(shard: cluster.shards(of: 0)[0].id.rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        try cluster.say("MULTI, KV.PUT t a 1, KV.PUT u a 1, EXEC")
+        try cluster.expect("KV.TABLES", "[t u]")
+    }
+
+    /// Every transaction sees both counters equal, beside programs and ordinary writes on the same key.
+    @Test(arguments: 1...UInt64(6)) func countersStayEqualThroughFailovers(seed: UInt64) throws {
+        let cluster = try start(isPaged: seed.isMultiple(of: 2), seed: seed)
+        defer { cluster.shutDown() }
+        let scripts = [Self.increments, Self.increments, "HINCRBY h:1 other 1", "EXPIRE h:1 9999"]
+        var (counts, unknown, running, isStopping) = ([Int64](), 0, 0, false)
+        func run(_ script: String, on client: RedisConnection) {
+            client.send(commands(script)) { replies in
+                if script == Self.increments, let reply = replies?.last {
+                    if let pair = reply.elements, case .integer(let count) = pair[0] {
+                        #expect(pair[1] == pair[0])
+                        counts.append(count)
+                    } else if reply.brief == "UNKNOWN" {
+                        unknown += 1
+                    }
+                }
+                if isStopping { running -= 1 } else { run(script, on: client) }
+            }
+        }
+        for number in 0..<8 {
+            running += 1
+            run(scripts[number % 4], on: cluster.connect(router: number / 4))
+        }
+        for round in 1...3 {
+            try cluster.wait("increments") { counts.count >= 40 * round }
+            let leader = try #require(cluster.leader(of: cluster.shards(of: 0)[0].group))
+            leader.crash()
+            let before = counts.count
+            try cluster.wait("the next leader") { counts.count > before + 5 }
+            leader.restart()
+            try cluster.run(for: .milliseconds(500))
+        }
+        isStopping = true
+        try cluster.wait("the clients") { running == 0 }
+        #expect(Set(counts).count == counts.count)
+        let total = try #require(Int(try cluster.say("HGET t n")))
+        #expect((counts.count...counts.count + unknown).contains(total))
+        try cluster.expect("HGET h:1 n", "\(total)")
+    }
+}
