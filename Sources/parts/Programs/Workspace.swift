@@ -50,7 +50,7 @@ final class Workspace: RecordStore {
     /// Once set, the whole unit must be discarded, even if a script catches the error.
     private(set) var failure: DatabaseError?
     private(set) var hasUnloggedExpiry = false
-    /// One that the program has not made itself.
+    /// One that has not expired, and that the program has not made itself.
     private(set) var hasFoundPagedHash = false
 
     private let host: any ProgramHost
@@ -215,7 +215,7 @@ final class Workspace: RecordStore {
         let value: NewValue?
         do { value = try host.value(of: key) } catch { throw fail(error) }
         entries[key] = Entry(value: value)
-        if value?.kind == .pagedHash { hasFoundPagedHash = true }
+        if let value, value.kind == .pagedHash, now <= value.deadline { hasFoundPagedHash = true }
         try charge(Self.lookupBytes + key.bytes.count + (value?.content.count ?? 0))
         return value
     }

@@ -176,6 +176,15 @@ import Testing
             "OK 0 none nil -2 OK [h:2 h:3] [f000007]")
     }
 
+    @Test func anExpiredHashDoesNotKeepItsNameFromATable() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill("h:1") + ", PEXPIRE h:1 20")
+        try cluster.run(for: .milliseconds(30))
+        try cluster.say("MULTI, KV.PUT h:1 a 1, EXEC")
+        try cluster.expect("KV.TABLES, HLEN h:1", "[h:1] 1")
+    }
+
     @Test func scansPassExpiredFieldsInSteps() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
