@@ -46,9 +46,7 @@ def test_a_hash_with_pages_is_exported_and_imported_as_a_key(cluster, tmp_path):
 
 
 def test_a_hash_grows_in_transactions_with_a_table(tmp_path):
-    settings = tmp_path / "kvcontrollerd.ini"
-    settings.write_text("groups.initial = 1\n")
-    with running(Cluster(tmp_path / "cluster", environment={"KVCONTROLLERD_CONFIG": str(settings)})) as cluster:
+    with running(Cluster(tmp_path / "cluster", "--groups", "1")) as cluster:
         cluster.wait_until_risen()
         client = cluster.redis(decode_responses=True)
         client.hset("totals", "fields", 0)
