@@ -83,6 +83,8 @@ import Testing
         try #require(cluster.nodes.first { $0 !== leader }).crash()
         try cluster.run(for: .seconds(3))
         try cluster.expect("KV.PUT h:1 a 1 ACKS ALL, HSETNX h:1 a 2", "TRYAGAIN 1")
+        try cluster.expect(
+            "KV.GET h:1 b, KV.DEL h:1 a, KV.PUT h:1 a 1 ACKS ALL, HGET h:1 a", "nil 1 TRYAGAIN nil")
     }
 
     @Test func scansAreSorted() throws {
