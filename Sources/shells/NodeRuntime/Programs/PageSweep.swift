@@ -15,49 +15,34 @@ import ValueCore
 
 /// Owned by the loop. The shards of databases that this node leads take turns.
 final class PageSweep {
-    /// Limits of one step, which runs on the loop.
-    private static let seeksMax = 256
-    private static let deletionsMax = 1_024
-    private static let timeMax = Nanoseconds.milliseconds(3)
-    /// Between steps that delete pages. Otherwise there is one per second.
-    private static let busyInterval = Nanoseconds.milliseconds(50)
-
     private unowned let node: NodeServer
-    /// The shard and the routed key at which the next step begins.
-    private var position = (shard: ShardID.none, from: Bytes())
+    private var progress = PageSweepProgress()
     private var isScheduled = false
-    private var seeks = 0
-    private var deletions = 0
-    private var end = Instant.origin
 
     init(_ node: NodeServer) { self.node = node }
 
     func step() {
         guard !isScheduled, node.level >= .sixth else { return }
-        (seeks, deletions, end) = (0, 0, node.now + Self.timeMax)
-        for (replica, owned) in shards() where owned.shard.id >= position.shard {
-            if owned.shard.id > position.shard { position = (owned.shard.id, []) }
+        progress.beginStep(at: node.now)
+        for (replica, owned) in shards() {
+            guard let start = progress.enter(owned.shard.id) else { continue }
             do throws(DatabaseError) {
-                guard try sweep(owned, of: replica) else { return scheduleIfBusy() }
+                guard try sweep(owned, of: replica, from: start) else { return scheduleIfBusy() }
             } catch {
                 if error.fault != nil { replica.disk.report(error) }
             }
         }
-        position = (.none, [])
+        progress.endRound()
         scheduleIfBusy()
     }
 
     private func scheduleIfBusy() {
-        guard deletions > 0 else { return }
+        guard let delay = progress.delayOfNextStep else { return }
         isScheduled = true
-        node.loop.schedule(after: Self.busyInterval) { [weak self] in
+        node.loop.schedule(after: delay) { [weak self] in
             self?.isScheduled = false
             self?.step()
         }
-    }
-
-    private var isUsedUp: Bool {
-        seeks >= Self.seeksMax || deletions >= Self.deletionsMax || seeks > 0 && node.now > end
     }
 
     private func shards() -> [(GroupReplica, OwnedShard)] {
@@ -76,14 +61,15 @@ final class PageSweep {
     }
 
     /// False if the step has ended before the shard.
-    private func sweep(_ owned: OwnedShard, of replica: GroupReplica) throws(DatabaseError) -> Bool
+    private func sweep(_ owned: OwnedShard, of replica: GroupReplica, from start: Bytes)
+        throws(DatabaseError) -> Bool
     {
         for var range in owned.reservedRanges {
-            if compareBytes(range.start, position.from) < 0 { range.start = position.from }
+            if compareBytes(range.start, start) < 0 { range.start = start }
             while !range.isEmpty {
-                guard !isUsedUp else { return false }
+                guard !progress.isStepOver(at: node.now) else { return false }
                 range.start = try visitFirst(in: range, owned, replica) ?? range.end!
-                position.from = range.start
+                progress.didSeek(continuingAt: range.start)
             }
         }
         return true
@@ -94,7 +80,6 @@ final class PageSweep {
         throws(DatabaseError) -> Bytes?
     {
         let (first, next) = try replica.store.pageKeys(in: range, of: owned, countMax: 1)
-        seeks += 1
         guard let routedKey = first.first else { return next }
         let prefixCount = owned.partitioning.prefixByteCount
         guard let page = routedKey[prefixCount...].withUnsafeBytes(ReservedKey.parsePage) else {
@@ -109,7 +94,7 @@ final class PageSweep {
             return pages.end
         }
         let (dead, rest) = try replica.store.pageKeys(
-            in: pages, of: owned, countMax: Self.deletionsMax - deletions)
+            in: pages, of: owned, countMax: progress.deletionsLeft)
         for routedKey in dead {
             var writer = ByteWriter()
             routedKey[prefixCount...].withUnsafeBytes {
@@ -120,7 +105,7 @@ final class PageSweep {
             try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
                 try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
             }
-            deletions += 1
+            progress.didDelete()
         }
         return rest ?? pages.end
     }

@@ -24,8 +24,7 @@ final class ProgramQueue {
         let waiter: Waiter
         let seed: UInt64
         let deadline: Instant
-        /// Slots of `RequestQueue` that admit no ordinary write until this job is done, so that it cannot starve.
-        var reserved: Set<Int> = []
+        var reservation = KeyReservations.Request()
         /// What the last attempt ran into.
         var keyHashes: [UInt64] = []
         var misses: [Bytes] = []
@@ -40,15 +39,12 @@ final class ProgramQueue {
 
     @exclusivity(unchecked) private(set) var unapplied = UnappliedEffects()
     @exclusivity(unchecked) private(set) var former = FormerRecords()
+    @exclusivity(unchecked) private(set) var reservations = KeyReservations()
     let splitCheck = SplitCheck()
 
     private unowned let replica: GroupReplica
     private var jobs: [Job] = []
     private var jobBytes = 0
-    private var reserved: Set<Int> = []
-    /// The slots that logged transactions with programs write, and the entry of the last. Ordinary writes may queue behind
-    /// such a transaction despite reservations, or a series of them would keep those out forever.
-    private var transactionSlots: [Int: LogIndex] = [:]
     private var blocked = BlockedClients<Waiter>()
     /// The encoded `result` operations that belong to the staged effects.
     private var results: [(operation: Bytes, waiter: Waiter)] = []
@@ -66,12 +62,6 @@ final class ProgramQueue {
     var knowsUnapplied: Bool {
         unknownThrough.term != replica.core.term
             || replica.store.state.applied.index >= unknownThrough.index
-    }
-
-    func isReserved(_ keyHash: UInt64) -> Bool {
-        guard !reserved.isEmpty else { return false }
-        let slot = RequestQueue.slot(keyHash)
-        return reserved.contains(slot) && transactionSlots[slot] == nil
     }
 
     // MARK: Events
@@ -110,9 +100,7 @@ final class ProgramQueue {
         }
         let applied = replica.store.state.applied.index
         unapplied.didApply(through: applied)
-        if !transactionSlots.isEmpty {
-            transactionSlots = transactionSlots.filter { $0.value > applied }
-        }
+        reservations.didApply(through: applied)
         if replica.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
         if hasWaiting { replica.markDirty() }
     }
@@ -134,8 +122,8 @@ final class ProgramQueue {
     func abandon() {
         let waiters =
             jobs.map(\.waiter) + results.map(\.waiter) + blocked.removeAll().map(restarted)
-        (jobs, jobBytes, reserved, results, resultBytes) = ([], 0, [], [], 0)
-        (unapplied, former, transactionSlots) = (UnappliedEffects(), FormerRecords(), [:])
+        (jobs, jobBytes, results, resultBytes) = ([], 0, [], 0)
+        (unapplied, former, reservations) = (UnappliedEffects(), FormerRecords(), KeyReservations())
         unknownThrough = LogPosition(
             index: replica.core.lastPosition.index, term: replica.core.term)
         for waiter in waiters { replica.answerNotLeader(waiter) }
@@ -150,14 +138,13 @@ final class ProgramQueue {
         let end = node.shares.programs.end(from: node.now)
         var isOutOfTime = false
         var waiting: [Job] = []
-        // A job with a transaction yields only to the reservations of earlier jobs, so no two wait for each other.
-        reserved = []
+        reservations.beginRound()
         for var job in exchange(&jobs, with: []) {
             // An error of the engine can end the replica at once.
             isOutOfTime = isOutOfTime || node.now > end || replica.isFailed
             if isOutOfTime || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
                 waiting.append(job)
-                reserved.formUnion(job.reserved)
+                reservations.reserve(job.reservation)
             }
             if unapplied.stagedBytes + resultBytes >= RequestQueue.entryBytes
                 || results.count >= RequestQueue.entryOperationsMax
@@ -240,7 +227,7 @@ final class ProgramQueue {
         if view.isDelayed { job.notBefore = node.now + Self.pollInterval }
         job.misses = view.misses
         job.keyHashes = view.hasPendingWrite ? view.keyHashes : []
-        job.reserved.formUnion(job.keyHashes.map(RequestQueue.slot))
+        job.reservation.add(job.keyHashes)
         return nil
     }
 
@@ -317,7 +304,7 @@ final class ProgramQueue {
         guard try transaction.log(output, keyHashes: view.keyHashes, for: job.waiter, at: replica)
         else { return false }
         let entry = replica.lastQueuedEntry
-        for hash in view.keyHashes { transactionSlots[RequestQueue.slot(hash)] = entry }
+        reservations.didLogTransaction(using: view.keyHashes, in: entry)
         for effect in output.effects { announce(effect, in: owned) }
         if output.effects.contains(where: { $0.value?.kind == .page }) {
             unapplied.notePages(of: owned.shard.table, in: entry)

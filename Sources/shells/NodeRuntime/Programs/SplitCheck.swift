@@ -16,12 +16,9 @@ final class SplitCheck {
     /// For one attempt. Deleted pages can take longer to pass, so the next attempt continues.
     private static let timeMax = Nanoseconds.milliseconds(10)
 
-    /// The shard has no page below this routed key.
-    private var searched: (shard: ShardID, epoch: Epoch, term: Term, below: Bytes)?
+    private var search = PageSearch()
 
-    func didStagePage(in shard: ShardID) {
-        if searched?.shard == shard { searched = nil }
-    }
+    func didStagePage(in shard: ShardID) { search.didStagePage(in: shard) }
 
     func check(_ shard: ShardID, of replica: GroupReplica) throws(DatabaseError) {
         guard let owned = replica.store.state.shards[shard], owned.partitioning == .range,
@@ -44,19 +41,12 @@ final class SplitCheck {
         throws(DatabaseError) -> Bool
     {
         let (shard, term) = (owned.shard, replica.core.term)
-        var range = ReservedKey.range
-        range.start = ReservedKey.page(0, of: ReservedKey.scriptOwner + 1, slot: 0)
-        if let searched, searched.shard == shard.id, searched.epoch == shard.epoch,
-            searched.term == term
-        {
-            range.start = searched.below
-        }
         let end = replica.node.now + Self.timeMax
         repeat {
+            let range = search.remainingRange(of: shard.id, shard.epoch, in: term)
             let (keys, next) = try replica.store.pageKeys(in: range, of: owned, countMax: 1)
             guard keys.isEmpty, let next else { return !keys.isEmpty }
-            range.start = next
-            searched = (shard.id, shard.epoch, term, next)
+            search.didSearch(shard.id, shard.epoch, in: term, below: next)
         } while replica.node.now <= end
         throw DatabaseError(.unavailable, "still searching the table for collections; try again")
     }

@@ -150,7 +150,7 @@ extension GroupReplica {
         case .put, .delete:
             if operation.code == .put, let lack = disk.lackOfRoom { throw lack }
             let hash = stableHash(store.key.bytes)
-            guard waiter.slot < 0 || !programs.isReserved(hash) else { return false }
+            guard waiter.slot < 0 || !programs.reservations.isReserved(hash) else { return false }
             try enqueue(operation.bytes, keyHash: hash, waiter: waiter)
             return true
         case .update, .updateName: return try takeUpdate(operation, waiter)

@@ -115,7 +115,9 @@ extension GroupReplica {
         recordCount: Int = 1
     ) throws(DatabaseError) -> Bool {
         if let lack = disk.lackOfRoom, subjects.contains(where: \.demand.needsRoom) { throw lack }
-        if waiter.slot >= 0, subjects.contains(where: { programs.isReserved($0.keyHash) }) {
+        if waiter.slot >= 0,
+            subjects.contains(where: { programs.reservations.isReserved($0.keyHash) })
+        {
             return false
         }
         let answerBytes = subjects.reduce(0) {

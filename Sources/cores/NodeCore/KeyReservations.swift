@@ -1,0 +1,48 @@
+// Decides when ordinary writes yield to programs, so that neither kind starves.
+
+import KVBase
+
+/// A program cannot run while an ordinary write to one of its keys is unapplied, so it reserves those keys. Like
+/// `RequestQueue`, this tracks slots instead of keys.
+public struct KeyReservations: Sendable {
+    /// The keys that one program has waited for, in any of its attempts.
+    public struct Request: Sendable {
+        fileprivate var slots: Set<Int> = []
+
+        public init() {}
+
+        public mutating func add(_ keyHashes: [UInt64]) {
+            slots.formUnion(keyHashes.lazy.map(RequestQueue.slot))
+        }
+    }
+
+    private var reserved: Set<Int> = []
+    /// The slots that logged transactions with programs write, and the entry of the last. Ordinary writes may queue behind
+    /// such a transaction despite reservations, or a series of them would keep those out forever.
+    private var transactionSlots: [Int: LogIndex] = [:]
+
+    public init() {}
+
+    /// Whether an ordinary write to the key must wait.
+    public func isReserved(_ keyHash: UInt64) -> Bool {
+        guard !reserved.isEmpty else { return false }
+        let slot = RequestQueue.slot(keyHash)
+        return reserved.contains(slot) && transactionSlots[slot] == nil
+    }
+
+    /// Call before the waiting programs are tried, in order. One within a transaction is logged as an ordinary write. It
+    /// then yields only to earlier programs, so no two wait for each other.
+    public mutating func beginRound() { reserved = [] }
+
+    /// For each program that still waits after its attempt.
+    public mutating func reserve(_ request: Request) { reserved.formUnion(request.slots) }
+
+    public mutating func didLogTransaction(using keyHashes: [UInt64], in entry: LogIndex) {
+        for hash in keyHashes { transactionSlots[RequestQueue.slot(hash)] = entry }
+    }
+
+    public mutating func didApply(through applied: LogIndex) {
+        guard !transactionSlots.isEmpty else { return }
+        transactionSlots = transactionSlots.filter { $0.value > applied }
+    }
+}

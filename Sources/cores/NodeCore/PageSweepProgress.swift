@@ -1,0 +1,51 @@
+// Divides the sweep of unused pages into steps that are short enough for the event loop.
+
+import KVBase
+
+/// A round visits the shards in the order of their IDs, and each in the order of its routed keys.
+public struct PageSweepProgress: Sendable {
+    /// Limits of one step.
+    static let seeksMax = 256
+    static let deletionsMax = 1_024
+    static let timeMax = Nanoseconds.milliseconds(3)
+    private static let busyInterval = Nanoseconds.milliseconds(50)
+
+    /// Where the sweep continues.
+    private var shard = ShardID.none
+    private var from = Bytes()
+    private var seeks = 0
+    private var deletions = 0
+    private var end = Instant.origin
+
+    public init() {}
+
+    public mutating func beginStep(at now: Instant) {
+        (seeks, deletions, end) = (0, 0, now + Self.timeMax)
+    }
+
+    /// The routed key at which to continue in the shard; nil if this round has passed it.
+    public mutating func enter(_ next: ShardID) -> Bytes? {
+        guard next >= shard else { return nil }
+        if next > shard { (shard, from) = (next, []) }
+        return from
+    }
+
+    /// Every step gets one seek, however slow the disk is.
+    public func isStepOver(at now: Instant) -> Bool {
+        seeks >= Self.seeksMax || deletionsLeft <= 0 || seeks > 0 && now > end
+    }
+
+    public var deletionsLeft: Int { Self.deletionsMax - deletions }
+
+    public mutating func didDelete() { deletions += 1 }
+
+    public mutating func didSeek(continuingAt routedKey: Bytes) {
+        seeks += 1
+        from = routedKey
+    }
+
+    public mutating func endRound() { (shard, from) = (.none, []) }
+
+    /// Nil if the step found nothing to delete, so that the next can wait for the periodic one.
+    public var delayOfNextStep: Nanoseconds? { deletions > 0 ? Self.busyInterval : nil }
+}
