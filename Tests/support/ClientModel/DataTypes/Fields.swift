@@ -6,7 +6,7 @@ enum Fields: DataType {
     static func draw(_ target: Target) -> Command? {
         let (mix, key, family) = (target.mix, target.key, target.family)
         if mix.oneIn(3) { return get(key) }
-        if family.mayGrow, !target.isInTransaction, mix.oneIn(30) {
+        if family.mayGrow, key.mayBeInline, !target.isInTransaction, mix.oneIn(30) {
             let value = String(repeating: "x", count: mix.any([33, 70]) << 10)
             return .write(["HSET", key.words[0], padding, value], key) { .flag($1 == .integer(1)) }
         }

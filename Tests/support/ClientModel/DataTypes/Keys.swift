@@ -10,7 +10,14 @@ enum Keys: DataType {
         }
         return mix.command([
             "DEL": { several("DEL", delete) },
-            "EXISTS": { several("EXISTS", exists) },
+            "EXISTS": {
+                guard case .fieldsAndRecord(let table) = target.family.layout else {
+                    return several("EXISTS", exists)
+                }
+                return .read(["EXISTS", table, key.name], key) { store, _ in
+                    .integer(store[key].exists ? 2 : 1)
+                }
+            },
             "TYPE": { .read(["TYPE", key.name], key) { store, _ in .status(store[key].type) } },
             "PTTL": { remainingLifetime(key) },
             "PEXPIRE": {

@@ -44,6 +44,8 @@ final class Family {
         case records(Table)
         /// Fields of a hash that starts inline, and a Redis key with the same tag.
         case fields(mayGrow: Bool)
+        /// Like `fields` that may grow, and a record of a table with the default guarantees.
+        case fieldsAndRecord(table: String)
     }
 
     /// What `KV.GET` returned, for a later conditional write.
@@ -88,6 +90,9 @@ final class Family {
             mainType = mix.any(database == 0 ? types : types + [Hashes.self])
         case .records(let table): keys = records(of: table.name)
         case .fields: keys = records(of: "{\(tag)}:hash") + [key(count)]
+        case .fieldsAndRecord(let table):
+            let record = Key(family: number, slot: count + 1, table: table, name: "\(tag)-0")
+            keys = records(of: "{\(tag)}:hash") + [key(count), record]
         }
         (self.number, self.layout) = (number, layout)
         remainingCommands = mix.choose(["brief families": 16, "lasting families": 160])
@@ -97,7 +102,12 @@ final class Family {
     var table: Table? { if case .records(let table) = layout { table } else { nil } }
     var hasPrograms: Bool { mainType != nil }
     var database: Int { keys[0].database }
-    var mayGrow: Bool { if case .fields(mayGrow: true) = layout { true } else { false } }
+    var mayGrow: Bool {
+        switch layout {
+        case .fields(mayGrow: true), .fieldsAndRecord: true
+        default: false
+        }
+    }
     /// Whether commands on several of its fields are atomic.
     var staysInline: Bool { table == nil && !mayGrow }
     var hasLeader: Bool { table?.hasLeader ?? true }

@@ -7,6 +7,8 @@ struct Features {
     let hasPrograms: Bool
     /// Those that hold families with programs.
     let databases: [Int]
+    /// Transactions use a table together with a hash that may get pages.
+    let mixesTablesAndHashes: Bool
 
     /// `formatVersion`: the initial one. A router that has missed an upgrade would refuse `SELECT`, and run the rest of
     /// the pipeline in database 0.
@@ -17,6 +19,7 @@ struct Features {
         databases =
             hasPrograms && formatVersion >= 6
             ? mix.any([[0], [0], [1], [sharded], [0, 1], [0, sharded], [0, 1, sharded]]) : [0]
+        mixesTablesAndHashes = hasPrograms && mix.oneIn(2)
     }
 
     static func tableName(ofDatabase number: Int) -> String {

@@ -196,6 +196,11 @@ final class Generator {
     }
 
     private func addFamily() -> Family {
+        if features.mixesTablesAndHashes, formatVersion >= 6, growingHashes < Self.growingHashesMax,
+            tables[0].level == .linearizable, mix.oneIn(4)
+        {
+            return addFamily(.fieldsAndRecord(table: tables[0].name))
+        }
         if let layout = drawProgramLayout() { return addFamily(layout) }
         var layout = Family.Layout.records(mix.choose(tables) { $0.name })
         if formatVersion >= 2, !mix.oneIn(4) {
