@@ -14,8 +14,7 @@ extension DatabaseError {
     public static let isPagedHash = DatabaseError(
         .hasPages,
         "the hash has more than \(Limits.smallHashBytes >> 10) KiB and is stored in pages: it cannot"
-            + " be used through a router with hashes.convert, or in a transaction in which one command"
-            + " names both a table and another key")
+            + " be used through a router with hashes.convert")
 
     /// The hash and the shard of its new table are no longer whole in one group. It has the code of `noHash`, after
     /// which routers of every release look the key up again.

@@ -57,7 +57,8 @@ public struct ProgramRunner {
     private init(_ program: Program, _ host: any ProgramHost, _ engine: any ScriptEngine) {
         self.program = program
         self.host = host
-        workspace = Workspace(host, droppedTable: program.droppedTable)
+        workspace = Workspace(
+            host, droppedTable: program.droppedTable, knownTables: program.knownTables)
         evaluation = Evaluation(
             store: workspace, version: program.version,
             largeHashes: program.largeHashes, isDivisible: !program.isTransaction)

@@ -57,6 +57,7 @@ final class Workspace: RecordStore {
     private let loggedTime: Timestamp
     private let usesSlots: Bool
     private let droppedTable: TableID
+    private let knownTables: Set<TableID>
     private var entries: [HashedBytes: Entry] = [:]
     /// Each write, with the entry that it replaced.
     private var undo: [(key: HashedBytes, entry: Entry?)] = []
@@ -65,9 +66,10 @@ final class Workspace: RecordStore {
     /// Of the units before this one.
     private var earlierChangedBytes = 0
 
-    init(_ host: any ProgramHost, droppedTable: TableID) {
+    init(_ host: any ProgramHost, droppedTable: TableID, knownTables: Set<TableID>) {
         self.host = host
         self.droppedTable = droppedTable
+        self.knownTables = knownTables
         now = host.now
         loggedTime = host.loggedTime
         allowsPages = host.allowsPages
@@ -119,7 +121,8 @@ final class Workspace: RecordStore {
         guard value.kind == .table else { return value }
         let table = try value.withStored { (claim) throws(DatabaseError) in try claim.table() }
         if table == droppedTable { return nil }
-        throw fail(.isTable(table ?? .none))
+        let error = DatabaseError.isTable(table ?? .none)
+        throw table.map(knownTables.contains) == true ? error : fail(error)
     }
 
     func valueOrClaim(of key: Bytes) throws(DatabaseError) -> NewValue? {

@@ -10,7 +10,7 @@ import SimulatedHosts
 import Testing
 
 @Suite struct TableTransactionTests {
-    private static let increments = "MULTI, HINCRBY t n 1, HINCRBY h:1 n 1, EXEC"
+    private static let increments = CounterLoad.increments
 
     private static func fill(_ count: Int = 400, bytes: Int = 100) -> String {
         let value = String(repeating: "v", count: bytes)
@@ -72,17 +72,57 @@ import Testing
         try cluster.expect("KV.TABLES, HLEN h:1, HGET t n, RENAME h:1 h:2", "[t] 501 3 OK")
     }
 
-    /// Such a transaction is planned, so replicas update the hash inline.
-    @Test func aCommandOnATableAndAKeyNeedsAnInlineHash() throws {
+    @Test(arguments: [false, true]) func aCommandNamesATableAndAKey(isPaged: Bool) throws {
+        let cluster = try start(isPaged: isPaged)
+        defer { cluster.shutDown() }
+        let queued = "OK QUEUED QUEUED QUEUED "
+        try cluster.expect(
+            "MULTI, HINCRBY t n 1, HSET h:1 a 1, EXISTS t h:1 none t, EXEC", queued + "[1 1 3]")
+        try cluster.expect(
+            "MULTI, HINCRBY h:1 n 1, SET s v, MGET t s h:1, EXEC", queued + "[1 OK [nil v nil]]")
+        try cluster.expect(
+            "MULTI, HINCRBY h:1 n 1, MSET s w t w, GET s, EXEC", queued + "[2 WRONGTYPE v]")
+        try cluster.expect(
+            "MULTI, KV.DEL h:1 a, DEL s, TOUCH s t, EXEC", queued + "[1 1 1]")
+        try cluster.expect(
+            "MULTI, HLEN h:1, DEL h:1, EXISTS h:1 t, EXEC", queued + "[\(isPaged ? 401 : 1) 1 1]")
+    }
+
+    @Test func aCommandNamesATableWhileItIsDroppedAndCreated() throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        let script = "MULTI, HLEN h:1, EXISTS t h:1, EXEC"
+        try cluster.expect(
+            "DEL t, \(script), KV.CREATE t, \(script)",
+            "1 OK QUEUED QUEUED [401 1] OK OK QUEUED QUEUED [401 2]")
+        try cluster.expect(script, "OK QUEUED QUEUED [401 2]", router: 1)
+    }
+
+    @Test func aCommandOnATableDoesNotKeepAHashFromGrowing() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
-        let script = "MULTI, HINCRBY t n 1, \(Self.fill()), EXISTS t h:1, EXEC"
+        let script = "MULTI, HINCRBY t n 1, \(Self.fill(bytes: 4_000)), EXISTS t h:1, EXEC"
         try cluster.expect(script, "OK QUEUED QUEUED QUEUED [1 400 2]")
-        try cluster.run(for: .seconds(2))
-        try cluster.expect(script, "OK QUEUED QUEUED QUEUED [2 0 2]")
-        try cluster.run(for: .seconds(2))
         try cluster.expect(
-            "KV.TABLES, HSET h:1 a 1, \(script), HGET t n", "[t] 1 OK QUEUED QUEUED QUEUED ERR 2")
+            "\(script), KV.TABLES, EXPIRE h:1 99", "OK QUEUED QUEUED QUEUED [2 0 2] [t] 1")
+    }
+
+    /// The `KV.` command has the transaction planned, because no hash needs pages.
+    @Test func overwritesMakeNoTable() throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        let writes = Array(repeating: Self.fill(1, bytes: 20_000), count: 60)
+        try cluster.say("MULTI, KV.GET h:1 n, \(writes.joined(separator: ",")), EXEC")
+        try cluster.expect("KV.TABLES, HSTRLEN h:1 f0, EXPIRE h:1 99", "[t] 20000 1")
+    }
+
+    /// Earlier releases accept it. As records its fields stay below 4 MiB, but not as pages.
+    @Test func aTransactionAboveTheLimitsOfPagesConvertsAnInlineHash() throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        try cluster.expect(
+            "MULTI, HINCRBY t n 1, \(Self.fill(3_800, bytes: 1_030)), EXEC, KV.TABLES",
+            "OK QUEUED QUEUED [1 3800] [h:1 t]")
     }
 
     @Test func aTransactionThatIsTooLargeFailsWhole() throws {
@@ -167,43 +207,130 @@ import Testing
         try cluster.expect("KV.TABLES", "[t u]")
     }
 
-    /// Every transaction sees both counters equal, beside programs and ordinary writes on the same key.
     @Test(arguments: 1...UInt64(6)) func countersStayEqualThroughFailovers(seed: UInt64) throws {
         let cluster = try start(isPaged: seed.isMultiple(of: 2), seed: seed)
         defer { cluster.shutDown() }
-        let scripts = [Self.increments, Self.increments, "HINCRBY h:1 other 1", "EXPIRE h:1 9999"]
-        var (counts, unknown, running, isStopping) = ([Int64](), 0, 0, false)
-        func run(_ script: String, on client: RedisConnection) {
-            client.send(commands(script)) { replies in
-                if script == Self.increments, let reply = replies?.last {
-                    if let pair = reply.elements, case .integer(let count) = pair[0] {
-                        #expect(pair[1] == pair[0])
-                        counts.append(count)
-                    } else if reply.brief == "UNKNOWN" {
-                        unknown += 1
-                    }
-                }
-                if isStopping { running -= 1 } else { run(script, on: client) }
-            }
+        let load = CounterLoad(on: cluster)
+        for _ in 1...3 {
+            try load.advance(by: 40)
+            let leader = try #require(cluster.leader(of: cluster.shards(of: 0)[0].group))
+            leader.crash()
+            try load.advance(by: 6)
+            leader.restart()
+            try cluster.run(for: .milliseconds(500))
         }
+        try load.finish()
+    }
+
+    /// `key`: below `n`, the counter moves to the new group; above it, it stays with the hash.
+    @Test(arguments: ["a", "z"], [false, true])
+    func countersStayEqualThroughASplitOfTheTable(key: String, isCancelled: Bool) throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        let value = String(repeating: "v", count: 200)
+        try cluster.say("HSET t " + (0..<2_000).map { "z\($0) \(value)" }.joined(separator: " "))
+        let load = CounterLoad(on: cluster)
+        try load.advance(by: 20)
+        try cluster.admin(API.Split(table: "t", at: key, to: "new"))
+        try endCopy(on: cluster, isCancelled: isCancelled)
+        let (start, isApart) = (load.count, key == "a" && !isCancelled)
+        try cluster.run(for: .milliseconds(200))
+        #expect((load.count == start) == isApart)
+        try load.finish()
+        #expect(load.errors == (key == "a" ? ["ERR"] : []))
+    }
+
+    /// Both shards are in the new group while the second is copied.
+    @Test(arguments: [false, true], [false, true])
+    func countersStayEqualThroughAMove(movesTableFirst: Bool, isCancelled: Bool) throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        try cluster.say(Self.fill(4_000))
+        try cluster.say(Self.fill(1_000).replacing("h:1", with: "t"))
+        var shards = [try tableShard(cluster).id, cluster.shards(of: 0)[0].id]
+        if !movesTableFirst { shards.reverse() }
+        try cluster.admin(API.Move(shard: shards[0].rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        let load = CounterLoad(on: cluster)
+        let target = try #require(cluster.core?.shards[shards[0]]?.group)
+        try cluster.admin(API.Move(shard: shards[1].rawValue, to: "\(target.rawValue)"))
+        try endCopy(on: cluster, isCancelled: isCancelled) { try load.advance(by: 20) }
+        try load.finish()
+        #expect(load.errors == ["ERR"])
+        try cluster.expect("HLEN h:1, HLEN t", "4002 1001")
+    }
+
+    /// Holds the last operation in mid-copy while `body` runs, and then ends it.
+    private func endCopy(
+        on cluster: SimulatedCluster, isCancelled: Bool, body: () throws -> Void = {}
+    ) throws {
+        try cluster.wait("the copy") { cluster.operations.last?.step == .copying }
+        let operation = cluster.operations.last!.id.rawValue
+        try cluster.admin(API.PauseOperation(operation: operation))
+        try cluster.run(for: .milliseconds(100))
+        try body()
+        if isCancelled {
+            try cluster.admin(API.CancelOperation(operation: operation))
+        } else {
+            try cluster.admin(API.ResumeOperation(operation: operation))
+        }
+        try cluster.waitUntilSettled()
+    }
+}
+
+/// Transactions that increment the fields `n` of `t` and `h:1`, beside programs and ordinary writes on that hash. Each
+/// must see both counters equal.
+private final class CounterLoad {
+    static let increments = "MULTI, HINCRBY t n 1, HINCRBY h:1 n 1, EXEC"
+
+    private let cluster: SimulatedCluster
+    private var values: [Int64] = []
+    private var unknown = 0
+    private var running = 0
+    private var isStopping = false
+    /// The codes of the transactions that failed.
+    private(set) var errors: Set<String> = []
+
+    var count: Int { values.count }
+
+    init(on cluster: SimulatedCluster) {
+        self.cluster = cluster
+        let scripts = [Self.increments, Self.increments, "HINCRBY h:1 other 1", "EXPIRE h:1 9999"]
         for number in 0..<8 {
             running += 1
             run(scripts[number % 4], on: cluster.connect(router: number / 4))
         }
-        for round in 1...3 {
-            try cluster.wait("increments") { counts.count >= 40 * round }
-            let leader = try #require(cluster.leader(of: cluster.shards(of: 0)[0].group))
-            leader.crash()
-            let before = counts.count
-            try cluster.wait("the next leader") { counts.count > before + 5 }
-            leader.restart()
-            try cluster.run(for: .milliseconds(500))
-        }
+    }
+
+    func advance(by more: Int) throws {
+        let goal = count + more
+        try cluster.wait("increments") { count >= goal }
+    }
+
+    /// Stops the clients, and checks that each transaction took effect once, or not at all.
+    func finish() throws {
         isStopping = true
         try cluster.wait("the clients") { running == 0 }
-        #expect(Set(counts).count == counts.count)
+        #expect(Set(values).count == count)
         let total = try #require(Int(try cluster.say("HGET t n")))
-        #expect((counts.count...counts.count + unknown).contains(total))
+        #expect((count...count + unknown).contains(total))
         try cluster.expect("HGET h:1 n", "\(total)")
+    }
+
+    private func run(_ script: String, on client: RedisConnection) {
+        client.send(commands(script)) { [self] replies in
+            if script == Self.increments, let reply = replies?.last { record(reply) }
+            if isStopping { running -= 1 } else { run(script, on: client) }
+        }
+    }
+
+    private func record(_ reply: RESPReply) {
+        guard let pair = reply.elements, case .integer(let value) = pair[0] else {
+            if reply.brief == "UNKNOWN" { unknown += 1 }
+            errors.insert(reply.brief)
+            return
+        }
+        #expect(pair[1] == pair[0])
+        values.append(value)
     }
 }

@@ -29,10 +29,7 @@ struct KeyOperations {
         case .update(_, let parse):
             let request = try parse(command)
             var results = try results(1)
-            try results.add(
-                apply(
-                    request.update, at: request.arguments.lowerBound,
-                    skipsTables: request.skipsTables))
+            try results.add(apply(request.update, at: request.arguments.lowerBound))
         case .copy(let parse):
             let isApplied = try copy(parse(command))
             var results = try results(1)
@@ -46,21 +43,20 @@ struct KeyOperations {
         try ResultWriter(definition, command, count: count, into: evaluation)
     }
 
-    private func value(of key: Bytes, skipsTables: Bool = false) throws(DatabaseError) -> NewValue?
-    {
+    /// To a read, a table is a value of its own kind.
+    private func valueOrTable(of key: Bytes) throws(DatabaseError) -> NewValue? {
         do {
             return try store.value(of: key)
         } catch {
-            guard skipsTables, error.code == .isTable else { throw error }
-            return nil
+            guard error.code == .isTable else { throw error }
+            return NewValue(kind: .table, content: [])
         }
     }
 
     private func get(_ positions: Range<Int>, _ projection: Projection) throws(DatabaseError) {
         var results = try results(positions.count)
         for position in positions {
-            var value = try value(
-                of: command.bytes(position), skipsTables: projection == .stringOrMissing)
+            var value = try valueOrTable(of: command.bytes(position))
             if let kind = value?.kind, kind != .string {
                 if projection == .string { throw .wrongKind }
                 if projection == .stringOrMissing { value = nil }
@@ -71,7 +67,8 @@ struct KeyOperations {
 
     private func put(_ request: PutRequest, ifAbsent: Bool) throws(DatabaseError) {
         if ifAbsent {
-            for position in request.positions where try value(of: command.bytes(position)) != nil {
+            for position in request.positions
+            where try store.value(of: command.bytes(position)) != nil {
                 var results = try results(1)
                 return try results.add(StoreResult(exists: true, isApplied: false))
             }
@@ -82,11 +79,11 @@ struct KeyOperations {
         }
     }
 
-    private func apply(_ update: ValueUpdate, at position: Int, skipsTables: Bool = false)
+    private func apply(_ update: ValueUpdate, at position: Int)
         throws(DatabaseError) -> ValueAnswer
     {
         let key = command.bytes(position)
-        let old = try value(of: key, skipsTables: skipsTables)
+        let old = try store.value(of: key)
         let outcome = try old.withStored { (old) throws(DatabaseError) in
             try RecordUpdate(.value(update)).apply(to: old, at: store.now)
         }
@@ -104,11 +101,11 @@ struct KeyOperations {
             throw .invalid("COPY with DB is not supported in scripts, or for collections")
         }
         let (source, destination) = (command.bytes(1), command.bytes(2))
-        guard let value = try value(of: source) else {
+        guard let value = try store.value(of: source) else {
             if request.removesSource { throw .noSuchKey }
             return false
         }
-        guard try self.value(of: destination) == nil || request.replacesDestination else {
+        guard try store.value(of: destination) == nil || request.replacesDestination else {
             return false
         }
         guard source != destination else { return true }

@@ -20,8 +20,7 @@ extension DatabaseError {
     /// Another router has learned first that the cluster was upgraded, or that `_keys` was merged.
     static let mapLacksPages = DatabaseError(
         .unavailable,
-        "the hash is stored in pages, and this router's map was out of date; try again, and not in"
-            + " a transaction with a table")
+        "the hash is stored in pages, and this router's map was out of date; try again")
     static let outputBufferFull = DatabaseError(
         .overloaded, "output buffer limit reached: too many replies of this client are unread")
     static let valuesTooLarge = DatabaseError(

@@ -26,6 +26,13 @@ struct InlineHashExecutor: SessionComponent {
     /// Otherwise a large hash gets pages with the next write that the leader evaluates.
     private var convertsByGrowth: Bool { hashes.hasImplicitTables && !evaluation.hasPages }
 
+    /// Whether a write that may not fit into the record converts the hash. Where pages exist, that is only for a
+    /// transaction above their limits, which earlier releases accepted in this way.
+    private var convertsToFit: Bool {
+        convertsByGrowth
+            || hashes.hasImplicitTables && session.transaction.evaluationError?.code == .tooLarge
+    }
+
     // MARK: Reads
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
@@ -82,7 +89,7 @@ struct InlineHashExecutor: SessionComponent {
             guard session.isMapConfirmed else { return session.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields.count)
         }
-        let canBeTable = createsHash && hashes.hasImplicitTables && Limits.isValidTableName(name)
+        let canBeTable = createsHash && convertsToFit && Limits.isValidTableName(name)
         // An estimate of the encoded size. All updates of a transaction must fit together.
         let byteCount = command.byteCount - name.count + 8 * fields.count
         let before = canBeTable ? session.transaction.updateBytes(of: name) : 0

@@ -59,9 +59,7 @@ struct EvaluationPolicy: SessionComponent {
     private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if session.transaction.isPlanning {
             guard let need = evaluator.need else { return false }
-            if need != .required, id.traits.usesRecords, names(of: command, id).tables > 0 {
-                return false
-            }
+            if need != .required, id.traits.usesRecords, isPlanned(command, id) { return false }
             guard id.traits.target == .records else { return id.isAdaptable || id.isPublish }
             return hasPages && (session.database.hasTables || !id.spec.isWrite)
         }
@@ -82,31 +80,30 @@ struct EvaluationPolicy: SessionComponent {
     /// Nil if the transaction is to be planned.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
-        var allowsHashes = hasPages && session.transaction.evaluationError == nil
+        let allowsHashes = hasPages && session.transaction.evaluationError == nil
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
             if isRequired(id) || id.isPublish || id.traits.handler == .exchange {
                 need = .required
-            } else if allowsHashes, id.traits.usesRecords {
-                let names = names(of: command, id)
-                guard names.tables == 0 else {
-                    // Only a plan can use a table, and it would not see what the program does to the other keys.
-                    if names.others > 0 { allowsHashes = false }
-                    return
-                }
+            } else if allowsHashes, id.traits.usesRecords, !isPlanned(command, id) {
                 if id.traits.target == .records { need = .records }
                 if id.traits.target == .fields { need = need ?? .hashes }
             }
         }
-        return allowsHashes || need == .required ? need : nil
+        return need
     }
 
-    private func names(of command: ParsedCommand, _ id: CommandID) -> (tables: Int, others: Int) {
-        guard let positions = id.definition.spec.keyPositions(in: command.count) else {
-            return (0, 0)
-        }
-        return positions.reduce(into: (tables: 0, others: 0)) { count, position in
-            if isTable(command[position]) { count.tables += 1 } else { count.others += 1 }
-        }
+    /// Only a plan can use a table, but it would not see what the program does to other keys. So the program takes a read
+    /// of both, which needs only the table's claim. A write to both is refused before it is planned.
+    private func isPlanned(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        let count = tables(namedBy: command, id).count
+        return count > 0 && !(id.traits.readsManyKeys && count < command.names.count)
+    }
+
+    /// With repetitions.
+    func tables(namedBy command: ParsedCommand, _ id: CommandID) -> [TableID] {
+        id.definition.spec.keyPositions(in: command.count)?.compactMap {
+            clientTable(named: command[$0])?.table.id
+        } ?? []
     }
 }

@@ -115,7 +115,9 @@ struct ProgramExecutor: SessionComponent {
             throw ProgramSender.tooLarge
         }
         queued.slot = session.openSlot(id, hasValues: true)
-        if evaluator.isPlanning { return evaluator.append(queued) }
+        if evaluator.isPlanning {
+            return evaluator.append(queued, naming: evaluation.tables(namedBy: command, id))
+        }
         if let timeout {
             session.programState.blocked = BlockedCommand(
                 slot: queued.slot, timeout: timeout, now: router.now,

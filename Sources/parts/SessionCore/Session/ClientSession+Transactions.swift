@@ -306,7 +306,7 @@ extension ClientSession {
         // The hash may have got its pages since the leader was asked, or since the map was read.
         transaction.setEvaluationError(nil)
         guard evaluation.need(of: transaction.commands) == nil else { return nil }
-        return evaluation.takesHashes || evaluation.convertsHashes ? .isPagedHash : .mapLacksPages
+        return evaluation.convertsHashes ? .isPagedHash : .mapLacksPages
     }
 
     /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
