@@ -93,6 +93,9 @@ public struct PagedHash {
 
     public var isVersioned: Bool { baseSequencer != nil }
 
+    /// The hash's own, whatever its fields have.
+    public var deadline: Timestamp { record.deadline }
+
     public func count() throws(DatabaseError) -> Int { try record.primary.count - expiredCount() }
 
     public func field(_ name: ByteSlice) throws(DatabaseError) -> HashField? {

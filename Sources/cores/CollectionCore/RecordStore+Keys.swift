@@ -1,9 +1,17 @@
-// Operations on whole keys that have to know about pages.
+// Operations on whole keys, with their pages.
 
 import KVBase
 import ValueCore
 
 extension RecordStore {
+    public func apply(_ effect: ValueOutcome.Effect, to key: Bytes) throws(DatabaseError) {
+        switch effect {
+        case .unchanged: break
+        case .put(let value): try setValue(value, of: key)
+        case .removed: if try value(of: key) != nil { try setValue(nil, of: key) }
+        }
+    }
+
     /// `value`: that of `source`. The keys must differ, and keep their pages in the same place.
     public func move(_ value: NewValue, from source: Bytes, to destination: Bytes)
         throws(DatabaseError)
@@ -25,31 +33,26 @@ extension RecordStore {
         try hash.save()
     }
 
-    /// `value`: that of `source`. Its pages keep their numbers, under a new owner.
-    public func copy(_ value: NewValue, from source: Bytes, to destination: Bytes)
-        throws(DatabaseError)
-    {
+    /// Replaces the value of the key. The pages keep their numbers, under a new owner.
+    public func install(_ image: KeyImage, at key: Bytes) throws(DatabaseError) {
+        var value = image.value
         guard try value.withStored({ $0.pageOwner }) != 0 else {
-            return try setValue(value, of: destination)
+            return try setValue(value, of: key)
         }
-        let record = try CollectionRecord(value, key: source, in: self)
-        let owner = try claimPageOwner(for: destination)
-        func copyChildren(of parent: Page) throws(DatabaseError) {
-            guard !parent.isLeaf else { return }
-            for slot in try parent.slots() {
-                let page = try record.pages.child(slot, of: parent, keepsLeaf: false)
-                let id = PageID(owner: owner, number: try parent.child(slot).number)
-                try setPage(id, of: destination, to: page.bytes)
-                try copyChildren(of: page)
-            }
+        guard allowsPages else {
+            throw DatabaseError(
+                .tooLarge,
+                "collection too large: it has pages, and the table _keys was split: merge it with"
+                    + " kvctl merge, or use another database")
         }
-        try copyChildren(of: record.primary.root)
-        try copyChildren(of: record.secondary.root)
-        var copy = value
-        copy.content.withUnsafeMutableBytes {
+        let owner = try claimPageOwner(for: key)
+        for page in image.pages {
+            try setPage(PageID(owner: owner, number: page.number), of: key, to: page.bytes)
+        }
+        value.content.withUnsafeMutableBytes {
             $0.storeBytes(of: owner.littleEndian, as: UInt64.self)
         }
-        try setValue(copy, of: destination)
-        try renewSequencers(of: copy, at: destination)
+        try setValue(value, of: key)
+        try renewSequencers(of: value, at: key)
     }
 }

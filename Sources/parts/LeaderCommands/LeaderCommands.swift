@@ -22,12 +22,12 @@ public enum LeaderCommands {
     private static let recordIndex = CommandIndex(
         DataCommand.topLevel.filter { $0.target == .records }.map(LeaderCommand.init(adapting:)) + [
             RecordOperations.identity
-        ])
+        ] + KeyTransfer.commands)
 
     /// The name of a command that tells whether the parts of a long read have seen the same hash.
     public static let hashIdentity = "kv.identity"
 
-    /// Also finds the `KV.` commands on the records of a hash, which scripts cannot call.
+    /// Also finds the `KV.` commands, which scripts cannot call.
     public static func findIncludingRecords(_ command: ParsedCommand) -> LeaderCommand? {
         index.find(command) ?? recordIndex.find(command)
     }

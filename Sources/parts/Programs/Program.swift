@@ -38,8 +38,8 @@ public struct Program: Sendable {
     public var requiresPagedHash = false
     /// A table whose claim on a key is to be ignored.
     public var droppedTable = TableID.none
-    /// Tables that commands name beside other keys. Any other table's claim ends the program, so the router can look it up.
-    public var knownTables: Set<TableID> = []
+    /// The keys that the router knows as tables. A claim on any other key ends the program, so the router can look it up.
+    public var tableNames: Set<Bytes> = []
     /// The user's permissions, for the calls of scripts; nil if the user has all. Routers check the commands themselves.
     public var rules: [AccessRule]?
     public var watched: [WatchedKey] = []
@@ -56,7 +56,7 @@ public struct Program: Sendable {
         writer.write(largeHashes.rawValue)
         writer.write(requiresPagedHash)
         writer.write(droppedTable)
-        writer.write(list: knownTables.sorted()) { $0.write($1) }
+        writer.write(list: tableNames.sorted { compareBytes($0, $1) < 0 }) { $0.write($1) }
         writer.write(rules != nil)
         if let rules {
             writer.write(list: rules) { writer, rule in
@@ -84,9 +84,9 @@ public struct Program: Sendable {
         largeHashes = try reader.readEnum()
         requiresPagedHash = try reader.readBool()
         droppedTable = try reader.read()
-        knownTables = Set(
-            try reader.readList(elementBytesMin: MemoryLayout<TableID>.size) {
-                (reader) throws(DatabaseError) -> TableID in try reader.read()
+        tableNames = Set(
+            try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+                try reader.readBytes()
             })
         if try reader.readBool() {
             rules = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in

@@ -58,7 +58,7 @@ public struct ProgramRunner {
         self.program = program
         self.host = host
         workspace = Workspace(
-            host, droppedTable: program.droppedTable, knownTables: program.knownTables)
+            host, droppedTable: program.droppedTable, tableNames: program.tableNames)
         evaluation = Evaluation(
             store: workspace, version: program.version,
             largeHashes: program.largeHashes, isDivisible: !program.isTransaction)

@@ -57,7 +57,7 @@ final class Workspace: RecordStore {
     private let loggedTime: Timestamp
     private let usesSlots: Bool
     private let droppedTable: TableID
-    private let knownTables: Set<TableID>
+    private let tableNames: Set<Bytes>
     private var entries: [HashedBytes: Entry] = [:]
     /// Each write, with the entry that it replaced.
     private var undo: [(key: HashedBytes, entry: Entry?)] = []
@@ -66,10 +66,10 @@ final class Workspace: RecordStore {
     /// Of the units before this one.
     private var earlierChangedBytes = 0
 
-    init(_ host: any ProgramHost, droppedTable: TableID, knownTables: Set<TableID>) {
+    init(_ host: any ProgramHost, droppedTable: TableID, tableNames: Set<Bytes>) {
         self.host = host
         self.droppedTable = droppedTable
-        self.knownTables = knownTables
+        self.tableNames = tableNames
         now = host.now
         loggedTime = host.loggedTime
         allowsPages = host.allowsPages
@@ -122,7 +122,7 @@ final class Workspace: RecordStore {
         let table = try value.withStored { (claim) throws(DatabaseError) in try claim.table() }
         if table == droppedTable { return nil }
         let error = DatabaseError.isTable(table ?? .none)
-        throw table.map(knownTables.contains) == true ? error : fail(error)
+        throw tableNames.contains(key) ? error : fail(error)
     }
 
     func valueOrClaim(of key: Bytes) throws(DatabaseError) -> NewValue? {

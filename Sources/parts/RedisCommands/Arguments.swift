@@ -14,6 +14,11 @@ extension DatabaseError {
     public static let noSuchKey = DatabaseError(.invalidRequest, "no such key")
     public static let invalidCursor = DatabaseError(
         .invalidRequest, "invalid cursor: start again from 0")
+    public static let keyIsTable = DatabaseError(
+        .wrongKind,
+        DatabaseError.wrongKind.message + ": it is a table, which DEL drops with all its records"
+            + ". For hashes that can expire, use a database other than 0, or set tables.implicit"
+            + " to false on the routers")
 
     public static func wrongArity(_ name: String) -> DatabaseError {
         DatabaseError(.invalidRequest, "wrong number of arguments for '\(name)' command")

@@ -244,7 +244,7 @@ extension MemoryRecordStore {
             for number in 0..<300 { try set.update(Shape.medium.element(number)) { _ in .one } }
         }
         let value = try #require(store.values[key])
-        try store.copy(value, from: key, to: [1])
+        try store.install(KeyImage(of: value, at: key, in: store), at: [1])
         try store.atomically { try store.move(value, from: key, to: [2]) }
         #expect(store.usage.pageReads == 0 && store.usage.pageWrites == 1)
         try store.checkStructure()

@@ -8,6 +8,17 @@ import SimulatedHosts
 import Testing
 
 @Suite struct BlockingTests {
+    @Test func commandInfoMarksBlockingCommands() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let reply = try cluster.pipeline(
+            commands("COMMAND INFO blpop lpop xread"), on: cluster.connect())
+        #expect(
+            reply[0].elements?.map { $0.elements?[2].brief } == [
+                "[write blocking]", "[write]", "[readonly blocking movablekeys]",
+            ])
+    }
+
     private final class Blocked {
         let client: RedisConnection
         var reply: String?

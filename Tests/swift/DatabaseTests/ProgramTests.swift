@@ -72,7 +72,7 @@ import Testing
             SELECT \(database), EXPIRE {a}1 100, RENAME {a}1 {a}2, COPY {a}2 {a}3, LTRIM {a}2 0 9, \
             LLEN {a}2, LLEN {a}3, TTL {a}3, KEYS *, DBSIZE, COPY {a}3 {a}4 DB 5
             """,
-            "OK 1 OK 1 OK 10 300 100 [{a}2 {a}3] 2 TOOLARGE")
+            "OK 1 OK 1 OK 10 300 100 [{a}2 {a}3] 2 1")
         try cluster.run(for: .seconds(5))
         #expect(try cluster.say("SELECT \(database), LINDEX {a}3 150").hasPrefix("OK element-150-"))
     }

@@ -88,6 +88,55 @@ import Testing
             "MULTI, HLEN h:1, DEL h:1, EXISTS h:1 t, EXEC", queued + "[\(isPaged ? 401 : 1) 1 1]")
     }
 
+    /// Without a hash the transaction is planned, and with one it is evaluated.
+    @Test func commandsOnKeysTreatATableAlikeOnBothPaths() throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        let script = """
+            GET t, SET t v, SET t v NX, SET t v GET, INCR t, APPEND t x, GETDEL t, STRLEN t, TYPE t, \
+            TTL t, EXPIRE t 9, PERSIST t, OBJECT ENCODING t, OBJECT REFCOUNT t, EXISTS t, MGET t, \
+            MSET t v, MSET s v t v, GET s, EXEC
+            """
+        let client = cluster.connect()
+        let planned = try cluster.pipeline(commands("MULTI, \(script)"), on: client).last?.elements
+        let evaluated = try cluster.pipeline(commands("MULTI, HLEN h:1, \(script)"), on: client)
+            .last?.elements
+        #expect(planned?.count == 19)
+        #expect(evaluated == planned.map { [.integer(401)] + $0 })
+    }
+
+    @Test func aRouterThatHasMissedADropKeepsTheOrderOfCommands() throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        try cluster.run(for: .seconds(1))
+        cluster.block(from: try #require(cluster.activeController), to: cluster.routers[0])
+        try cluster.expect("DEL t", "1", router: 1)
+        try cluster.run(for: .milliseconds(500))
+        try cluster.expect(
+            "MULTI, HLEN h:1, SET t v, MGET t s, EXEC", "OK QUEUED QUEUED QUEUED [401 OK [v nil]]")
+    }
+
+    @Test func eachKeyOfAProgramCountsAgainstQuotas() throws {
+        let cluster = try start(isPaged: true)
+        defer { cluster.shutDown() }
+        try cluster.admin(API.SetQuota(kind: "user", name: "default", requests: "100"))
+        try cluster.run(for: .seconds(3))
+        let keys = (0..<1_000).map { "k\($0)" }.joined(separator: " ")
+        try cluster.expect("MULTI, HLEN h:1, EXISTS t \(keys), EXEC", "OK QUEUED QUEUED [401 1]")
+        try cluster.expect("GET s", "TRYAGAIN")
+    }
+
+    /// The new table of the `KV.` command makes the router plan the transaction, in which the large write has no place.
+    @Test func aPlanDoesNotCommitWithoutAWriteThatIsTooLargeForIt() throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        try cluster.admin(API.Move(shard: cluster.shards(of: 0)[0].id.rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        try cluster.expect(
+            "MULTI, KV.PUT t a 1, KV.PUT u a 1, \(Self.fill(bytes: 4_000)), EXEC, HGET t a, HLEN h:1",
+            "OK QUEUED QUEUED QUEUED TOOLARGE nil 1")
+    }
+
     @Test func aCommandNamesATableWhileItIsDroppedAndCreated() throws {
         let cluster = try start(isPaged: true)
         defer { cluster.shutDown() }

@@ -110,74 +110,13 @@ struct FieldOperations {
     private func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
         throws(DatabaseError)
     {
-        let value = try store.value(of: key)
-        let answers: [ValueAnswer]?
-        if let value, value.kind == .pagedHash {
-            answers = try update(PagedHash(value, key: key, in: store), updates, condition)
-        } else {
-            answers = try value.withStored { (value) throws(DatabaseError) in
-                try update(inline: value, updates, condition)
-            }
-        }
+        let answers = try HashWriter(key: key, evaluation: evaluation).update(
+            updates, if: condition)
         var results = try ResultWriter(
             definition, command, count: answers?.count ?? 1, into: evaluation)
         guard let answers else {
             return try results.add(StoreResult(exists: true, isApplied: false))
         }
         for answer in answers { try results.add(answer) }
-    }
-
-    /// Nil if the condition failed.
-    private func update(
-        inline value: StoredValue?, _ updates: [FieldUpdate], _ condition: UpdateOptions
-    )
-        throws(DatabaseError) -> [ValueAnswer]?
-    {
-        let attempt = Result { () throws(DatabaseError) in
-            try RecordUpdate(.fields(updates, condition)).apply(to: value, at: store.now)
-        }
-        if store.allowsPages, evaluation.largeHashes != .inline, outgrowsRecord(attempt),
-            let paged = try PagedHash(
-                converting: value, key: key, in: store,
-                isVersioned: evaluation.largeHashes == .versioned)
-        {
-            evaluation.hasGrownHash = true
-            return try update(paged, updates, condition)
-        }
-        let outcome = try attempt.get()
-        switch outcome.effect {
-        case .unchanged: break
-        case .removed: if value != nil { try store.setValue(nil, of: key) }
-        case .put(let value): try store.setValue(value, of: key)
-        }
-        return outcome.answer.isMet ? outcome.fields : nil
-    }
-
-    private func outgrowsRecord(_ attempt: Result<ValueOutcome, DatabaseError>) -> Bool {
-        switch attempt {
-        case .failure(let error): return error.code == .tooLarge
-        case .success(let outcome):
-            guard case .put(let value) = outcome.effect else { return false }
-            // In database 0, programs written for earlier releases rely on what inline hashes allow up to this size.
-            return value.content.count
-                > (evaluation.largeHashes == .versioned
-                    ? Limits.smallHashBytes : CollectionLimits.inlineHashBytesMax)
-        }
-    }
-
-    /// Nil if the condition failed.
-    private func update(
-        _ hash: consuming PagedHash, _ updates: [FieldUpdate], _ condition: UpdateOptions
-    )
-        throws(DatabaseError) -> [ValueAnswer]?
-    {
-        for update in updates where !condition.isEmpty {
-            let exists = try hash.field(ByteSlice(update.name)) != nil
-            if condition.contains(exists ? .ifAbsent : .ifPresent) { return nil }
-        }
-        var answers: [ValueAnswer] = []
-        for update in updates { answers.append(try hash.apply(update)) }
-        try hash.save()
-        return answers
     }
 }

@@ -18,6 +18,10 @@ struct KeyOperations {
     }
 
     func run() throws(DatabaseError) {
+        do { try perform() } catch { throw error.code == .isTable ? .keyIsTable : error }
+    }
+
+    private func perform() throws(DatabaseError) {
         switch definition.operation {
         case .get(let projection, let parse): try get(parse(command).positions, projection)
         case .scan: throw .notEvaluated(definition)
@@ -29,7 +33,11 @@ struct KeyOperations {
         case .update(_, let parse):
             let request = try parse(command)
             var results = try results(1)
-            try results.add(apply(request.update, at: request.arguments.lowerBound))
+            let position = request.arguments.lowerBound
+            if request.skipsTables, try valueOrTable(of: command.bytes(position))?.kind == .table {
+                return try results.add(StoreResult(exists: false))
+            }
+            try results.add(apply(request.update, at: position))
         case .copy(let parse):
             let isApplied = try copy(parse(command))
             var results = try results(1)
@@ -87,18 +95,14 @@ struct KeyOperations {
         let outcome = try old.withStored { (old) throws(DatabaseError) in
             try RecordUpdate(.value(update)).apply(to: old, at: store.now)
         }
-        switch outcome.effect {
-        case .unchanged: break
-        case .put(let value): try store.setValue(value, of: key)
-        case .removed: if try store.value(of: key) != nil { try store.setValue(nil, of: key) }
-        }
+        try store.apply(outcome.effect, to: key)
         return outcome.answer
     }
 
     /// False if nothing was copied.
     private func copy(_ request: CopyRequest) throws(DatabaseError) -> Bool {
         guard request.database == nil else {
-            throw .invalid("COPY with DB is not supported in scripts, or for collections")
+            throw .invalid("COPY with DB is not supported in transactions or scripts")
         }
         let (source, destination) = (command.bytes(1), command.bytes(2))
         guard let value = try store.value(of: source) else {
@@ -112,7 +116,7 @@ struct KeyOperations {
         if request.removesSource {
             try store.move(value, from: source, to: destination)
         } else {
-            try store.copy(value, from: source, to: destination)
+            try store.install(KeyImage(of: value, at: source, in: store), at: destination)
         }
         return true
     }

@@ -8,11 +8,6 @@ import ValueCore
 extension DatabaseError {
     static let tableIsBeingDropped = DatabaseError(
         .overloaded, "a table with that name is still being dropped; try again")
-    static let keyIsTable = DatabaseError(
-        .wrongKind,
-        DatabaseError.wrongKind.message + ": it is a table, which DEL drops with all its records"
-            + ". For hashes that can expire, use a database other than 0, or set tables.implicit"
-            + " to false on the routers")
     static let needsDatabaseZero = DatabaseError(
         .invalidRequest, "tables exist only in database 0: send SELECT 0 first")
     static let conversionPending = DatabaseError(

@@ -2,6 +2,8 @@
 // keys. They run alone on their connection, and start over after a conflict.
 
 import KVBase
+import LeaderCommands
+import Programs
 import RESP
 import RedisCommands
 import RouterCore
@@ -29,13 +31,11 @@ struct ExchangeExecutor: SessionComponent {
         fileprivate var running: Exchange?
     }
 
-    /// Values of `Destination.part`. Lower ones are reads of keys.
+    /// Values of `Destination.part`. Lower ones are reads of keys, and none may be `ProgramSender.part`.
     private static let writePart = UInt32.max
     private static let confirmationPart = UInt32.max - 1
-
-    private static let tooLargeToCopy = DatabaseError(
-        .tooLarge,
-        "COPY cannot copy a large collection to another database: use kvctl keys export and import")
+    private static let dumpPart = UInt32.max - 3
+    private static let restorePart = UInt32.max - 4
 
     let session: ClientSession
 
@@ -87,6 +87,7 @@ struct ExchangeExecutor: SessionComponent {
             switch destination.part {
             case Self.writePart: try didWrite(answer)
             case Self.confirmationPart: try didConfirm(answer)
+            case Self.dumpPart, Self.restorePart: try didEvaluate(answer)
             default: try didRead(Int(destination.part), answer)
             }
         } catch {
@@ -135,7 +136,10 @@ struct ExchangeExecutor: SessionComponent {
                 {
                     return programs.takeOver()
                 }
-                guard value.pageOwner == 0 else { return fail(Self.tooLargeToCopy) }
+                if value.pageOwner != 0 || value.kind == .pagedHash, target != session.database {
+                    return evaluate(
+                        KeyTransfer.dump(command.bytes(1)), in: session.database, Self.dumpPart)
+                }
                 let replaces = request.replacesDestination
                 guard request.removesSource else {
                     return sender.submit(
@@ -207,6 +211,53 @@ struct ExchangeExecutor: SessionComponent {
         }
         end(isApplied: true)
     }
+
+    // MARK: Collections that are copied to another database
+
+    /// `command`: one of `KeyTransfer`.
+    private func evaluate(_ command: [Bytes], in database: DatabaseID, _ part: UInt32) {
+        var program = Program(version: .two)
+        program.isTransaction = true
+        CommandEncoder.append(command, to: &program.commands)
+        let route = command[1].withUnsafeBytes { router.core.map.route(ofName: $0, in: database) }
+        let destination = Destination(session.client, session.exchangeState.running!.slot, part)
+        do {
+            try programSender.submit(
+                program, isLogged: part == Self.restorePart, to: route, of: database, destination)
+        } catch {
+            fail(error)
+        }
+    }
+
+    private func didEvaluate(_ answer: OperationAnswer) throws(DatabaseError) {
+        if answer.error == .staleEpoch { return session.startOver() }
+        if let error = answer.databaseError { throw error }
+        let result = try ProgramResult(answer.payload)
+        switch result.ending {
+        case .failed(let error): throw error
+        case .claimed(let table):
+            throw router.core.claimant(table) == .table ? .keyIsTable : .tableIsBeingDropped
+        case .finished where result.replies.count == 1: break
+        default: throw ProgramSender.invalidReplyCount
+        }
+        let reply = try RESPReply(parsing: result.replies[0])
+        guard let parts = reply.elements?.compactMap(\.bytes) else {
+            // That of COPY, or an error.
+            let slot = session.exchangeState.running.take()!.slot
+            return programSender.finish(slot, with: result.replies[0])
+        }
+        guard !parts.isEmpty, case .copy(let request) = session.exchangeState.running!.goal else {
+            return end(isApplied: false)
+        }
+        let encoded = session.deferred.command
+        CommandReader.read(encoded) {
+            evaluate(
+                KeyTransfer.restore(parts, at: $0.bytes(2), replaces: request.replacesDestination),
+                in: request.database!, Self.restorePart)
+        }
+    }
+
+    // MARK: Replies
 
     private func end(isApplied: Bool) {
         let running = session.exchangeState.running.take()!

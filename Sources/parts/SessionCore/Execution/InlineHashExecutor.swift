@@ -94,8 +94,10 @@ struct InlineHashExecutor: SessionComponent {
         let byteCount = command.byteCount - name.count + 8 * fields.count
         let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
         guard before + byteCount <= Limits.valueBytesMax else {
-            guard canBeTable else { throw Self.commandTooLong }
-            return session.awaitOwnTable(command)
+            if canBeTable { return session.awaitOwnTable(command) }
+            guard let cause = session.transaction.evaluationError else { throw Self.commandTooLong }
+            // The leader would have taken the command, so the rest must not commit without it.
+            return session.endTransaction(cause.code == .refused ? Self.commandTooLong : cause)
         }
         if createsHash {
             if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {

@@ -8,7 +8,7 @@ import RouterCore
 import ShardCore
 
 struct EvaluationPolicy: SessionComponent {
-    /// Why a transaction is evaluated. Unless that is `required`, its commands on tables are planned and sent with the
+    /// Why a transaction is evaluated. Unless that is `required`, its commands on table records are planned and sent with the
     /// program, and all of it can be planned instead, but not on paged hashes.
     enum Need {
         case required
@@ -22,11 +22,15 @@ struct EvaluationPolicy: SessionComponent {
     // MARK: Hashes
 
     /// The operator wants large hashes as tables.
-    var convertsHashes: Bool { router.settings.convertsLargeHashes && hashes.hasImplicitTables }
+    var convertsHashes: Bool { session.database.hasTables && isConversionEnabled }
 
-    var largeHashes: LargeHashes {
-        guard session.database.hasTables else { return .paged }
-        return convertsHashes || !router.core.map.isUndivided(.zero) ? .inline : .versioned
+    private var isConversionEnabled: Bool {
+        router.settings.convertsLargeHashes && router.settings.createsImplicitTables
+    }
+
+    func largeHashes(in database: DatabaseID) -> LargeHashes {
+        guard database.hasTables else { return .paged }
+        return isConversionEnabled || !router.core.map.isUndivided(.zero) ? .inline : .versioned
     }
 
     /// Whether hashes that are not tables may have pages, outside a transaction that is planned.
@@ -34,7 +38,7 @@ struct EvaluationPolicy: SessionComponent {
 
     var hasPages: Bool {
         router.level >= .sixth && router.core.map.table(of: session.database) != nil
-            && largeHashes != .inline
+            && largeHashes(in: session.database) != .inline
     }
 
     // MARK: Commands
@@ -93,17 +97,14 @@ struct EvaluationPolicy: SessionComponent {
         return need
     }
 
-    /// Only a plan can use a table, but it would not see what the program does to other keys. So the program takes a read
-    /// of both, which needs only the table's claim. A write to both is refused before it is planned.
+    /// Only a plan can use the records of a table. Commands on keys need just its claim, so the program takes them all
+    /// and keeps their order, even if the map is stale. Planning refuses the deletion of a table.
     private func isPlanned(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        let count = tables(namedBy: command, id).count
-        return count > 0 && !(id.traits.readsManyKeys && count < command.names.count)
+        (id.traits.target != .keys || id.traits.deletesKeys) && !tableNames(in: command, id).isEmpty
     }
 
-    /// With repetitions.
-    func tables(namedBy command: ParsedCommand, _ id: CommandID) -> [TableID] {
-        id.definition.spec.keyPositions(in: command.count)?.compactMap {
-            clientTable(named: command[$0])?.table.id
-        } ?? []
+    func tableNames(in command: ParsedCommand, _ id: CommandID) -> [Bytes] {
+        id.definition.spec.keyPositions(in: command.count)?
+            .filter { isTable(command[$0]) }.map(command.bytes) ?? []
     }
 }

@@ -116,7 +116,7 @@ struct ProgramExecutor: SessionComponent {
         }
         queued.slot = session.openSlot(id, hasValues: true)
         if evaluator.isPlanning {
-            return evaluator.append(queued, naming: evaluation.tables(namedBy: command, id))
+            return evaluator.append(queued, naming: evaluation.tableNames(in: command, id))
         }
         if let timeout {
             session.programState.blocked = BlockedCommand(

@@ -52,8 +52,11 @@ struct ProgramSender: SessionComponent {
         return program
     }
 
-    func encode(_ program: consuming Program) throws(DatabaseError) -> Bytes {
-        program.largeHashes = evaluation.largeHashes
+    /// `database`: nil for the selected one.
+    func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
+        -> Bytes
+    {
+        program.largeHashes = evaluation.largeHashes(in: database ?? session.database)
         program.droppedTable = session.programSenderState.droppedTable
         let encoded = program.encode()
         guard encoded.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
@@ -64,11 +67,11 @@ struct ProgramSender: SessionComponent {
 
     func submit(
         _ program: consuming Program, isLogged: Bool, to route: ClusterMap.Route?,
-        _ destination: Destination
+        of database: DatabaseID? = nil, _ destination: Destination
     ) throws(DatabaseError) {
         guard let route else { throw ClientSession.lacksTableOfNames }
         let code: OperationCode = program.blocking != nil ? .wait : isLogged ? .execute : .query
-        try encode(program).withUnsafeBytes {
+        try encode(program, for: database).withUnsafeBytes {
             sender.submit(code, [], nil, route, .noBytes, $0, destination)
         }
     }
@@ -130,19 +133,27 @@ struct ProgramSender: SessionComponent {
     /// `chargedSlot`: that of the command which was charged with the bytes of the whole program.
     func finish(_ command: QueuedCommand, with reply: Bytes, chargedSlot: UInt32?) {
         if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
-        if command.slot != chargedSlot, let route = route(of: command.key) {
-            session.charge(
-                route, isWrite: command.isWrite, 0, Destination(session.client, command.slot, 0))
+        let uncharged = (command.slot == chargedSlot ? 1 : 0)..<1 + command.additionalKeyCount
+        if !uncharged.isEmpty, let route = route(of: command.key) {
+            for number in uncharged {
+                session.charge(
+                    route, isWrite: command.isWrite, 0,
+                    Destination(session.client, command.slot, 0),
+                    isAdditionalKey: number > 0)
+            }
         }
         // A write has been applied, so its reply is sent in any case.
         guard session.admitsValue(of: reply.count) || command.isWrite else {
             return finish(command, .outputBufferFull)
         }
+        finish(command.slot, with: reply)
+    }
+
+    func finish(_ slot: UInt32, with reply: Bytes) {
         let isError = reply.first == UInt8(ascii: "-")
         session.count(
-            commandID(command.slot).traits.operationClass, isError ? .invalidRequest : nil,
-            slot: command.slot)
-        session.finish(command.slot) { writer in
+            commandID(slot).traits.operationClass, isError ? .invalidRequest : nil, slot: slot)
+        session.finish(slot) { writer in
             reply.withUnsafeBytes { writer.append(encoded: $0) }
         }
     }

@@ -10,6 +10,8 @@ struct QueuedCommand {
     var slot: UInt32 = 0
     /// Determines the shard; nil if the command has none.
     let key: Bytes?
+    /// The keys after the first, each of which counts as a request. A script counts once.
+    let additionalKeyCount: Int
     let isWrite: Bool
     let isScript: Bool
     /// It has only `key`, and works on a table of that name too.
@@ -28,6 +30,8 @@ struct QueuedCommand {
         key = spec.firstKey(of: command)
         isWrite = id.traits.operationClass != .get && id.traits.operationClass != .list
         isScript = spec.group == .scripting
+        let hasOneKey = isScript || spec.findKeys == nil && spec.lastKeyPosition == nil
+        additionalKeyCount = hasOneKey ? 0 : max(0, spec.keyPositions(of: command).count - 1)
         lookup = nil
         encoded.reserveCapacity(command.byteCount + 32)
         command.encode(into: &encoded)
@@ -47,7 +51,7 @@ struct QueuedCommand {
     }
 
     init(lookingUp digest: Bytes) {
-        (key, isWrite, isScript, lookup) = (nil, false, false, digest)
+        (key, additionalKeyCount, isWrite, isScript, lookup) = (nil, 0, false, false, digest)
         replace(with: ScriptCommands.lookup(digest))
     }
 

@@ -1,7 +1,7 @@
 // Runs a transaction as a program.
 //
-// Its commands on tables are planned as usual. The program then travels as the last operation of that plan, and the leader
-// logs both together. Neither writes a record that the other uses, so their order does not matter.
+// Its commands on table records are planned as usual. The program then travels as the last operation of that plan, and the leader
+// logs both together. They use different records, so their order does not matter.
 
 import KVBase
 import Programs
@@ -24,7 +24,7 @@ struct TransactionEvaluator: SessionComponent {
         var stage = Stage.planning
         var commands: [QueuedCommand] = []
         /// Those that `commands` name.
-        var tables: Set<TableID> = []
+        var tableNames: Set<Bytes> = []
         /// Sent after the commit, so that receivers find its effects.
         var messages: [(slot: UInt32, channel: Bytes, payload: Bytes, isSharded: Bool)] = []
         /// The operations on tables; nil if there are none.
@@ -51,9 +51,9 @@ struct TransactionEvaluator: SessionComponent {
         session.evaluatorState.pending = Pending(slot: slot, need: need)
     }
 
-    func append(_ command: QueuedCommand, naming tables: [TableID]) {
+    func append(_ command: QueuedCommand, naming tables: [Bytes]) {
         session.evaluatorState.pending!.commands.append(command)
-        session.evaluatorState.pending!.tables.formUnion(tables)
+        session.evaluatorState.pending!.tableNames.formUnion(tables)
     }
 
     func publish(_ command: ParsedCommand, _ id: CommandID) {
@@ -86,7 +86,7 @@ struct TransactionEvaluator: SessionComponent {
         var program = programSender.program(of: batch)
         program.isTransaction = true
         program.requiresPagedHash = pending.need == .records
-        if pending.need != .required { program.knownTables = pending.tables }
+        if pending.need != .required { program.tableNames = pending.tableNames }
         program.watched = session.transaction.watched.map {
             Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
         }

@@ -101,9 +101,13 @@ extension ClientSession {
         writer.array(count: 10)
         writer.bulk(spec.name)
         writer.integer(Int64(spec.arity))
-        writer.set(count: spec.findKeys == nil ? 1 : 2)
-        if spec.isWrite { writer.simple("write") } else { writer.simple("readonly") }
-        if spec.findKeys != nil { writer.simple("movablekeys") }
+        var flags = [spec.isWrite ? "write" : "readonly"]
+        if case .command(timeout: .some)? = CommandTable.find(spec.name)?.program {
+            flags.append("blocking")
+        }
+        if spec.findKeys != nil { flags.append("movablekeys") }
+        writer.set(count: flags.count)
+        for flag in flags { writer.simple(flag) }
         writer.integer(Int64(spec.keyPosition))
         writer.integer(Int64(spec.lastKeyPosition ?? spec.keyPosition))
         writer.integer(spec.keyPosition > 0 ? Int64(spec.keyStep) : 0)

@@ -1,0 +1,110 @@
+// COPY of collections with pages to another database.
+
+import AdminAPI
+import ClusterSimulator
+import KVBase
+import RESP
+import Testing
+
+@Suite struct CopyTests {
+    private func words(_ count: Int, _ word: (Int) -> String) -> String {
+        (0..<count).map(word).joined(separator: " ")
+    }
+
+    private func fillHash(_ count: Int, bytes: Int = 100, from start: Int = 0) -> String {
+        "HSET h:1 " + words(count) { "f\(start + $0) " + String(repeating: "v", count: bytes) }
+    }
+
+    /// Database 2 is sharded.
+    @Test(arguments: [(0, 1), (1, 0), (1, 2), (2, 0)])
+    func everyTypeArrivesWholeAndApart(source: Int, target: Int) throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.declareSharded(2)
+        let types = [
+            ("RPUSH {a}l " + words(900) { "e\($0)" }, "LRANGE KEY 0 -1", "LPOP KEY"),
+            ("SADD {a}s " + words(900) { "e\($0)" }, "SORT KEY ALPHA", "SREM KEY e7"),
+            ("ZADD {a}z " + words(900) { "\($0) e\($0)" }, "ZRANGE KEY 0 -1", "ZPOPMIN KEY"),
+            ("XADD {a}x 1-1 " + words(900) { "f e\($0)" }, "XRANGE KEY - +", "XDEL KEY 1-1"),
+            (fillHash(900).replacing("h:1", with: "{a}:h"), "HMGET KEY f0 f899", "HDEL KEY f0"),
+        ]
+        for (fill, read, change) in types {
+            let key = String(fill.split(separator: " ")[1])
+            let (read, change) = (
+                read.replacing("KEY", with: key), change.replacing("KEY", with: key)
+            )
+            try cluster.say("SELECT \(source), \(fill), EXPIRE \(key) 1000")
+            let expected = try cluster.say("SELECT \(source), \(read)")
+            let copy = "COPY \(key) \(key) DB \(target)"
+            try cluster.expect("SELECT \(source), \(copy), \(copy)", "OK 1 0")
+            try cluster.say("SELECT \(target), \(change)")
+            try cluster.expect("SELECT \(source), \(read)", expected)
+            try cluster.expect("SELECT \(source), \(copy) REPLACE, DEL \(key)", "OK 1 1")
+            // The sweep deletes the pages of the source and of the first copy.
+            try cluster.run(for: .seconds(3))
+            try cluster.expect("SELECT \(target), \(read)", expected)
+            try cluster.expect("SELECT \(target), PERSIST \(key)", "OK 1")
+        }
+    }
+
+    /// 100 fields have pages in database 1, and are inline in database 0.
+    @Test(arguments: [100, 900]) func aHashTakesTheFormOfDatabaseZero(count: Int) throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.expect(
+            """
+            SELECT 1, \(fillHash(count)), HEXPIREAT h:1 4000000000 FIELDS 1 f1, \
+            EXPIREAT h:1 5000000000, COPY h:1 h:1 DB 0, SELECT 0, HLEN h:1, EXPIRETIME h:1, \
+            HEXPIRETIME h:1 FIELDS 2 f1 f2, OBJECT ENCODING h:1
+            """,
+            "OK \(count) [1] 1 1 OK \(count) 5000000000 [4000000000 -1] "
+                + (count == 100 ? "listpack" : "hashtable"))
+        guard count == 900 else { return }
+        let client = cluster.connect()
+        let read = try cluster.pipeline(commands("KV.GET h:1 f2, HSET h:1 f3 x"), on: client)
+        let sequencer = try #require(read[0].elements?.last?.brief)
+        try cluster.expect("KV.DEL h:1 f2 IF \(sequencer)", "1")
+    }
+
+    @Test func aSplitDatabaseTakesOnlyAnInlineHash() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("SET a 1, HSET t f v, SELECT 1, \(fillHash(900))")
+        try cluster.fillList("l", database: 1)
+        try cluster.admin(API.Split(table: "_keys", at: "m"))
+        try cluster.waitUntilSettled()
+        try cluster.expect(
+            """
+            SELECT 1, COPY l l DB 0, COPY h:1 t DB 0 REPLACE, COPY h:1 h:1 DB 0, SELECT 0, EXISTS l, \
+            HLEN h:1, HGET t f
+            """, "OK TOOLARGE WRONGTYPE 1 OK 0 900 v")
+    }
+
+    @Test func aCopyAboveTheLimitsKeepsTheDestination() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let element = String(repeating: "x", count: 900_000)
+        try cluster.say("SET h:1 old, SELECT 1, RPUSH l " + words(6) { _ in element })
+        try cluster.say(
+            "SELECT 1, \(fillHash(32_000, bytes: 1)), \(fillHash(769, bytes: 1, from: 32_000))")
+        try cluster.expect(
+            """
+            SELECT 1, COPY l l DB 2, RPUSH l \(element), COPY l l DB 2 REPLACE, \
+            COPY h:1 h:1 DB 0 REPLACE, COPY h:1 h:1 DB 2, SELECT 2, LLEN l, HLEN h:1, SELECT 0, GET h:1
+            """, "OK 1 7 TOOLARGE TOOLARGE 1 OK 6 32769 OK old")
+    }
+
+    @Test func aCopyWakesABlockedClient() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.fillList("l")
+        var replies: [RESPReply]?
+        let client = cluster.connect()
+        defer { client.close() }
+        client.send(commands("SELECT 1, BLPOP l 0")) { replies = $0 }
+        try cluster.run(for: .seconds(2))
+        try cluster.expect("COPY l l DB 1", "1")
+        try cluster.wait("the pop") { replies != nil }
+        #expect(replies?.last?.brief.hasPrefix("[l element-0-") == true)
+    }
+}
