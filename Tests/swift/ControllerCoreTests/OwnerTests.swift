@@ -269,6 +269,38 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    /// The node of the paused replacement takes no more replicas, and the only other one stores hints. A sloppy table needs those.
+    @Test(arguments: [false, true]) func aPausedReplacementLetsAHintStoreMakeRoom(isSloppy: Bool)
+        throws
+    {
+        let simulation = Self.cluster(seed: 12, nodes: 5, isEmpty: true)
+        simulation.operate(9, .configure(name: "repair.lost.max", value: "100"))
+        simulation.request(1, Self.create(wish: QuorumTableOptions(isSloppy: isSloppy)))
+        simulation.run(for: .seconds(12))
+        let group = try #require(simulation.store.durable.groups.first { !$0.others.isEmpty }).group
+        func index(of node: NodeID) -> Int { simulation.nodes.firstIndex { $0.id == node }! }
+        let hosts = group.placements.map { index(of: $0.node) }
+        simulation.operate(
+            10, .replace(node: simulation.nodes[hosts[0]].name, group: group.id, with: nil))
+        var record: OperationRecord? {
+            simulation.controller?.operations.working(on: group.id)?.record
+        }
+        simulation.run(for: .seconds(5)) { record?.step == .catchingUp }
+        let paused = try #require(record)
+        simulation.operate(11, .pause(paused.id))
+        simulation.run(for: .milliseconds(500))
+        try #require(record?.step == .catchingUp && record?.isPaused == true)
+        simulation.operate(
+            12, .setWeight(node: simulation.nodes[index(of: paused.new.node)].name, weight: 0))
+        simulation.crash(node: hosts[1])
+        simulation.run(for: .seconds(90))
+        let owners = try #require(simulation.controller?.groups[group.id]).record.placements
+        let isRepaired = !owners.contains { $0.node == simulation.nodes[hosts[1]].id }
+        #expect(isRepaired == !isSloppy, "\(Self.outcomes(simulation))")
+        #expect((record?.id == paused.id) == isSloppy)
+        #expect(simulation.violations == [])
+    }
+
     @Test func anotherNodeIsTriedWhenTheNewOwnerDies() throws {
         let simulation = Self.cluster(seed: 13, nodes: 5, spares: 1)
         simulation.holdsFilling = true

@@ -136,8 +136,8 @@ struct ReplicaPlacer: Sendable {
     private(set) var sites = SortedRecords<NodeID, Site>()
     /// The part of each disk that copies leave free, in percent.
     private let reservedPercent: UInt64
-    /// The node whose new replica is disregarded. A quorum group lists that replica with its hint stores.
-    private var vacated = NodeID.none
+    /// The nodes whose hint stores are disregarded. A quorum group lists a new replica with those.
+    private var vacated: [NodeID] = []
 
     init(_ sites: [Site], reservedPercent: UInt64) {
         for site in sites { self.sites.set(site, for: site.node) }
@@ -205,7 +205,7 @@ struct ReplicaPlacer: Sendable {
         for site in candidates {
             let id = site.node
             guard id != wish.from, !kept.contains(id) else { continue }
-            if wish.beside.contains(id) || (wish.hintStores.contains(id) && id != vacated) {
+            if wish.beside.contains(id) || (wish.hintStores.contains(id) && !vacated.contains(id)) {
                 if wish.only == id {
                     skipped.append((id, "holds another replica of group \(wish.group)"))
                 }
@@ -289,10 +289,17 @@ struct ReplicaPlacer: Sendable {
     /// The same places once a copy of `bytes` to `place` is rolled back. Valid only for the group of that copy.
     func withoutCopy(of bytes: UInt64, to place: Placement) -> ReplicaPlacer {
         var places = self
-        places.vacated = place.node
+        places.vacated.append(place.node)
         places.updateDisks(sharingSpaceWith: place) {
             $0.freeBytes = $0.freeBytes.map { $0 + bytes }
         }
+        return places
+    }
+
+    /// The same places once these hint stores are removed. Valid only for their group.
+    func withoutHintStores(_ stores: [Placement]) -> ReplicaPlacer {
+        var places = self
+        places.vacated += stores.map(\.node)
         return places
     }
 

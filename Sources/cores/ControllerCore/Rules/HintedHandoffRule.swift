@@ -70,10 +70,7 @@ struct HintedHandoffRule: Rule {
     {
         guard let node = cluster.nodes[place.node] else { return true }
         let owned = cluster.owners.of(group.record.id)
-        let isSloppy = owned.contains { status in
-            cluster.shards[status.shard].flatMap { cluster.tables[$0.table]?.quorum?.isSloppy }
-                == true
-        }
+        let isSloppy = cluster.isSloppy(group.record.id)
         if node.hasReported, cluster.isLost(extra: place) {
             // Its disk may just be unmounted.
             return !isSloppy || cluster.now - node.lostExtras.since >= Self.lossPatience
@@ -121,6 +118,15 @@ struct HintedHandoffRule: Rule {
 
     private func isGone(_ node: NodeStatus, in cluster: any ClusterView) -> Bool {
         node.downSince.map { cluster.now - $0 >= Self.lossPatience } ?? false
+    }
+}
+
+extension ClusterView {
+    /// Whether the group has a shard of a sloppy table.
+    func isSloppy(_ group: GroupID) -> Bool {
+        owners.of(group).contains { status in
+            shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true
+        }
     }
 }
 

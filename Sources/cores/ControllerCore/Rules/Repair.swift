@@ -230,10 +230,17 @@ struct Repair: Sendable {
                 candidates = candidates.withoutCopy(
                     of: cluster.bytesToCopy(of: id), to: running.record.new)
             }
-            switch cluster.replacement(
-                of: damage.old, in: id, damage.need == .lost ? .standIn : .share,
-                heir: heirs[damage.old.node], among: candidates)
-            {
+            func search(among places: ReplicaPlacer) -> Result<Replacement, DatabaseError> {
+                cluster.replacement(
+                    of: damage.old, in: id, damage.need == .lost ? .standIn : .share,
+                    heir: heirs[damage.old.node], among: places)
+            }
+            var found = search(among: candidates)
+            // A hint store makes room for an owner only when no operation is running.
+            if running != nil, case .failure = found, !group.record.isLed, !cluster.isSloppy(id) {
+                found = search(among: candidates.withoutHintStores(group.stored.others))
+            }
+            switch found {
             case .failure(let error):
                 // The target of a copy that was rolled back is free soon, and a drain must not get it again.
                 let isFreeSoon = cluster.leftovers.retired.elements.contains {
