@@ -49,6 +49,9 @@ final class CountedTree {
                 (position, offset) = (position + 1, slot.end)
             }
             guard position > wanted else { throw .corruptCollection("a leaf lacks elements") }
+            let isList = slots.first.map(leaf.key)?.isEmpty == true
+            try tree.pages.store.charge(
+                slots.count * (isList ? WorkCost.listElement : WorkCost.keyedElement))
             if isReversed {
                 unread = unread.dropLast(slots.count)
             } else {
@@ -85,7 +88,7 @@ final class CountedTree {
 
     /// The first element whose key is not below `key`, or the place to insert it.
     func seek(_ key: ByteSlice) throws(DatabaseError) -> Cursor {
-        try chargeForRoot()
+        try chargeForDescent()
         var (page, position) = (root, 0)
         while !page.isLeaf {
             let (slot, before) = try page.child(covering: key)
@@ -118,7 +121,7 @@ final class CountedTree {
     private func leaf(holding position: Int, keepsLeaf: Bool) throws(DatabaseError) -> (
         leaf: Page, start: Int
     ) {
-        try chargeForRoot()
+        try chargeForDescent()
         var (page, start) = (root, 0)
         while !page.isLeaf {
             let (slot, before) = try page.child(holding: position - start)
@@ -129,8 +132,9 @@ final class CountedTree {
     }
 
     /// A root that may not split is read once, but searched for each element of a command.
-    private func chargeForRoot() throws(DatabaseError) {
-        if root.size > 4 * Page.bytesMax { try pages.store.charge(root.size / 64) }
+    private func chargeForDescent() throws(DatabaseError) {
+        let search = root.size > 4 * Page.bytesMax ? root.size / 64 : 0
+        try pages.store.charge(WorkCost.descent(levels: Int(root.level) + 1) + search)
     }
 
     // MARK: Changing
@@ -140,6 +144,7 @@ final class CountedTree {
             throw DatabaseError(
                 .tooLarge, "collection too large: it has \(count) elements, the most allowed")
         }
+        try pages.store.charge(WorkCost.insertion)
         let growth: PageSplitter.Growth =
             cursor.position == count ? .atEnd : cursor.position == 0 ? .atStart : .inside
         cursor.leaf.replace(cursor.offset..<cursor.offset, withKey: key, value: value)
@@ -166,7 +171,7 @@ final class CountedTree {
     /// Reads no leaf that lies wholly in the range. Precondition: the range is within `0..<count`.
     func remove(_ range: Range<Int>) throws(DatabaseError) {
         guard !range.isEmpty else { return }
-        try chargeForRoot()
+        try chargeForDescent()
         // A page at either end is about to be emptied or refilled, so merging it would be wasted.
         let isInside = range.lowerBound > 0 && range.upperBound < count
         try PageTrimmer(pages, merges: isInside).remove(range, fromRoot: root)

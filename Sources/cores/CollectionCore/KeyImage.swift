@@ -22,15 +22,10 @@ public struct KeyImage {
                 pages.append((try parent.child(slot).number, page.bytes))
                 branches.append(page)
                 byteCount += page.size
-                guard byteCount <= Limits.programWriteBytesMax else { throw Self.tooLarge }
+                try store.checkWrite(of: byteCount)
             }
         }
     }
-
-    private static let tooLarge = DatabaseError(
-        .tooLarge,
-        "collection too large to copy: it has more than \(Limits.programWriteBytesMax >> 20) MiB;"
-            + " use kvctl keys export and import")
 
     public init(decoding bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         var reader = ByteReader(bytes)

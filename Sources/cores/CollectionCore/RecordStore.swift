@@ -25,12 +25,18 @@ public protocol RecordStore: AnyObject {
 
     /// Counts work that reads and writes do not reflect, in bytes processed. Throws at the limit.
     func charge(_ byteCount: Int) throws(DatabaseError)
+    /// Fails as a write of that size would, so that a command need not prepare it first.
+    func checkWrite(of byteCount: Int) throws(DatabaseError)
     /// From a seeded generator.
     func nextRandom() -> UInt64
     /// Higher than all sequencers that clients have seen, and lower than those of later writes.
     func nextSequencer() -> Sequencer
     /// That of the key's record, or a new one if its last write has none yet. Precondition: the key has a value.
     func sequencer(of key: Bytes) throws(DatabaseError) -> Sequencer
+}
+
+extension RecordStore {
+    public func checkWrite(of byteCount: Int) throws(DatabaseError) {}
 }
 
 public struct PageID: Hashable, Sendable {

@@ -9,8 +9,8 @@ import ValueCore
 
 /// Only routers send these commands.
 public enum KeyTransfer {
-    /// As many as one HSET can have, which bounds the time to rebuild a hash.
-    static let rebuiltFieldsMax = Limits.commandFieldsMax / 2
+    /// Reading and rewriting a field takes about 10 microseconds of the leader's event loop.
+    static let rebuiltFieldsMax = 20_000
 
     /// Replies with an array of parts, each small enough for an argument. It is empty if the key is missing.
     public static func dump(_ key: Bytes) -> [Bytes] { [Bytes(dumping.spec.name.utf8), key] }

@@ -34,8 +34,9 @@ final class Workspace: RecordStore {
 
     private static let readsTooMuch = DatabaseError(
         .tooLarge,
-        "too much work for one command, script or transaction: it reads more than"
-            + " \(Limits.programReadBytesMax >> 20) MiB; nothing was applied")
+        "too much work for one command, script or transaction: it handles too many elements, or reads"
+            + " more than \(Limits.programReadBytesMax >> 20) MiB; use ranges, scans or smaller"
+            + " commands; nothing was applied")
     private static let writesTooMuch = DatabaseError(
         .tooLarge,
         "too much work for one command, script or transaction: it changes more than"
@@ -151,6 +152,10 @@ final class Workspace: RecordStore {
         guard usage.readBytes <= Limits.programReadBytesMax else { throw fail(Self.readsTooMuch) }
     }
 
+    func checkWrite(of byteCount: Int) throws(DatabaseError) {
+        guard byteCount <= Limits.programWriteBytesMax else { throw fail(Self.writesTooMuch) }
+    }
+
     func nextRandom() -> UInt64 { host.nextRandom() }
 
     func nextSequencer() -> Sequencer { host.nextSequencer() }
@@ -235,9 +240,7 @@ final class Workspace: RecordStore {
         usage.growth += size - before + (replaced?.value == nil && value != nil ? 1 : 0)
         usage.changedBytes +=
             replaced?.unit == unit ? size - before : Self.overheadBytes + key.bytes.count + size
-        guard usage.changedBytes <= Limits.programWriteBytesMax else {
-            throw fail(Self.writesTooMuch)
-        }
+        try checkWrite(of: usage.changedBytes)
         // Bounds the versions in `undo`.
         try charge(Self.repeatBytes + size / 4)
     }

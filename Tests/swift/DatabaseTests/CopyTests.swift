@@ -4,6 +4,7 @@ import AdminAPI
 import ClusterSimulator
 import KVBase
 import RESP
+import SimulatedHosts
 import Testing
 
 @Suite struct CopyTests {
@@ -11,8 +12,8 @@ import Testing
         (0..<count).map(word).joined(separator: " ")
     }
 
-    private func fillHash(_ count: Int, bytes: Int = 100, from start: Int = 0) -> String {
-        "HSET h:1 " + words(count) { "f\(start + $0) " + String(repeating: "v", count: bytes) }
+    private func fillHash(_ count: Int, bytes: Int = 100) -> String {
+        "HSET h:1 " + words(count) { "f\($0) " + String(repeating: "v", count: bytes) }
     }
 
     /// Database 2 is sharded.
@@ -86,12 +87,45 @@ import Testing
         let element = String(repeating: "x", count: 900_000)
         try cluster.say("SET h:1 old, SELECT 1, RPUSH l " + words(6) { _ in element })
         try cluster.say(
-            "SELECT 1, \(fillHash(32_000, bytes: 1)), \(fillHash(769, bytes: 1, from: 32_000))")
+            "SELECT 1, \(fillHash(20_001, bytes: 1))")
         try cluster.expect(
             """
             SELECT 1, COPY l l DB 2, RPUSH l \(element), COPY l l DB 2 REPLACE, \
             COPY h:1 h:1 DB 0 REPLACE, COPY h:1 h:1 DB 2, SELECT 2, LLEN l, HLEN h:1, SELECT 0, GET h:1
-            """, "OK 1 7 TOOLARGE TOOLARGE 1 OK 6 32769 OK old")
+            """, "OK 1 7 TOOLARGE TOOLARGE 1 OK 6 20001 OK old")
+    }
+
+    @Test func aCopyAboveTheLimitsFailsItsTransactionOrScript() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let push = "RPUSH l " + words(4) { _ in String(repeating: "x", count: 900_000) }
+        try cluster.expect(
+            "\(push), \(push), MULTI, COPY l m, DEL l, EXEC", "4 8 OK QUEUED QUEUED TOOLARGE")
+        #expect(try cluster.eval("redis.pcall('copy', 'l', 'm') redis.call('del', 'l')").isError)
+        try cluster.expect("LLEN l", "8")
+    }
+
+    @Test func theSelectedDatabaseMayBeNamed() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.fillList("l", database: 1)
+        try cluster.expect(
+            "SELECT 1, RPUSH s a, COPY s t DB 1, COPY l m DB 1, COPY l l DB 1, LLEN t, LLEN m",
+            "OK 1 1 1 ERR 1 300")
+    }
+
+    @Test func aRouterLooksUpATableThatItDoesNotKnow() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(routers: 2))
+        defer { cluster.shutDown() }
+        try cluster.say("SET a 1")
+        try cluster.fillList("l", database: 1)
+        let controller = try #require(cluster.activeController)
+        cluster.block(from: controller, to: cluster.routers[0])
+        try cluster.expect("HSET t f v", "1", router: 1)
+        cluster.world.schedule(after: .milliseconds(100)) { cluster.healNetwork() }
+        try cluster.expect(
+            "SELECT 1, COPY l t DB 0, SELECT 0, DEL t, SELECT 1, COPY l t DB 0",
+            "OK WRONGTYPE OK 1 OK 1")
     }
 
     @Test func aCopyWakesABlockedClient() throws {

@@ -28,6 +28,7 @@ struct HashWriter {
     )
         throws(DatabaseError) -> [ValueAnswer]?
     {
+        try store.charge(updates.count * WorkCost.sorting)
         let attempt = Result { () throws(DatabaseError) in
             try RecordUpdate(.fields(updates, condition)).apply(to: value, at: store.now)
         }

@@ -64,9 +64,6 @@ struct Combination {
         }
     }
 
-    /// Charged besides the member's bytes, for a lookup or for keeping a member in memory.
-    private static let memberCost = 16
-
     /// At least one.
     var operands: [Operand]
     var aggregate = Aggregate.sum
@@ -96,7 +93,7 @@ struct Combination {
         for operand in operands {
             let elements = operand.elements()
             while let element = try elements.next() {
-                try store.charge(Self.memberCost)
+                try store.charge(WorkCost.hashing)
                 if let index = indexes[element.member] {
                     result[index].score = aggregate.of(result[index].score, element.score)
                 } else {
@@ -116,12 +113,11 @@ struct Combination {
         let elements = operands[0].elements()
         candidates: while result.count < limit, var element = try elements.next() {
             for other in operands.dropFirst() {
-                try store.charge(Self.memberCost + element.member.count)
+                try store.charge(element.member.count)
                 let score = try other.score(of: element.member)
                 guard (score != nil) == keepsCommon else { continue candidates }
                 if let score { element.score = aggregate.of(element.score, score) }
             }
-            try store.charge(Self.memberCost)
             result.append(element)
         }
         return result

@@ -160,7 +160,6 @@ enum ListCommands {
         while let last = found.popLast() {
             var first = last
             while found.last == first - 1 { first = found.removeLast() }
-            try evaluation.store.charge(64)
             try list.remove(first..<last + 1)
         }
         try list.save()

@@ -10,8 +10,6 @@ import ValueCore
 struct Sort {
     private static let generic = CommandFamily(.generic)
     private static let form = "key [BY nosort] [LIMIT offset count] [GET #] [ASC|DESC] [ALPHA]"
-    /// Charged for each element that is held in memory and sorted.
-    private static let elementCost = 32
 
     static let commands: [LeaderCommand] = [
         generic.command(
@@ -91,7 +89,7 @@ struct Sort {
         let list = try StoredList(replacing: command.bytes(destination), in: evaluation.store)
         for element in selected {
             for _ in 0..<copies {
-                try evaluation.store.charge(Self.elementCost + element.count)
+                try evaluation.store.charge(element.count)
                 try list.insert(element, at: list.count)
             }
         }
@@ -111,7 +109,7 @@ struct Sort {
             }
         var elements: [ByteSlice] = []
         while let element = try source.next() {
-            try store.charge(Self.elementCost)
+            try store.charge(WorkCost.sorting)
             elements.append(element)
         }
         if keepsOrder, value.kind != .set { return elements }

@@ -126,7 +126,6 @@ enum SortedSetRangeCommands {
         let query = try Query(command, keyAt: 2, nil, isReversed: false)
         let set = try StoredSortedSet(command.bytes(2), in: evaluation.store)
         let ranks = try query.ranks(in: set)
-        try evaluation.store.charge(16 * ranks.count)
         try SortedSetCommands.store(set.elements(ranks).all(), as: command.bytes(1), evaluation)
     }
 

@@ -87,7 +87,7 @@ struct ExchangeExecutor: SessionComponent {
             switch destination.part {
             case Self.writePart: try didWrite(answer)
             case Self.confirmationPart: try didConfirm(answer)
-            case Self.dumpPart, Self.restorePart: try didEvaluate(answer)
+            case Self.dumpPart, Self.restorePart: try didEvaluate(destination, answer)
             default: try didRead(Int(destination.part), answer)
             }
         } catch {
@@ -131,14 +131,13 @@ struct ExchangeExecutor: SessionComponent {
                     return fail(
                         DatabaseError(.malformed, "corrupt record: cannot decode the stored value"))
                 }
-                if value.kind.isCollection, target == session.database,
+                if value.kind.isCollection, request.database == nil,
                     value.pageOwner != 0 || router.core.map.isUndivided(session.database)
                 {
                     return programs.takeOver()
                 }
-                if value.pageOwner != 0 || value.kind == .pagedHash, target != session.database {
-                    return evaluate(
-                        KeyTransfer.dump(command.bytes(1)), in: session.database, Self.dumpPart)
+                if value.pageOwner != 0 || value.kind == .pagedHash, request.database != nil {
+                    return dumpSource()
                 }
                 let replaces = request.replacesDestination
                 guard request.removesSource else {
@@ -212,7 +211,14 @@ struct ExchangeExecutor: SessionComponent {
         end(isApplied: true)
     }
 
-    // MARK: Collections that are copied to another database
+    // MARK: Collections that are copied with DB
+
+    private func dumpSource() {
+        let encoded = session.deferred.command
+        CommandReader.read(encoded) {
+            evaluate(KeyTransfer.dump($0.bytes(1)), in: session.database, Self.dumpPart)
+        }
+    }
 
     /// `command`: one of `KeyTransfer`.
     private func evaluate(_ command: [Bytes], in database: DatabaseID, _ part: UInt32) {
@@ -229,22 +235,22 @@ struct ExchangeExecutor: SessionComponent {
         }
     }
 
-    private func didEvaluate(_ answer: OperationAnswer) throws(DatabaseError) {
+    private func didEvaluate(_ destination: Destination, _ answer: OperationAnswer)
+        throws(DatabaseError)
+    {
         if answer.error == .staleEpoch { return session.startOver() }
         if let error = answer.databaseError { throw error }
         let result = try ProgramResult(answer.payload)
         switch result.ending {
         case .failed(let error): throw error
-        case .claimed(let table):
-            throw router.core.claimant(table) == .table ? .keyIsTable : .tableIsBeingDropped
+        case .claimed(let table): return resolveClaim(of: table, destination)
         case .finished where result.replies.count == 1: break
         default: throw ProgramSender.invalidReplyCount
         }
         let reply = try RESPReply(parsing: result.replies[0])
         guard let parts = reply.elements?.compactMap(\.bytes) else {
             // That of COPY, or an error.
-            let slot = session.exchangeState.running.take()!.slot
-            return programSender.finish(slot, with: result.replies[0])
+            return programSender.finish(takeRunning().slot, with: result.replies[0])
         }
         guard !parts.isEmpty, case .copy(let request) = session.exchangeState.running!.goal else {
             return end(isApplied: false)
@@ -257,17 +263,34 @@ struct ExchangeExecutor: SessionComponent {
         }
     }
 
+    private func resolveClaim(of table: TableID, _ destination: Destination) {
+        programSender.resolveClaim(of: table, for: destination) { session, claim in
+            switch claim {
+            case .table: session.exchange.fail(.keyIsTable)
+            case .dropped where session.programSender.mayRetry(destination):
+                session.exchange.dumpSource()
+            case .dropped: session.exchange.fail(.tableIsBeingDropped)
+            case .unknown(let error): session.exchange.fail(error)
+            }
+        }
+    }
+
     // MARK: Replies
 
+    private func takeRunning() -> Exchange {
+        programSender.forgetClaim()
+        return session.exchangeState.running.take()!
+    }
+
     private func end(isApplied: Bool) {
-        let running = session.exchangeState.running.take()!
+        let running = takeRunning()
         let result = StoreResult(exists: running.sequencers[0] != .zero, isApplied: isApplied)
         session.count(.put, nil, slot: running.slot)
         session.finish(running.slot) { running.format.write(count: 1, into: &$0) { _ in result } }
     }
 
     private func fail(_ error: DatabaseError) {
-        let slot = session.exchangeState.running.take()!.slot
+        let slot = takeRunning().slot
         session.count(.put, error.code, slot: slot)
         session.finish(slot) { $0.error(error) }
     }

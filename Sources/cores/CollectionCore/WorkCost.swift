@@ -1,0 +1,18 @@
+// What work on elements counts against `Limits.programReadBytesMax`, in bytes.
+
+/// The leader's event loop sends no heartbeat during a command, and the node is suspected after 600 ms. These costs
+/// follow measured times, at about 80 bytes per microsecond, so that the limit ends any command within about 500 ms. A
+/// limit on the time itself would make success depend on load.
+public enum WorkCost {
+    /// From the root of a tree to one element. `levels`: 1 if the root is a leaf.
+    static func descent(levels: Int) -> Int { 48 + 96 * levels }
+    /// Adding the element there.
+    static let insertion = 64
+    /// Visiting the next element of a list, and of any other collection.
+    static let listElement = 20
+    static let keyedElement = 160
+    /// Ordering one element among the others of a command.
+    public static let sorting = 160
+    /// Looking a member up in a dictionary, and keeping it there.
+    public static let hashing = 256
+}

@@ -1,0 +1,46 @@
+// Commands that would hold the leader's event loop until its node is suspected.
+
+import ClusterSimulator
+import RESP
+import Testing
+
+@Suite struct WorkLimitTests {
+    private func numbers(_ range: Range<Int>, times: Int = 1) -> String {
+        range.flatMap { Array(repeating: "\($0)", count: times) }.joined(separator: " ")
+    }
+
+    /// They have the most arguments that a command can have.
+    @Test func theLargestCommandsOnNewKeysSucceed() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let pairs = numbers(0..<32_767, times: 2)
+        try cluster.expect(
+            """
+            SADD s \(numbers(0..<65_534)), ZADD z \(pairs), RPUSH l \(pairs), \
+            MULTI, HSET h:1 \(pairs), EXEC, KV.TABLES
+            """, "65534 32767 65534 OK QUEUED [32767] []")
+    }
+
+    /// None of them reads or writes much, because they use small elements or the same pages again.
+    @Test func workOnElementsCountsAgainstTheLimit() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let members = numbers(0..<40_000)
+        try cluster.say(
+            "SELECT 1, SADD s \(members), SADD t \(numbers(40_000..<80_000)), RPUSH l \(members)")
+        func transaction(_ command: String, times: Int) -> String {
+            "MULTI, " + String(repeating: command + ",", count: times) + "EXEC"
+        }
+        let scripts = [
+            "SUNIONSTORE u s t", "SRANDMEMBER s -200000", "SINTERCARD 5 s s s s s",
+            transaction("SADD s \(members)", times: 3), transaction("LPOS l none", times: 50),
+            transaction("SORT l LIMIT 0 1", times: 6), transaction("SINTERCARD 1 s", times: 6),
+            transaction("HSET h \(numbers(0..<1, times: 60_000))", times: 8),
+        ]
+        for script in scripts {
+            let reply = try cluster.say("SELECT 1, \(script)")
+            #expect(reply.suffix(8) == "TOOLARGE", "\(script.prefix(30))")
+        }
+        try cluster.expect("SELECT 1, EXISTS u h, SUNIONSTORE u s", "OK 0 40000")
+    }
+}
