@@ -269,10 +269,9 @@ import Testing
         #expect(simulation.violations == [])
     }
 
-    /// The node of the paused replacement takes no more replicas, and the only other one stores hints. A sloppy table needs those.
-    @Test(arguments: [false, true]) func aPausedReplacementLetsAHintStoreMakeRoom(isSloppy: Bool)
-        throws
-    {
+    /// The node of the paused replacement is full, and the only other one stores hints. A sloppy table needs those.
+    @Test(arguments: [false, true])
+    func aPausedReplacementLetsAHintStoreMakeRoom(isSloppy: Bool) throws {
         let simulation = Self.cluster(seed: 12, nodes: 5, isEmpty: true)
         simulation.operate(9, .configure(name: "repair.lost.max", value: "100"))
         simulation.request(1, Self.create(wish: QuorumTableOptions(isSloppy: isSloppy)))
@@ -290,14 +289,13 @@ import Testing
         simulation.operate(11, .pause(paused.id))
         simulation.run(for: .milliseconds(500))
         try #require(record?.step == .catchingUp && record?.isPaused == true)
-        simulation.operate(
-            12, .setWeight(node: simulation.nodes[index(of: paused.new.node)].name, weight: 0))
+        simulation.faults[index(of: paused.new.node)].freeBytes = 0
         simulation.crash(node: hosts[1])
         simulation.run(for: .seconds(90))
         let owners = try #require(simulation.controller?.groups[group.id]).record.placements
         let isRepaired = !owners.contains { $0.node == simulation.nodes[hosts[1]].id }
         #expect(isRepaired == !isSloppy, "\(Self.outcomes(simulation))")
-        #expect((record?.id == paused.id) == isSloppy)
+        #expect((record?.id == paused.id) == !isRepaired, "\(Self.outcomes(simulation))")
         #expect(simulation.violations == [])
     }
 

@@ -33,6 +33,18 @@ struct HintedHandoffRule: Rule {
         }
     }
 
+    /// Whether hint stores will make room for an owner once the group's copy to `node` is cancelled. `places`: without
+    /// that copy.
+    func makesRoom(
+        in group: GroupStatus, withoutCopyTo node: NodeID, among places: ReplicaPlacer,
+        in cluster: any ClusterView
+    ) -> Bool {
+        guard !group.record.isLed, !isSloppy(group, in: cluster) else { return false }
+        var search = FreeNodeSearch(cluster, places: places)
+        let taken = group.stored.places.map(\.node).filter { $0 != node }
+        return isSubstituteInTheWay(of: group, on: taken, &search, in: cluster)
+    }
+
     private func proposal(
         for group: GroupStatus, _ search: inout FreeNodeSearch, in cluster: any ClusterView
     ) -> Proposal? {
@@ -70,7 +82,7 @@ struct HintedHandoffRule: Rule {
     {
         guard let node = cluster.nodes[place.node] else { return true }
         let owned = cluster.owners.of(group.record.id)
-        let isSloppy = cluster.isSloppy(group.record.id)
+        let isSloppy = self.isSloppy(group, in: cluster)
         if node.hasReported, cluster.isLost(extra: place) {
             // Its disk may just be unmounted.
             return !isSloppy || cluster.now - node.lostExtras.since >= Self.lossPatience
@@ -83,7 +95,8 @@ struct HintedHandoffRule: Rule {
         }
         let isUnwanted =
             node.isHeld || node.record.isSpare || node.weight == 0
-            || isSubstituteInTheWay(of: group, &search, in: cluster)
+            || isSubstituteInTheWay(
+                of: group, on: group.stored.places.map(\.node), &search, in: cluster)
             || areOwnersUp && search.isReserved(place.node, for: group)
         if isSloppy {
             // Unless it says so it may keep something; and it may have taken more since its last report.
@@ -101,32 +114,30 @@ struct HintedHandoffRule: Rule {
 
     /// Whether the next owner would find no place: one is wanted now, or the node that stayed free is not just away for a while.
     private func isSubstituteInTheWay(
-        of group: GroupStatus, _ search: inout FreeNodeSearch, in cluster: any ClusterView
+        of group: GroupStatus, on taken: [NodeID], _ search: inout FreeNodeSearch,
+        in cluster: any ClusterView
     ) -> Bool {
         let isOwnerWanted =
             group.lacking > 0
             || group.record.placements.contains { place in
                 cluster.nodes[place.node].map { !$0.isLive || $0.isHeld } ?? true
             }
-        if isOwnerWanted { return !search.hasAny(for: group) }
-        let taken = group.stored.places.map(\.node)
+        if isOwnerWanted { return !search.hasAny(for: group, beside: taken) }
         return cluster.nodes.elements.allSatisfy { node in
             taken.contains(node.record.id) || node.isHeld || node.weight == 0
                 || node.wasWiped || isGone(node, in: cluster)
         }
     }
 
+    private func isSloppy(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
+        cluster.owners.of(group.record.id).contains { status in
+            cluster.shards[status.shard].flatMap { cluster.tables[$0.table]?.quorum?.isSloppy }
+                == true
+        }
+    }
+
     private func isGone(_ node: NodeStatus, in cluster: any ClusterView) -> Bool {
         node.downSince.map { cluster.now - $0 >= Self.lossPatience } ?? false
-    }
-}
-
-extension ClusterView {
-    /// Whether the group has a shard of a sloppy table.
-    func isSloppy(_ group: GroupID) -> Bool {
-        owners.of(group).contains { status in
-            shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true
-        }
     }
 }
 
@@ -138,11 +149,13 @@ private struct FreeNodeSearch {
         (id: $0.record.id, replicas: $0.replicas)
     }
 
-    init(_ cluster: any ClusterView) { self.cluster = cluster }
+    init(_ cluster: any ClusterView, places: ReplicaPlacer? = nil) {
+        self.cluster = cluster
+        if let places { self.places = places }
+    }
 
-    mutating func hasAny(for group: GroupStatus) -> Bool {
-        let others = group.stored.places.map(\.node)
-        return eligible.contains {
+    mutating func hasAny(for group: GroupStatus, beside others: [NodeID]) -> Bool {
+        eligible.contains {
             !others.contains($0.id) && place(on: $0.id, for: group.record.id, beside: others) != nil
         }
     }

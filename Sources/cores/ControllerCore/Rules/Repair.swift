@@ -237,7 +237,11 @@ struct Repair: Sendable {
             }
             var found = search(among: candidates)
             // A hint store makes room for an owner only when no operation is running.
-            if running != nil, case .failure = found, !group.record.isLed, !cluster.isSloppy(id) {
+            if let running, case .failure = found,
+                HintedHandoffRule().makesRoom(
+                    in: group, withoutCopyTo: running.record.new.node, among: candidates,
+                    in: cluster)
+            {
                 found = search(among: candidates.withoutHintStores(group.stored.others))
             }
             switch found {
