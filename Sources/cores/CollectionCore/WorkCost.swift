@@ -11,6 +11,10 @@ public enum WorkCost {
     /// Visiting the next element of a list, and of any other collection.
     static let listElement = 20
     static let keyedElement = 160
+    /// Parsing one field of an inline hash.
+    public static let inlineField = 4
+    /// A pass of a bit command over a string.
+    public static func pass(over byteCount: Int) -> Int { byteCount / 4 }
     /// Ordering one element among the others of a command.
     public static let sorting = 160
     /// Looking a member up in a dictionary, and keeping it there.

@@ -126,6 +126,15 @@ import Testing
         try cluster.expect("GET s", "TRYAGAIN")
     }
 
+    @Test(arguments: ["KV.PUT h:1 a 1", "KV.GET h:1 n", "KV.DEL h:1 n"], [false, true])
+    func recordsOfAHashInAnotherGroupAreRefusedAtOnce(command: String, isPaged: Bool) throws {
+        let cluster = try start(isPaged: isPaged)
+        defer { cluster.shutDown() }
+        try cluster.admin(API.Move(shard: tableShard(cluster).id.rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        try cluster.expect("MULTI, \(command), HGET t n, EXEC", "OK QUEUED QUEUED ERR")
+    }
+
     /// The new table of the `KV.` command makes the router plan the transaction, in which the large write has no place.
     @Test func aPlanDoesNotCommitWithoutAWriteThatIsTooLargeForIt() throws {
         let cluster = try start(isPaged: false)
@@ -134,7 +143,7 @@ import Testing
         try cluster.waitUntilSettled()
         try cluster.expect(
             "MULTI, KV.PUT t a 1, KV.PUT u a 1, \(Self.fill(bytes: 4_000)), EXEC, HGET t a, HLEN h:1",
-            "OK QUEUED QUEUED QUEUED TOOLARGE nil 1")
+            "OK QUEUED QUEUED QUEUED ERR nil 1")
     }
 
     @Test func aCommandNamesATableWhileItIsDroppedAndCreated() throws {

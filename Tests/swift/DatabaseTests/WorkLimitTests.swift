@@ -21,6 +21,21 @@ import Testing
             """, "65534 32767 65534 OK QUEUED [32767] []")
     }
 
+    /// The paged hash keeps the transaction from being planned.
+    @Test func readsOfAnInlineHashCountItsFields() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say(
+            "HSET h:1 \(numbers(0..<2_500, times: 2)), HSET h:2 \(numbers(0..<9_000, times: 2))")
+        func reply(to command: String, times: Int) throws -> String {
+            let commands = String(repeating: command + ",", count: times)
+            return try cluster.say("MULTI, HLEN h:2, \(commands) HGET h:1 7, EXEC")
+        }
+        #expect(try reply(to: "KV.GET h:1 1, KV.DEL h:1 none", times: 200).hasSuffix(" 0 7]"))
+        #expect(try reply(to: "HGET h:1 1", times: 4_000).hasSuffix("TOOLARGE"))
+        try cluster.expect("OBJECT ENCODING h:1", "listpack")
+    }
+
     /// None of them reads or writes much, because they use small elements or the same pages again.
     @Test func workOnElementsCountsAgainstTheLimit() throws {
         let cluster = try SimulatedCluster.start()
@@ -28,6 +43,7 @@ import Testing
         let members = numbers(0..<40_000)
         try cluster.say(
             "SELECT 1, SADD s \(members), SADD t \(numbers(40_000..<80_000)), RPUSH l \(members)")
+        try cluster.say("SELECT 1, SETBIT b 8000000 1")
         func transaction(_ command: String, times: Int) -> String {
             "MULTI, " + String(repeating: command + ",", count: times) + "EXEC"
         }
@@ -36,6 +52,9 @@ import Testing
             transaction("SADD s \(members)", times: 3), transaction("LPOS l none", times: 50),
             transaction("SORT l LIMIT 0 1", times: 6), transaction("SINTERCARD 1 s", times: 6),
             transaction("HSET h \(numbers(0..<1, times: 60_000))", times: 8),
+            "BITOP OR u " + String(repeating: "b ", count: 200),
+            transaction("BITCOUNT b", times: 200),
+            transaction("BITPOS b 1", times: 200),
         ]
         for script in scripts {
             let reply = try cluster.say("SELECT 1, \(script)")

@@ -60,9 +60,9 @@ struct FieldOperations {
             return
         }
         try value.withStored { (value) throws(DatabaseError) in
-            let fields = try inlineFields(of: value)
+            let fields = try InlineFields(of: value, in: store)
             for position in positions {
-                try results.add(found: Self.find(command[position], in: fields))
+                try results.add(found: fields[command[position]])
             }
         }
     }
@@ -77,31 +77,8 @@ struct FieldOperations {
             return
         }
         try value.withStored { (value) throws(DatabaseError) in
-            try scan.write(inlineFields(of: value))
+            try scan.write(InlineFields(of: value, in: store).all)
         }
-    }
-
-    /// Sorted by name.
-    private func inlineFields(of value: StoredValue?) throws(DatabaseError) -> [InlineHash.Field] {
-        guard let value else { return [] }
-        var iterator = try InlineHash(value).fields(at: store.now)
-        var fields: [InlineHash.Field] = []
-        while let field = try iterator.next() { fields.append(field) }
-        return fields
-    }
-
-    private static func find(_ name: UnsafeRawBufferPointer, in fields: [InlineHash.Field])
-        -> StoredValue?
-    {
-        var candidates = fields.indices
-        while !candidates.isEmpty {
-            let middle = candidates.lowerBound + candidates.count / 2
-            let order = compareBytes(fields[middle].name, name)
-            if order == 0 { return fields[middle].value }
-            candidates =
-                order < 0 ? middle + 1..<candidates.upperBound : candidates.lowerBound..<middle
-        }
-        return nil
     }
 
     // MARK: Writing

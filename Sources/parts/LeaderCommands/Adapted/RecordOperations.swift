@@ -51,7 +51,7 @@ struct RecordOperations {
     private var store: any RecordStore { evaluation.store }
 
     private func get(_ request: GetRequest) throws(DatabaseError) {
-        let field = try open().field(command.slice(2))
+        let field = try namedField()
         var result = StoreResult(exists: field != nil)
         if request.stalenessMax != nil { result.staleness = .zero }
         guard let field else { return try reply(result) }
@@ -100,18 +100,33 @@ struct RecordOperations {
         guard store.allowsPages else {
             throw DatabaseError(.overloaded, "the database was split meanwhile; try again")
         }
-        var hash = try open()
-        let found = try hash.field(command.slice(2)).map(sequencer(of:)) ?? .zero
+        let found = try namedField().map(sequencer(of:)) ?? .zero
         guard options.expected ?? found == found else { throw .conditionFailed(found: found) }
         var result = StoreResult(exists: found != .zero)
         result.acks = options.acks.map { $0 == .all ? .all : .majority }
+        guard value != nil || result.exists else { return try reply(result) }
+        var hash = try open()
         if let value {
             result.sequencer = try hash.put(value, as: command.slice(2))
-        } else if result.exists {
+        } else {
             _ = try hash.apply(FieldUpdate(command[2], ValueUpdate(.remove)))
         }
-        if value != nil || result.exists { try hash.save() }
+        try hash.save()
         try reply(result)
+    }
+
+    /// That of argument 2.
+    private func namedField() throws(DatabaseError) -> HashField? {
+        let value = try store.value(of: key)
+        if let value, value.kind == .pagedHash {
+            return try PagedHash(value, key: key, in: store).field(command.slice(2))
+        }
+        return try value.withStored { (value) throws(DatabaseError) in
+            try InlineFields(of: value, in: store)[command[2]].map {
+                HashField(
+                    name: command.slice(2), value: ByteSlice($0.content), deadline: $0.deadline)
+            }
+        }
     }
 
     /// An inline or missing hash is converted in memory, and stays as it is unless that is saved.

@@ -58,8 +58,9 @@ enum BitCommands {
         let first = command.count > 2 ? try command.int(2) : 0
         let last = command.count > 2 ? try command.int(3) : -1
         guard first >= 0 || last >= 0 || first <= last else { return evaluation.write(0) }
-        evaluation.write(
-            string.countOnes(in: bits(first, last, unit: try unit(command, 4), of: string)))
+        let bits = bits(first, last, unit: try unit(command, 4), of: string)
+        try evaluation.store.charge(WorkCost.pass(over: bits.count / 8))
+        evaluation.write(string.countOnes(in: bits))
     }
 
     private static func position(_ command: ParsedCommand, _ evaluation: Evaluation)
@@ -76,7 +77,10 @@ enum BitCommands {
         let bits = bits(first, hasEnd ? try command.int(4) : -1, unit: unit, of: string)
         // Without an end, the string counts as followed by zeros.
         let fallback = bit == 0 && !hasEnd && !bits.isEmpty ? bits.upperBound : -1
-        evaluation.write(string.firstPosition(of: bit == 1, in: bits) ?? fallback)
+        let found = string.firstPosition(of: bit == 1, in: bits)
+        try evaluation.store.charge(
+            WorkCost.pass(over: ((found ?? bits.upperBound) - bits.lowerBound) / 8))
+        evaluation.write(found ?? fallback)
     }
 
     private static func combine(_ command: ParsedCommand, _ evaluation: Evaluation)
@@ -95,7 +99,7 @@ enum BitCommands {
         for position in 4..<command.count {
             let other = try BitString(command.bytes(position), in: store).bytes
             result += repeatElement(0, count: max(0, other.count - result.count))
-            try store.charge(result.count - other.count)
+            try store.charge(WorkCost.pass(over: result.count))
             for index in result.indices {
                 let (own, byte) = (result[index], index < other.count ? other[index] : 0)
                 result[index] = isAnd ? own & byte : isOr ? own | byte : own ^ byte

@@ -30,7 +30,8 @@ struct InlineHashExecutor: SessionComponent {
     /// transaction above their limits, which earlier releases accepted in this way.
     private var convertsToFit: Bool {
         convertsByGrowth
-            || hashes.hasImplicitTables && session.transaction.evaluationError?.code == .tooLarge
+            || hashes.hasImplicitTables
+                && session.transaction.evaluationFailure?.error.code == .tooLarge
     }
 
     // MARK: Reads
@@ -95,9 +96,11 @@ struct InlineHashExecutor: SessionComponent {
         let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
         guard before + byteCount <= Limits.valueBytesMax else {
             if canBeTable { return session.awaitOwnTable(command) }
-            guard let cause = session.transaction.evaluationError else { throw Self.commandTooLong }
+            guard let failure = session.transaction.evaluationFailure else {
+                throw Self.commandTooLong
+            }
             // The leader would have taken the command, so the rest must not commit without it.
-            return session.endTransaction(cause.code == .refused ? Self.commandTooLong : cause)
+            return session.endTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
         }
         if createsHash {
             if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {

@@ -84,7 +84,7 @@ struct EvaluationPolicy: SessionComponent {
     /// Nil if the transaction is to be planned.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
-        let allowsHashes = hasPages && session.transaction.evaluationError == nil
+        let allowsHashes = hasPages && session.transaction.evaluationFailure == nil
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
             if isRequired(id) || id.isPublish || id.traits.handler == .exchange {

@@ -110,8 +110,8 @@ struct TransactionEvaluator: SessionComponent {
             }
         }
         // The names of its `KV.` commands may be tables that the map lacks, or that planning creates in the right group.
-        if case .apart = plan.obstacle, pending.need == .records {
-            return didFail(DatabaseError(.refused, "the program is in another group"))
+        if let obstacle = plan.obstacle, case .apart = obstacle, pending.need == .records {
+            return didFail(session.error(for: obstacle))
         }
         if plan.obstacle == nil { charge(.request(bytes: encoded.count)) }
         session.submit(plan, destination)
@@ -144,7 +144,8 @@ struct TransactionEvaluator: SessionComponent {
             switch result.ending {
             case .finished: try commit(result, planned: answers)
             case .conflict: session.endTransaction(nil)
-            case .failed(let error): didFail(error)
+            // The leader refuses a transaction that has no paged hash, or spans shards. Either may have changed since.
+            case .failed(let error): didFail(error, isFinal: error.code != .refused)
             case .claimed(let table): resolveClaim(of: table, destination)
             case .blocked: throw ProgramSender.invalidReplyCount
             }
@@ -175,9 +176,9 @@ struct TransactionEvaluator: SessionComponent {
     }
 
     /// Nothing has taken effect. EXEC runs again as a plan if it can.
-    private func didFail(_ error: DatabaseError) {
+    private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
         guard need != .required else { return session.endTransaction(error) }
-        session.transaction.setEvaluationError(error)
+        session.transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
         session.takeBack()
         session.proceed()
     }

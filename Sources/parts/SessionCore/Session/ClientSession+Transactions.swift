@@ -243,25 +243,25 @@ extension ClientSession {
 
     /// Sends what is to take effect at once, or answers why not.
     func submit(_ plan: TransactionPlan, _ destination: Destination) {
-        switch plan.obstacle {
-        case .tooLarge: return responses.receive(destination, Self.tooMuchAtOnce)
-        case .apart(let first, let second):
-            return responses.receive(
-                destination,
-                DatabaseError(
-                    .refused,
-                    "\(describe(first)) and \(describe(second)) are in different groups, and a"
-                        + " transaction cannot span groups. Keys with the same prefix up to the first"
-                        + " } stay together, as {cart:7}:a and {cart:7}:b; or send the commands"
-                        + " without MULTI (redis-py: pipeline(transaction=False))"))
-        case .leaderless(let place):
-            return responses.receive(
-                destination,
-                .needsLeader("a transaction with \(describe(place))"))
-        case nil: break
+        if let obstacle = plan.obstacle {
+            return responses.receive(destination, error(for: obstacle))
         }
         plan.encode().withUnsafeBytes {
             sender.submit(.transact, [], nil, plan.route!, .noBytes, $0, destination)
+        }
+    }
+
+    func error(for obstacle: TransactionPlan.Obstacle) -> DatabaseError {
+        switch obstacle {
+        case .tooLarge: Self.tooMuchAtOnce
+        case .apart(let first, let second):
+            DatabaseError(
+                .refused,
+                "\(describe(first)) and \(describe(second)) are in different groups, and a"
+                    + " transaction cannot span groups. Keys with the same prefix up to the first"
+                    + " } stay together, as {cart:7}:a and {cart:7}:b; or send the commands"
+                    + " without MULTI (redis-py: pipeline(transaction=False))")
+        case .leaderless(let place): .needsLeader("a transaction with \(describe(place))")
         }
     }
 
@@ -302,9 +302,9 @@ extension ClientSession {
 
     /// Nil if EXEC can be evaluated when it runs again.
     func planDidMeetPagedHash() -> DatabaseError? {
-        if let error = transaction.evaluationError, error.code == .tooLarge { return error }
+        if let failure = transaction.evaluationFailure, failure.isFinal { return failure.error }
         // The hash may have got its pages since the leader was asked, or since the map was read.
-        transaction.setEvaluationError(nil)
+        transaction.setEvaluationFailure(nil)
         guard evaluation.need(of: transaction.commands) == nil else { return nil }
         return evaluation.convertsHashes ? .isPagedHash : .mapLacksPages
     }

@@ -15,7 +15,7 @@ struct TransactionState {
     /// A command was refused, so EXEC is too.
     private(set) var isRefused = false
     /// Why the leader could not evaluate it, if it can be planned instead.
-    private(set) var evaluationError: DatabaseError?
+    private(set) var evaluationFailure: EvaluationFailure?
     /// Collects the operations while EXEC runs the queued commands.
     private var draft: TransactionPlan?
     /// Where the responses to the operations of the last plan belong.
@@ -135,7 +135,9 @@ struct TransactionState {
     /// The size of the planned updates to a key.
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
 
-    mutating func setEvaluationError(_ error: DatabaseError?) { evaluationError = error }
+    mutating func setEvaluationFailure(_ failure: EvaluationFailure?) {
+        evaluationFailure = failure
+    }
 
     mutating func cancelPlan() { draft = nil }
 
@@ -159,6 +161,12 @@ struct TransactionState {
     mutating func resetTableRequests(for name: Bytes) { tables.resetAttempts(for: name) }
     mutating func cancelTableRequest() { tables.cancelRequest() }
     mutating func tryConversion(of name: Bytes) -> Bool { tables.tryConversion(of: name) }
+}
+
+struct EvaluationFailure {
+    let error: DatabaseError
+    /// Evaluating again would not help, so it is the reply if a plan cannot do the work either.
+    let isFinal: Bool
 }
 
 /// What EXEC has asked controllers about its names. It plans all commands again after each answer, so an answer must
