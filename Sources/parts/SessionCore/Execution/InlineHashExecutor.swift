@@ -95,7 +95,9 @@ struct InlineHashExecutor: SessionComponent {
         let byteCount = command.byteCount - name.count + 8 * fields.count
         let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
         guard before + byteCount <= Limits.valueBytesMax else {
-            if canBeTable { return session.awaitOwnTable(command) }
+            if canBeTable, convertsByGrowth || mayFitAsTable(name) {
+                return session.awaitOwnTable(command)
+            }
             guard let failure = session.transaction.evaluationFailure else {
                 throw Self.commandTooLong
             }
@@ -114,6 +116,18 @@ struct InlineHashExecutor: SessionComponent {
         }
         sender.submit(
             RecordUpdate(.fields(fields, condition)), route, name, replay.open(command, id))
+    }
+
+    /// False if the transaction would have too many operations with that hash as a table. Options count as fields.
+    private func mayFitAsTable(_ name: UnsafeRawBufferPointer) -> Bool {
+        var fieldCount = 0
+        CommandReader.read(session.transaction.commands) { command in
+            guard CommandTable.find(command)?.traits.createsHash == true,
+                compareBytes(command[1], name) == 0
+            else { return }
+            fieldCount += (command.count - 2) / 2
+        }
+        return fieldCount <= Limits.atomicOperationsMax
     }
 
     /// Writes a record without converting the hash. Each field has the sequencer of the whole hash.
