@@ -156,9 +156,12 @@ extension MemoryRecordStore {
 
     @Test func accessesStayFewAt100000Elements() throws {
         let store = MemoryRecordStore()
-        try store.changeList { list in
-            for number in 0..<100_000 {
-                try list.insert(text("\(1_000_000 + number)"), at: number % 2 == 0 ? 0 : list.count)
+        for start in [0, 50_000] {
+            try store.changeList { list in
+                for number in start..<start + 50_000 {
+                    try list.insert(
+                        text("\(1_000_000 + number)"), at: number % 2 == 0 ? 0 : list.count)
+                }
             }
         }
         // An entry has 9 bytes, and pushes leave full pages.
