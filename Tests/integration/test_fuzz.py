@@ -104,7 +104,8 @@ def program(text, is_transaction=False, blocks=False):
     watched = wire.sequence([wire.blob("w:1") + bytes(16)] if is_transaction else [])
     blocking = struct.pack("<BQQ", 1, 1, 1_000_000) if blocks else b"\0"
     commands = b"".join(resp(command.split()) for command in text.split(b"|"))
-    return struct.pack("<BBBBI", 2, is_transaction, 2, False, 0) + rules + watched + blocking + wire.blob(commands)
+    head = struct.pack("<BBBBI", 2, is_transaction, 2, False, 0) + wire.sequence([wire.blob("t")])
+    return head + rules + watched + blocking + wire.blob(commands)
 
 
 def program_and_hub_bodies(group, term, shard, epoch):
