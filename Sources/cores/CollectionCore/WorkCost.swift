@@ -1,7 +1,7 @@
 // What work on elements counts against `Limits.programReadBytesMax`, in bytes.
 
 /// The leader's event loop sends no heartbeat during a command, and the node is suspected after 600 ms. These costs
-/// follow measured times, at about 80 bytes per microsecond, so that the limit ends any command within about 500 ms. A
+/// approximate times, at 80 bytes per microsecond, so the limit allows about 400 ms of such work, without parsing. A
 /// limit on the time itself would make success depend on load.
 public enum WorkCost {
     /// From the root of a tree to one element. `levels`: 1 if the root is a leaf.
