@@ -11,10 +11,12 @@ public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     case fourth = 4
     /// 0.3.
     case fifth = 5
+    /// 0.4.
     case sixth = 6
+    case seventh = 7
 
     /// The highest that this program knows.
-    public static let highest = FormatVersion.sixth
+    public static let highest = FormatVersion.seventh
 
     public static func < (a: FormatVersion, b: FormatVersion) -> Bool { a.rawValue < b.rawValue }
 }

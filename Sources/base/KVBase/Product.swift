@@ -2,5 +2,5 @@
 
 public enum Product {
     /// Of all programs of this repository.
-    public static let version = "0.4.0"
+    public static let version = "0.5.0"
 }
