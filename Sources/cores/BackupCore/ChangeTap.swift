@@ -253,8 +253,11 @@ public struct ChangeTap: Sendable {
 
     /// What is to be put on disk now, so that memory and log stay within their bounds; call until there is nothing. `stored` is
     /// to be durable before it is on disk: it goes on from there.
-    /// `isEnding`: the process ends, and with it what is in memory.
-    public mutating func nextToSpool(at now: Instant, isEnding: Bool = false) -> Shipment? {
+    /// `isEnding`: the process ends, and with it what is in memory. `urgent`: the changes of these groups up to these
+    /// entries are due regardless of their age.
+    public mutating func nextToSpool(
+        at now: Instant, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
+    ) -> Shipment? {
         let age = min(now.nanoseconds, bounds.memoryTime.count)
         let old = isEnding ? .distantFuture : Instant(nanoseconds: now.nanoseconds - age)
         for held in groups.elements {
@@ -281,10 +284,12 @@ public struct ChangeTap: Sendable {
                     groups.update(held.group) { $0.begin(at: held.end) }
                     continue
                 }
-            } else if !hasRoom
-                || !held.pieces.contains(where: { $0.spooled == nil && $0.since < old })
-            {
-                continue
+            } else {
+                let end = urgent[held.group] ?? .none
+                let isDue = held.pieces.contains {
+                    $0.spooled == nil && ($0.since < old || $0.run.before.index < end)
+                }
+                guard hasRoom, isDue else { continue }
             }
             chosen.append(held)
         }

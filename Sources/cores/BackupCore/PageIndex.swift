@@ -17,8 +17,6 @@ public struct PageIndex: Sendable {
         /// Of the page's object.
         var bytes: UInt64
         var changed: UInt64 = 0
-
-        var isDue: Bool { changed > max(bytes, PageIndex.changedBytesMin) }
     }
 
     /// In order of their keys. They do not overlap.
@@ -109,15 +107,18 @@ public struct PageIndex: Sendable {
     }
 
     /// The first keys of the range that are to be copied, up to the next ones that are not.
-    public func due(in range: KeyRange, of table: TableID) -> KeyRange? {
+    public func due(
+        in range: KeyRange, of table: TableID, changedBytesMin: UInt64 = PageIndex.changedBytesMin
+    ) -> KeyRange? {
         var start: Bytes?
         /// Up to here everything was looked at.
         var reached = range.start
         for piece in pieces(of: table, in: range) {
-            if piece.isDue || compareBytes(reached, piece.range.start) < 0 {
+            let isDue = piece.changed > max(piece.bytes, changedBytesMin)
+            if isDue || compareBytes(reached, piece.range.start) < 0 {
                 start = start ?? reached
             }
-            if !piece.isDue, let start { return KeyRange(start: start, end: piece.range.start) }
+            if !isDue, let start { return KeyRange(start: start, end: piece.range.start) }
             guard let end = piece.range.end else {
                 return start.map { KeyRange(start: $0, end: range.end) }
             }

@@ -26,6 +26,9 @@ public protocol EngineReader: AnyObject, Sendable {
     ) throws(DatabaseError) -> Bytes?
 }
 
+/// Runs in place of `StorageEngine.checkpoint`, under the same rules.
+public typealias PreparedCheckpoint = @Sendable () throws(DatabaseError) -> Void
+
 /// A sorted store of raw keys, which are never empty, without a write-ahead log of its own: the replicated log is the only
 /// one.
 ///
@@ -57,6 +60,10 @@ public protocol StorageEngine: EngineReader {
     /// Makes everything that was applied before the call durable. Blocks for as long as the disk
     /// takes.
     func checkpoint() throws(DatabaseError)
+
+    /// Returns a checkpoint of the batches applied so far, which leaves out later ones whenever it runs. Those become
+    /// durable with another checkpoint, or if memory runs short.
+    func prepareCheckpoint() -> PreparedCheckpoint
 
     /// Writes a slice durably into the store, below the batches that no checkpoint has written yet. Without `replaces`
     /// its records replace all stored ones. False: the permit was revoked before any record was written; ranges may be partly cleared.

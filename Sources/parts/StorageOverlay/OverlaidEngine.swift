@@ -37,6 +37,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         /// The first failure of a checkpoint that does not pass; final.
         var failure: DatabaseError?
         var stalls = StallClock()
+        /// How many closed layers the store has taken since the engine was opened.
+        var writtenCount = 0
 
         var memoryBytes: Int { recent.memoryBytes }
         var closed: RecentLayers.Closed { recent.closed }
@@ -124,12 +126,26 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         }
     }
 
+    public final func prepareCheckpoint() -> PreparedCheckpoint {
+        let end = layers.withLock { layers in
+            layers.closeActive()
+            return layers.writtenCount + layers.closed.count
+        }
+        return { [self] () throws(DatabaseError) in
+            try checkpointing.withLock { (_) throws(DatabaseError) in
+                try base.didCheckpoint(bytes: try writeClosed(waitsForRoom: true, until: end))
+            }
+        }
+    }
+
     /// Has the store take what is closed now, the oldest first. On an error the rest stays, readable as before.
     /// What is closed meanwhile is for the next checkpoint: this one might never end. Returns the bytes of keys and
-    /// values.
-    private func writeClosed(waitsForRoom: Bool) throws(DatabaseError) -> Int {
+    /// values. It stops early once `Layers.writtenCount` has reached `end`.
+    private func writeClosed(waitsForRoom: Bool, until end: Int = .max) throws(DatabaseError) -> Int
+    {
         let found: Result<Int, DatabaseError> = layers.withLock { layers in
-            layers.failure.map { .failure($0) } ?? .success(layers.closed.count)
+            layers.failure.map { .failure($0) }
+                ?? .success(min(layers.closed.count, max(0, end - layers.writtenCount)))
         }
         var bytes = 0
         for _ in 0..<(try found.get()) {
@@ -148,6 +164,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             // Its memory is given back behind the lock.
             let written = layers.withLock { layers in
                 layers.lacksRoom = false
+                layers.writtenCount += 1
                 defer { if layers.memoryBytes <= bounds.heldUpBytes { layers.stalls.end() } }
                 return exchange(&layers.recent, with: layers.recent.droppingOldest())
             }

@@ -13,6 +13,8 @@ public final class MemoryEngine: StorageEngine {
         /// What `live` has above `durable`.
         var unflushed: [EngineBatch] = []
         var unflushedBytes = 0
+        /// How many batches `durable` has.
+        var durableCount = 0
     }
 
     private let state = Mutex(State())
@@ -72,11 +74,20 @@ public final class MemoryEngine: StorageEngine {
         return nil
     }
 
-    public func checkpoint() throws(DatabaseError) {
-        state.withLock { state in
-            state.durable = state.live
-            state.unflushed = []
-            state.unflushedBytes = 0
+    public func checkpoint() throws(DatabaseError) { try prepareCheckpoint()() }
+
+    public func prepareCheckpoint() -> PreparedCheckpoint {
+        let end = state.withLock { $0.durableCount + $0.unflushed.count }
+        return { [self] in
+            state.withLock { state in
+                guard end > state.durableCount else { return }
+                for batch in state.unflushed.prefix(end - state.durableCount) {
+                    state.durable.apply(batch)
+                }
+                state.unflushed.removeFirst(end - state.durableCount)
+                state.unflushedBytes = state.unflushed.reduce(0) { $0 + $1.byteCount }
+                state.durableCount = end
+            }
         }
     }
 

@@ -53,6 +53,7 @@ final class FullEngine: StorageEngine {
     func quickReader() -> (any QuickReader)? { engine.quickReader() }
     func snapshot() throws(DatabaseError) -> any EngineSnapshot { try engine.snapshot() }
     func checkpoint() throws(DatabaseError) { try engine.checkpoint() }
+    func prepareCheckpoint() -> PreparedCheckpoint { engine.prepareCheckpoint() }
     func reclaim(_ ranges: [KeyRange]) {}
     func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool { true }
     var isHeldUp: Bool { isFull }

@@ -30,6 +30,21 @@ import Testing
     }
 
     @Test(arguments: EngineKind.allCases)
+    func aPreparedCheckpointLeavesOutLaterBatches(kind: EngineKind) throws {
+        let fixture = try EngineFixture(kind)
+        try fixture.put(([1], [1]))
+        let first = fixture.engine.prepareCheckpoint()
+        try fixture.put(([2], [2]))
+        let second = fixture.engine.prepareCheckpoint()
+        try fixture.put(([3], [3]))
+        // A repeated checkpoint must not take the next one's batches.
+        for checkpoint in [first, first, second, first] { try checkpoint() }
+        #expect(try fixture.engine.records().map(\.key) == [[1], [2], [3]])
+        try fixture.crash()
+        #expect(try fixture.engine.records().map(\.key) == [[1], [2]])
+    }
+
+    @Test(arguments: EngineKind.allCases)
     func laterOperationsOfABatchWin(kind: EngineKind) throws {
         let fixture = try EngineFixture(kind)
         try fixture.put(([5], [1]), ([6], [1]))

@@ -19,10 +19,19 @@ final class ChangeCapture {
     private var noted: [EngineChanges.NotedChange] = []
     private var parts: [AppliedChanges.Part] = []
     private var minute: UInt64 = 0
+    private let completions: Completions
+    private(set) lazy var checkpointGate = CheckpointGate(loop) { [unowned self] ends, completion in
+        deliver()
+        keeper.makeDurable(through: ends, via: completions, then: completion)
+    }
 
-    init(_ keeper: ChangeUploader, _ changes: EngineChanges, _ loop: EventLoop) {
+    init(
+        _ keeper: ChangeUploader, _ changes: EngineChanges, _ loop: EventLoop,
+        completions: Completions
+    ) {
         self.keeper = keeper
         self.changes = changes
+        self.completions = completions
         self.loop = loop
     }
 
@@ -49,6 +58,9 @@ final class ChangeCapture {
             AppliedChanges.Part(
                 run: run, start: start, noted: count..<noted.count,
                 floors: changes.notedFloors))
+        if changes.endsSpan, replica.isLed {
+            checkpointGate.didApplyShardCommand(in: run.group, through: last.index)
+        }
         if changes.batch.keptByteCount >= Self.deliveryBytes { deliver() }
     }
 

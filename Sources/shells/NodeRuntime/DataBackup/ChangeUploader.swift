@@ -61,7 +61,7 @@ final class ChangeUploader: Sendable {
     private static let settleBytes = 64 << 20
 
     let archive: DataArchive
-    let ledger = PageLedger()
+    let ledger: PageLedger
     private let spool: ChangeSpool
     private let metrics: NodeMetrics
     private let log: ComponentLog
@@ -80,8 +80,9 @@ final class ChangeUploader: Sendable {
     /// `memoryBytes`: that the process may have.
     init(
         _ archive: DataArchive, spool: ChangeSpool, memoryBytes: UInt64, metrics: NodeMetrics,
-        log: ComponentLog, now: Instant
+        log: ComponentLog, now: Instant, ledger: PageLedger = PageLedger()
     ) throws(DatabaseError) {
+        self.ledger = ledger
         self.archive = archive
         self.spool = spool
         self.metrics = metrics
@@ -217,9 +218,29 @@ final class ChangeUploader: Sendable {
 
     // MARK: Disk
 
-    /// Puts on disk what is too much for memory or too old for it.
-    private func relieve(_ state: inout State, isEnding: Bool = false) {
-        while let shipment = state.tap.nextToSpool(at: state.now, isEnding: isEnding) {
+    /// Ensures that a restart needs no log entry up to `ends`, as far as the spool has room.
+    func makeDurable(
+        through ends: [GroupID: LogIndex], via completions: Completions,
+        then completion: @escaping () -> Void
+    ) {
+        completions.run(
+            on: thread,
+            { [self] in
+                guard !ends.isEmpty else { return }
+                state.withLock { state in
+                    relieve(&state, urgent: ends)
+                    settle(&state)
+                }
+            }, then: completion)
+    }
+
+    /// Puts on disk what is too much for memory or too old for it, and the changes up to `urgent`.
+    private func relieve(
+        _ state: inout State, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
+    ) {
+        while let shipment = state.tap.nextToSpool(
+            at: state.now, isEnding: isEnding, urgent: urgent)
+        {
             do throws(DatabaseError) {
                 let (name, bytes) = try encode(shipment)
                 try noteStored(state.tap)

@@ -24,8 +24,10 @@ extension NodeServer {
                 place.archive(of: cluster.identity.cluster),
                 spool: ChangeSpool(
                     in: disk.path, on: disk.volume, bytesMax: settings.backupSpoolBytes),
-                memoryBytes: memoryBytes, metrics: metrics, log: log, now: now)
-            capture = ChangeCapture(keeper, changes, loop)
+                memoryBytes: memoryBytes, metrics: metrics, log: log, now: now,
+                ledger: PageLedger(changedBytesMin: limits.backupChangedBytesMin))
+            capture = ChangeCapture(keeper, changes, loop, completions: surveys)
+            for disk in disks { disk.checkpointGate = capture?.checkpointGate }
             for replica in replicas.elements {
                 keeper.begin(replica.backedUpGroup, at: replica.store.state.applied)
             }

@@ -85,7 +85,7 @@ final class PageCopies {
         do throws(DatabaseError) {
             let reading = try PageReading(
                 due, from: replica.store, mark: replica.mark, into: keeper.archive,
-                at: node.versionTime / 1_000_000)
+                at: node.versionTime / 1_000_000, bytesMax: node.limits.backupPageBytesMax)
             current = (reading, replica)
             requestSlice()
         } catch {

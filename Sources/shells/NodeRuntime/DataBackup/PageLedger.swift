@@ -48,9 +48,14 @@ final class PageLedger: Sendable {
         var gaps: [GroupID: LogIndex] = [:]
         /// Whose turn was last.
         var last: (GroupID, ShardID) = (.none, .none)
+        let changedBytesMin: UInt64
     }
 
-    private let state = Mutex(State())
+    private let state: Mutex<State>
+
+    init(changedBytesMin: UInt64 = PageIndex.changedBytesMin) {
+        state = Mutex(State(changedBytesMin: changedBytesMin))
+    }
 
     /// The changes of a run are stored.
     func note(_ run: GroupRun, _ changes: ChangeList) {
@@ -163,9 +168,10 @@ final class PageLedger: Sendable {
             counts[demand.group] = 0
             let book = state.books[demand.group] ?? PageIndex()
             for owned in demand.owned {
-                guard let range = book.due(in: owned.shard.range, of: owned.shard.table) else {
-                    continue
-                }
+                let due = book.due(
+                    in: owned.shard.range, of: owned.shard.table,
+                    changedBytesMin: state.changedBytesMin)
+                guard let range = due else { continue }
                 counts[demand.group, default: 0] += 1
                 guard state.strangers[Stranger(owned, of: demand.group)] != false else { continue }
                 let page = DuePage(group: demand.group, owned: owned, range: range)

@@ -34,6 +34,8 @@ final class PageReading: Sendable {
         var progress = Progress.underWay(0)
     }
 
+    static let bytesMax = 32 << 20
+
     private let range: KeyRange
     /// It is one of a stream: tombstones and sequencers belong to it.
     private let isOfStream: Bool
@@ -46,7 +48,7 @@ final class PageReading: Sendable {
     /// `bytesMax`: of records; what is left of the range then goes into another page.
     init(
         _ due: DuePage, from store: ReplicaStore, mark: Sequencer, into archive: DataArchive,
-        at time: UInt64, bytesMax: Int = 32 << 20
+        at time: UInt64, bytesMax: Int = PageReading.bytesMax
     ) throws(DatabaseError) {
         range = due.range
         self.bytesMax = bytesMax

@@ -45,6 +45,8 @@ final class Disk {
     private(set) var engineFigures = EngineStatistics()
     /// Calls the node once when the disk fails.
     var didFail: (Disk) -> Void = { _ in }
+    /// Nil without a data backup.
+    weak var checkpointGate: CheckpointGate?
     /// A store below this was handed out before.
     private(set) var nextStore = StoreID(1)
     private(set) var schedule = CheckpointSchedule()
@@ -272,12 +274,24 @@ final class Disk {
     private func checkpoint(
         _ engines: [any StorageEngine], completion: @escaping () -> Void
     ) {
+        guard let checkpointGate else {
+            let whole = engines.map { engine -> PreparedCheckpoint in
+                { () throws(DatabaseError) in try engine.checkpoint() }
+            }
+            return write(whole, completion: completion)
+        }
+        // The gate does not cover what is applied before the worker gets to the job.
+        let prepared = engines.map { $0.prepareCheckpoint() }
+        checkpointGate.pass { [unowned self] in write(prepared, completion: completion) }
+    }
+
+    private func write(_ checkpoints: [PreparedCheckpoint], completion: @escaping () -> Void) {
         let duration = metrics.checkpointDuration
         run(
             on: worker,
             { () throws(DatabaseError) in
                 let began = Instant.monotonic
-                for engine in engines { try engine.checkpoint() }
+                for checkpoint in checkpoints { try checkpoint() }
                 duration.observe(.monotonic - began)
             }, completion: completion)
     }

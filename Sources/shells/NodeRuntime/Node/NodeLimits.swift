@@ -1,5 +1,6 @@
 // Size limits that are not settings. The simulator lowers them, so that a few records reach the paths of large data.
 
+import BackupCore
 import NodeCore
 import ReplicationCore
 import StorageAPI
@@ -20,4 +21,8 @@ struct NodeLimits {
     var loggedCopyBytesMax = RecordBlock.bytesTarget
     /// Request bytes per turn from which reads use lanes.
     var laneTurnBytesMin = LaneScheduler.turnBytesMin
+    /// The bytes of records in one page of the data backup.
+    var backupPageBytesMax = PageReading.bytesMax
+    /// The bytes of changes below which a backup page is not copied again.
+    var backupChangedBytesMin = PageIndex.changedBytesMin
 }

@@ -80,6 +80,7 @@ extension NodeServer {
         for replica in replicas.elements { replica.fills.end() }
         capture?.tick()
         capture?.keeper.close()
+        capture?.checkpointGate.close()
         closeBackupReaders()
         digests = ShardDigests()
         surveys.close()

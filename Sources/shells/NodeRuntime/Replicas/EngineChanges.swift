@@ -77,6 +77,8 @@ final class EngineChanges {
     var stepSequencer: Sequencer?
     /// What happened to ranges, where changes are noted.
     var events: [RangeEvent] = []
+    /// Some command, even a refused one, has `LogCommand.endsSpan`.
+    var endsSpan = false
     /// The highest sequencer that the entries were logged with.
     var mark = Sequencer.zero
 
@@ -99,7 +101,7 @@ final class EngineChanges {
         commands.removeAll()
         ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
-        (entersCatalog, asksForDigest) = (false, false)
+        (entersCatalog, asksForDigest, endsSpan) = (false, false, false)
         notesChanges = false
         noted.removeAll(keepingCapacity: true)
         notedFloors.removeAll()

@@ -276,6 +276,7 @@ extension ReplicaStore {
 
     /// A command that is refused changes nothing, here or on any other replica.
     func apply(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
+        if command.endsSpan { changes.endsSpan = true }
         let shardCount = changes.contents.state.shards.count
         let before = changes.contents.state.shards[command.shardID]
         do throws(DatabaseError) {

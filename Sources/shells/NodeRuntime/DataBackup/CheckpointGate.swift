@@ -1,0 +1,50 @@
+// Delays checkpoints until the backup can do without the log entries that they cover.
+
+import EventLoop
+import KVBase
+import ReplicationCore
+
+/// After a crash, the changes of entries that an engine has made durable are rebuilt from its records (`SpanSource`).
+/// That is impossible across a command that adds, removes or flushes a shard. A checkpoint therefore passes such a
+/// command only once the changes up to it are uploaded or spooled. Owned by the event loop.
+final class CheckpointGate {
+    /// Makes the changes of each group durable up to an index, and then calls back on the loop. Calls finish in order.
+    typealias Spool = (_ ends: [GroupID: LogIndex], _ completion: @escaping () -> Void) -> Void
+
+    /// If the spool's disk hangs, a possible gap is better than stopping the engines of the other disks.
+    static let timeout = Nanoseconds.seconds(5)
+
+    private let loop: EventLoop
+    private let spool: Spool
+    /// The entries with such commands that no call of `spool` covers yet.
+    private var unspooled: [GroupID: LogIndex] = [:]
+    private var waiting: [(number: UInt64, start: () -> Void)] = []
+    private var lastNumber: UInt64 = 0
+
+    init(_ loop: EventLoop, spool: @escaping Spool) {
+        self.loop = loop
+        self.spool = spool
+    }
+
+    /// The group has applied such a command, in an entry up to `index`.
+    func didApplyShardCommand(in group: GroupID, through index: LogIndex) {
+        unspooled[group] = index
+    }
+
+    /// Calls `start` when everything applied so far may become durable, and after those of earlier calls.
+    func pass(_ start: @escaping () -> Void) {
+        guard !unspooled.isEmpty || !waiting.isEmpty else { return start() }
+        lastNumber += 1
+        let number = lastNumber
+        waiting.append((number, start))
+        spool(exchange(&unspooled, with: [:])) { [weak self] in self?.open(through: number) }
+        loop.schedule(after: Self.timeout) { [weak self] in self?.open(through: number) }
+    }
+
+    /// Releases what waiting checkpoints refer to.
+    func close() { waiting.removeAll() }
+
+    private func open(through number: UInt64) {
+        while let first = waiting.first, first.number <= number { waiting.removeFirst().start() }
+    }
+}
