@@ -145,7 +145,7 @@ package.targets += libraries(
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "BalanceCore",
         ],
         "MetadataCore": ["KVBase", "ReplicationCore"],
-        "BackupCore": ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore"],
+        "BackupCore": ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore"],
         "RestoreCore": ["KVBase", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore"],
         "FleetCore": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore"],
     ])
@@ -346,7 +346,7 @@ package.targets += tests([
         "NodeCore",
     ],
     "BackupCoreTests": [
-        "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore",
+        "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ValueCore",
     ],
     "RouterCoreTests": ["KVBase", "ShardCore", "ValueCore", "NodeCore", "RouterCore"],
     "ControllerCoreTests": [

@@ -98,6 +98,27 @@ def test_a_quota_limits_one_database(cluster):
         copies.execute()
 
 
+def test_flushes_and_drops_are_named_recovery_points(cluster):
+    client, flags = connect(cluster, 9), ("--database", "9")
+    assert cluster.kvctl("keys", "restore", "*", *flags, "--before-flush", "--before-drop").returncode == USAGE
+    for generation in ("first", "second"):
+        client.rpush("queue", *(f"{generation}-{number:0100}" for number in range(100)))
+        client.set("generation", generation)
+        assert client.flushdb()
+    assert counts(keys(cluster, "restore", "*", *flags, "--before-flush")) == {"created": 2}
+    assert client.get("generation") == b"second" and len(client.lrange("queue", 0, -1)) == 100
+    client.set("generation", "third")
+    do(cluster, "database", "drop", "9", "--yes")
+    do(cluster, "restore-table", "_db9", "--before-drop", "--as", "_db9", "--wait")
+    assert wait_for(lambda: connect(cluster, 9).get("generation")) == b"third"
+    listed = [one for one in cluster.json("data-backup", "list")["deletions"] if one["table"] == "_db9"]
+    assert [one["kind"] for one in listed] == ["drop", "flush", "flush"]
+    assert listed[2]["point"] in cluster.kvctl("data-backup", "list").stdout
+    assert counts(keys(cluster, "restore", "gen*", *flags, "--at", listed[2]["point"], "--prefix", "old:")) == {"created": 1}
+    assert connect(cluster, 9).get("old:generation") == b"first"
+    assert cluster.kvctl("restore-table", "never", "--before-drop", "--as", "copy").returncode == REFUSED
+
+
 def test_a_flush_needs_the_drop_permission_on_all_keys(secure_cluster):
     add_user(secure_cluster, "app", "--allow", "app:*=all", "--allow", "*=read,write")
     add_user(secure_cluster, "owner", "--allow", "*=all")

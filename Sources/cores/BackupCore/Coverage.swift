@@ -24,8 +24,8 @@ public struct Coverage {
     private let cuts: [TableID: [Bytes]]
     let ownerships: Ownerships
     let drops: [TableID: [RangeEvent]]
-    private let flushes: [TableID: [RangeEvent]]
-    let skipsGaps: Bool
+    let flushes: [TableID: [RangeEvent]]
+    private(set) var skipsGaps: Bool
 
     /// `skipsGaps`: plans use whatever is readable, instead of stopping at the first missing change.
     public init(_ archive: Archive, skipsGaps: Bool = false) {
@@ -84,6 +84,13 @@ public struct Coverage {
             }
             return cuts
         }
+    }
+
+    /// The same backup, with plans that stop at gaps.
+    var strict: Coverage {
+        var strict = self
+        strict.skipsGaps = false
+        return strict
     }
 
     /// The state of a range of a table's routed keys at `moment`; nil: the newest that each part of it has,
@@ -171,10 +178,11 @@ public struct Coverage {
                 sets.formUnion(found.walk.sets)
                 let piece = RestorePlan.Piece(
                     range: interval, page: found.base.page, floor: found.base.start.floor,
-                    moment: found.walk.known
+                    moment: found.walk.known, owner: found.walk.owner
                 ).starting(at: found.walk.flush)
                 if let last = pieces.last, last.page == piece.page, last.floor == piece.floor,
-                    last.moment == piece.moment, last.range.end == interval.start
+                    last.moment == piece.moment, last.owner == piece.owner,
+                    last.range.end == interval.start
                 {
                     pieces[pieces.count - 1].range.end = interval.end
                 } else {

@@ -53,6 +53,13 @@ public struct CoverageGap: Error, Hashable, Sendable {
     }
 
     var isEnd: Bool { if case .ends = reason { true } else { false } }
+    /// The chain stops where the stored log does, so later objects may continue it.
+    public var mayClose: Bool {
+        switch reason {
+        case .ends, .handover: true
+        default: false
+        }
+    }
     var isDrop: Bool { if case .dropped = reason { true } else { false } }
     var objects: [String] { if case .unusable(let names) = reason { names } else { [] } }
 

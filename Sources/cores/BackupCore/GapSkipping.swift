@@ -3,7 +3,33 @@
 import KVBase
 import ShardCore
 
+/// Where the chains of one shard break, for `CollectionRollback`.
+public struct ShardBreak: Sendable {
+    /// The routed keys of which changes may be missing. Empty if the chains only end, all at one point.
+    public let gaps: [KeyRange]
+    /// The last state of the whole shard before the gaps; nil if there is none.
+    public let earlier: RestorePlan?
+}
+
 extension Coverage {
+    /// Nil for a table that is known not to be a database, and so has no collections.
+    public func shardBreak(of table: TableID, _ shard: KeyRange, before moment: Sequencer)
+        -> ShardBreak?
+    {
+        let entries = archive.tables.filter { $0.table.id == table }
+        guard entries.isEmpty || entries.contains(where: { $0.table.database != nil }) else {
+            return nil
+        }
+        let strict = strict
+        let stops = strict.survey(table, shard, at: moment).gaps
+        let end = strict.survey(table, shard, at: .highest).gaps.compactMap(\.known).max()
+        let gaps = stops.filter { !$0.isEnd || $0.known != end }.map(\.range)
+        guard !gaps.isEmpty else { return ShardBreak(gaps: [], earlier: nil) }
+        let point = strict.nearest(to: moment, table, shard).before
+        return ShardBreak(
+            gaps: gaps, earlier: point.flatMap { strict.survey(table, shard, at: $0).plan })
+    }
+
     /// Applies every readable change to the newest readable pages. A key whose last change is missing
     /// gets an older version, so the result may be a state that never existed.
     func planSkipping(
@@ -23,7 +49,7 @@ extension Coverage {
             let base = bases.first { $0.isUsable && $0.start.floor <= moment }
             let floor = base?.start.floor ?? .zero
             return RestorePlan.Piece(
-                range: interval, page: base?.page, floor: floor, moment: moment
+                range: interval, page: base?.page, floor: floor, moment: moment, owner: .none
             )
             .starting(at: lastFlush(of: table, interval, after: floor, until: moment))
         }

@@ -17,6 +17,8 @@ struct WalkStart: Hashable {
 struct Walk {
     /// All changes of the key up to here are in `sets`, or were known at the start.
     var known: Sequencer
+    /// The group that owned the key at `known`. Unreliable along a `Trail`.
+    var owner: GroupID
     /// Places in `Archive.sets`.
     var sets: [Int] = []
     /// Nil: the moment was reached.
@@ -220,7 +222,7 @@ struct LogIndexes {
         known: (GroupID, LogPosition) -> Walk? = { _, _ in nil }
     ) -> Walk {
         // Without the word of its creation nobody knows that a table had no record before.
-        var walk = Walk(known: start.floor, sets: start.set.map { [$0] } ?? [])
+        var walk = Walk(known: start.floor, owner: start.group, sets: start.set.map { [$0] } ?? [])
         var (group, position) = (start.group, start.position)
         /// To whom the keys were fenced, while nobody is known yet who goes on with them.
         var heir: GroupID?
@@ -275,6 +277,7 @@ struct LogIndexes {
                     }) {
                         walk.sets.append(next.set)
                         (group, position) = (next.group, next.position)
+                        walk.owner = group
                         continue following
                     }
                     heir = target

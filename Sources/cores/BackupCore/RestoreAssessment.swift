@@ -168,9 +168,13 @@ private struct TableAssessor {
             if let moment { return evidence.attributed(stop, until: moment) }
             return stop.isDrop ? stop : evidence.breakAt(stop)
         }
-        if let plan = coverage.survey(table.id, keys, at: moment).plan {
+        do throws(CoverageGap) {
+            let plan = try coverage.plan(restoring: table, keys, at: moment)
             result.recoveryPoint = plan.moments.lowerBound
             result.inputs = plan.objects
+        } catch {
+            // No chain is broken, but those of a database have no point in common.
+            if result.isComplete { result.gaps = [evidence.attributed(error)] }
         }
         result.latestRestorable =
             stops.isEmpty ? moment : coverage.nearest(to: moment ?? .highest, table.id, keys).before

@@ -13,10 +13,14 @@ public struct RestorePlan: Hashable, Sendable {
         public var floor: Sequencer
         /// The state is the one of this moment.
         public var moment: Sequencer
+        /// The group that owned the keys then; `.none` if a gap hides it.
+        public var owner: GroupID
 
         /// Without the page and the changes that precede a flush.
         func starting(at flush: Sequencer?) -> Piece {
-            flush.map { Piece(range: range, page: nil, floor: $0.previous, moment: moment) } ?? self
+            guard let flush else { return self }
+            return Piece(
+                range: range, page: nil, floor: flush.previous, moment: moment, owner: owner)
         }
     }
 
@@ -37,7 +41,31 @@ public struct RestorePlan: Hashable, Sendable {
         return changes.reduce(pages.values.reduce(0, +)) { $0 + $1.bytes }
     }
 
-    /// The lowest moment of all pieces, and the highest: they differ only when the newest was asked for.
+    /// The plan for the keys from `start` on.
+    public func suffix(from start: Bytes) -> RestorePlan {
+        let rest = KeyRange(start: start, end: nil)
+        var plan = self
+        plan.pieces = pieces.filter { $0.range.overlaps(rest) }
+        if let first = plan.pieces.first { plan.pieces[0].range = first.range.common(with: rest) }
+        return plan
+    }
+
+    /// The pieces that have keys of the range. There may be many thousands.
+    public func pieces(in range: KeyRange) -> ArraySlice<Piece> {
+        // Finds the first piece that begins after the start of the range.
+        var (low, high) = (0, pieces.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if compareBytes(pieces[middle].range.start, range.start) <= 0 {
+                low = middle + 1
+            } else {
+                high = middle
+            }
+        }
+        return pieces[max(0, low - 1)...].prefix { $0.range.overlaps(range) }
+    }
+
+    /// The lowest moment of all pieces, and the highest: they differ unless one point was asked for.
     public var moments: ClosedRange<Sequencer> {
         let moments = pieces.map(\.moment)
         return (moments.min() ?? .zero)...(moments.max() ?? .zero)

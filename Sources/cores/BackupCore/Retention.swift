@@ -133,7 +133,9 @@ extension Coverage {
             lowest = base.start.floor
         }
         // It needs what the newer ones do.
-        if let lowest { ways.append(RetainedChain(floor: lowest, until: end)) }
+        guard let lowest else { return }
+        // A database is restored to the end of a timestamp.
+        ways.append(RetainedChain(floor: lowest, until: end.map { Sequencer(endOf: $0.time) }))
     }
 
     /// One more than is needed, for the day on which an object is damaged.

@@ -13,6 +13,8 @@ public struct RestoreInquiry: Sendable {
     public var table: String
     /// Nil: the newest one that each group has stored.
     public var moment: Sequencer?
+    /// Replaces `moment` with the points just before a flush or drop.
+    var deletion: DeletionQuery?
     /// What it is to be called.
     var name: String
     /// Of users' keys.
@@ -27,9 +29,10 @@ public struct RestoreInquiry: Sendable {
     public var estimateSize: SizeEstimator?
 
     public init(
-        table: String, moment: Sequencer? = nil, name: String, keys: KeyRange = .all,
-        cluster: UInt64, groups: Int, clock: UInt64? = nil
+        table: String, moment: Sequencer? = nil, deletion: DeletionQuery? = nil, name: String,
+        keys: KeyRange = .all, cluster: UInt64, groups: Int, clock: UInt64? = nil
     ) {
+        self.deletion = deletion
         self.table = table
         self.moment = moment
         self.name = name
@@ -45,6 +48,13 @@ public struct RestoreInquiry: Sendable {
 
     /// Throws `.refused` where the backup cannot give all of it, with the cause and the nearest moments.
     public func plan(in archive: Archive) throws(DatabaseError) -> RestoreRequest {
+        if let deletion {
+            let coverage = Coverage(archive)
+            let found = try coverage.deletion(of: table, deletion)
+            var inquiry = self
+            inquiry.moment = found.sequencer.previous
+            return try inquiry.plan(found.table, coverage, at: found.precedingPoints)
+        }
         let present = archive.tables(at: moment)
         guard let source = present.first(where: { $0.name == table }) else {
             let named = Set(archive.tables.map(\.table.id))
@@ -66,22 +76,28 @@ public struct RestoreInquiry: Sendable {
     }
 
     private func plan(
-        _ source: Table, _ coverage: Coverage
+        _ source: Table, _ coverage: Coverage, at points: RecoveryPoints? = nil
     ) throws(DatabaseError) -> RestoreRequest {
         guard source.quorum == nil else { return try planCopies(source, coverage) }
         let range = source.partitioning == .range ? keys : .all
         let plan: RestorePlan
         do throws(CoverageGap) {
-            plan = try coverage.plan(source.id, range, at: moment)
+            plan =
+                if let points {
+                    try coverage.plan(source.id, range, at: points)
+                } else {
+                    try coverage.plan(restoring: source, range, at: moment)
+                }
         } catch {
             let nearest = moment.map { coverage.nearest(to: $0, source.id, range) } ?? (nil, nil)
             throw refusal(error, nearest, source)
         }
         let cuts = cuts(of: plan)
-        let ranges = ranges(of: plan, cuts)
-        let moments = moment == nil ? moments(of: plan, ranges) : []
+        let ranges = plan.partitioning.shardRanges(cuts: cuts)
+        let isUniform = moment != nil && plan.moments.lowerBound == plan.moments.upperBound
+        let moments = isUniform ? [] : moments(of: plan, ranges)
         for (range, moment) in zip(ranges, moments)
-        where pieces(of: plan, in: range).contains(where: { $0.moment != moment }) {
+        where plan.pieces(in: range).contains(where: { $0.moment != moment }) {
             do throws(CoverageGap) {
                 _ = try coverage.plan(source.id, range, at: moment)
             } catch {
@@ -91,7 +107,7 @@ public struct RestoreInquiry: Sendable {
         var request = RestoreRequest(
             records: ArchivedRecords(
                 cluster: cluster, table: source.id,
-                moment: moment ?? plan.moments.upperBound, keys: keys), source: source, name: name,
+                moment: plan.moments.upperBound, keys: keys), source: source, name: name,
             cuts: cuts, moments: moments, bytes: plan.bytes)
         request.uncompressedBytes = estimateSize?([plan])
         return request
@@ -129,11 +145,9 @@ public struct RestoreInquiry: Sendable {
             (lowest, highest) = (min(lowest, piece.moment), max(highest, piece.moment))
             let isOther =
                 spread == 0 ? lowest != highest : highest.time - lowest.time > spread
-            // Transactions on `_keys` must work as before, so it is cut only between its former groups.
-            let mayCut =
-                name != Table.ofNames
-                || piece.page.map { $0.header.group != last?.page?.header.group } == true
-            if gathered >= target && mayCut || isOther, keys.contains(piece.range.start),
+            // Transactions and collections of `_keys` must stay whole, so it is cut only where it was split.
+            let mayCut = name != Table.ofNames || piece.owner != last?.owner
+            if gathered >= target || isOther, mayCut, keys.contains(piece.range.start),
                 cuts.last != piece.range.start
             {
                 cuts.append(piece.range.start)
@@ -147,41 +161,11 @@ public struct RestoreInquiry: Sendable {
         return cuts
     }
 
-    /// Of the shards, in order.
-    private func ranges(of plan: RestorePlan, _ cuts: [Bytes]) -> [KeyRange] {
-        switch plan.partitioning {
-        case .hash(let count, _):
-            (0..<count).map { plan.partitioning.routedRange(ofVirtualRange: $0) }
-        case .range:
-            (0...cuts.count).map {
-                KeyRange(
-                    start: $0 == 0 ? [] : cuts[$0 - 1], end: $0 == cuts.count ? nil : cuts[$0])
-            }
-        }
-    }
-
     /// The newest that can be had of each shard.
     private func moments(of plan: RestorePlan, _ ranges: [KeyRange]) -> [Sequencer] {
         ranges.map { range in
-            pieces(of: plan, in: range).map(\.moment).min() ?? plan.moments.lowerBound
+            plan.pieces(in: range).map(\.moment).min() ?? plan.moments.lowerBound
         }
-    }
-
-    /// Those that have keys of the range. There may be many thousands.
-    private func pieces(
-        of plan: RestorePlan, in range: KeyRange
-    ) -> ArraySlice<RestorePlan.Piece> {
-        // The first that begins behind the start of the range.
-        var (low, high) = (0, plan.pieces.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if compareBytes(plan.pieces[middle].range.start, range.start) <= 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return plan.pieces[max(0, low - 1)...].prefix { $0.range.overlaps(range) }
     }
 
     // MARK: All tables
@@ -248,14 +232,8 @@ public struct RestoreInquiry: Sendable {
         _ gap: CoverageGap, _ nearest: (before: Sequencer?, after: Sequencer?), _ source: Table
     ) -> DatabaseError {
         let moments = [nearest.before?.lastWholeMillisecond, nearest.after].compactMap { $0?.utc }
-        // The next objects may bring it.
-        let mayCome =
-            switch gap.reason {
-            case .ends, .handover: true
-            default: false
-            }
         return DatabaseError(
-            mayCome ? .unavailable : .refused,
+            gap.mayClose ? .unavailable : .refused,
             "table \(table) cannot be restored\(time): "
                 + gap.message + keys(of: gap, source.partitioning)
                 + (moments.isEmpty
@@ -266,4 +244,14 @@ public struct RestoreInquiry: Sendable {
 extension ClosedRange<Sequencer> {
     /// Of a span that a backup covers, also one that lies within a millisecond.
     public var newestToAskFor: Sequencer { Swift.max(lowerBound, upperBound.lastWholeMillisecond) }
+}
+
+extension Partitioning {
+    /// The routed keys of each shard of a restored table, in order.
+    public func shardRanges(cuts: [Bytes]) -> [KeyRange] {
+        guard self == .range else { return virtualRanges }
+        return (0...cuts.count).map {
+            KeyRange(start: $0 == 0 ? [] : cuts[$0 - 1], end: $0 == cuts.count ? nil : cuts[$0])
+        }
+    }
 }

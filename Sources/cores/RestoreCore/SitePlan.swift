@@ -16,6 +16,8 @@ public struct SitePlan: Sendable {
     public private(set) var requests: [RestoreRequest]
     public private(set) var problems: [(table: String, problem: String)]
     public private(set) var notes: [String] = []
+    /// What skipping gaps could not bring up to date.
+    public private(set) var incompleteCollections: [(table: String, IncompleteCollection)] = []
 
     /// `moment` nil: the latest recovery point of each key range.
     public init(
@@ -71,7 +73,7 @@ public struct SitePlan: Sendable {
     public func keyspace(in known: Archive) -> RestorePlan? {
         guard let keys = requests.first(where: { $0.name == Table.ofNames }) else { return nil }
         return try? Coverage(known, skipsGaps: keys.skipsGaps)
-            .plan(keys.records.table, at: keys.moments.isEmpty ? keys.records.moment : nil)
+            .plan(restoring: keys.source, at: keys.moments.isEmpty ? keys.records.moment : nil)
     }
 
     /// For a table whose creation had not finished.
@@ -89,6 +91,15 @@ public struct SitePlan: Sendable {
         guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
         report(problem, about: requests[index].name)
         requests[index].name = "recovered-\(table)"
+    }
+
+    public mutating func report(_ collections: [IncompleteCollection], in table: String) {
+        guard !collections.isEmpty else { return }
+        incompleteCollections += collections.map { (table, $0) }
+        let missing = collections.count { $0.state == .missing }
+        report(
+            "table \(table) has collections that a gap divides: \(collections.count - missing) "
+                + "return as they were before it, and \(missing) cannot be restored", about: table)
     }
 
     public mutating func report(_ problem: String, about table: String) {

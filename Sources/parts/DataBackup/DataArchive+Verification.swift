@@ -66,7 +66,7 @@ extension DataArchive {
             }, goOn)
         let assessment = result.assessment
         let keyspace = assessment.tables.first { $0.table.name == Table.ofNames }.flatMap {
-            try? Coverage(assessment.archive).plan($0.table.id, at: nil)
+            try? Coverage(assessment.archive).plan(restoring: $0.table, at: nil)
         }
         let names = try NameCheck(assessment, keyspace: keyspace, in: self, now: now) {}
         let emptyPages = Set(assessment.archive.pages.filter { $0.header.records == 0 }.map(\.name))

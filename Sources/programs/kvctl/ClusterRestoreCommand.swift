@@ -335,5 +335,16 @@ enum ClusterRestoreReport {
                 + Clock.text(plan.newest)
         ] + table.lines(palette) + warnings
             + plan.problems.map { palette.bad($0.problem) }
+            + incompleteKeys(plan.incompleteKeys ?? [], palette)
+    }
+
+    private static func incompleteKeys(
+        _ keys: [ClusterRestoreView.IncompleteKey], _ palette: Palette
+    ) -> [String] {
+        guard !keys.isEmpty else { return [] }
+        var table = TextTable([.text("TABLE"), .text("STATE"), .text("KEY")])
+        let shown = keys.prefix(100)
+        for entry in shown { table.add([entry.table, entry.state, entry.key]) }
+        return table.lines(palette) + (keys.count > shown.count ? ["-o json lists more keys"] : [])
     }
 }

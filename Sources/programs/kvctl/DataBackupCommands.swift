@@ -1,6 +1,7 @@
 // `data-backup status|now|list|verify|drill|keep|kit` and `restore-table`: the backup of the data.
 
 import AdminAPI
+import BackupCore
 import DataBackup
 import FoundationEssentials
 import KVBase
@@ -25,7 +26,7 @@ extension Command {
             }),
         Command(
             path: ["data-backup", "list"],
-            summary: "list the recovery window of each table, including dropped tables",
+            summary: "list the recovery window of each table, and the flushes and drops",
             examples: ["data-backup list --dir /tmp/rk", "data-backup list --dir /tmp/rk -o json"],
             run: listDataBackup),
         dataVerify,
@@ -87,9 +88,10 @@ extension Command {
                 .option("from", "KEY", "first key to restore (inclusive)"),
                 .option("to", "KEY", "end of the key range (exclusive)"),
                 .toggle("dry-run", "show the plan without restoring"),
-            ] + waitFlags,
+            ] + deletionFlags + waitFlags,
             examples: [
                 "restore-table stocks --at 10m --as stocks-before --dir /tmp/rk",
+                "restore-table stocks --before-drop --as stocks --dir /tmp/rk",
                 "restore-table stocks --at 2026-03-01T12:00:00Z --as old --dry-run --dir /tmp/rk",
                 "restore-table logs --at 1h --as march --from 2026-03 --to 2026-04 --dir /tmp/rk",
             ], run: restoreTable),
@@ -99,6 +101,10 @@ extension Command {
         "at", "TIME|SEQUENCER",
         "a time with its zone (2026-03-01T12:00:00Z), how long ago (10m, 1h30m, 7d), or the sequencer of a record"
     )
+
+    static let deletionFlags: [Flag] = Deletion.Kind.allCases.map {
+        .toggle($0.pointName, "just before the last \($0.rawValue), or the last one up to --at")
+    }
 
     // MARK: Status
 
@@ -142,13 +148,16 @@ extension Command {
             throw invocation.usage("--wait cannot be used with --dry-run")
         }
         let request = API.PlanTableRestore(
-            table: invocation.positionals[0], name: name, at: try invocation.dataMoment(),
+            table: invocation.positionals[0], name: name, at: try invocation.recoveryPoint(),
             from: invocation.string("from"), to: invocation.string("to"),
             dryRun: invocation.has("dry-run"))
         let (job, plan) = try BackupJob.onData(request, Cluster(invocation))
         guard !invocation.has("dry-run") else {
             print(plan, invocation, DataBackupReport.plan)
             return .ok
+        }
+        if Deletion.Kind.allCases.contains(where: { invocation.has($0.pointName) }) {
+            Terminal.say("recovery point: \(Clock.text(plan.at))")
         }
         if let lack = plan.mayLack.value {
             Terminal.say("kvctl: '\(name)' may lack \(lack)")
@@ -159,6 +168,25 @@ extension Command {
 }
 
 extension Invocation {
+    var hasRecoveryPoint: Bool {
+        has("at") || Deletion.Kind.allCases.contains { has($0.pointName) }
+    }
+
+    /// What `--at`, `--before-flush` and `--before-drop` name, as controllers read it.
+    func recoveryPoint() throws(Failure) -> String {
+        let names = Deletion.Kind.allCases.map(\.pointName)
+        let given = names.filter { has($0) }
+        guard given.count < 2 else {
+            throw usage("--before-flush cannot be used with --before-drop")
+        }
+        if let name = given.first { return has("at") ? "\(name):\(try dataMoment())" : name }
+        // As kvctl data-backup list shows it.
+        if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {
+            return text
+        }
+        return try dataMoment()
+    }
+
     /// What `--at` names, as controllers read it.
     func dataMoment() throws(Failure) -> String {
         guard let text = string("at") else {
@@ -282,7 +310,26 @@ enum DataBackupReport {
         for name in list.unusable {
             lines.append(palette.warning("\(name) is damaged or missing"))
         }
-        return lines
+        return lines + deletions(list.deletions ?? [], palette)
+    }
+
+    private static func deletions(
+        _ all: [DataBackupListView.DeletionLine], _ palette: Palette
+    ) -> [String] {
+        guard !all.isEmpty else { return [] }
+        var table = TextTable([.text("EVENT"), .text("OF"), .text("TIME"), .text("UNDO WITH --at")])
+        let shown = all.prefix(20)
+        for line in shown { table.add([line.kind, line.table, Clock.text(line.at), line.point]) }
+        return [""] + table.lines(palette)
+            + (all.count > shown.count ? ["-o json lists earlier ones"] : [])
+    }
+
+    /// Adds the time to a point such as `before-flush:SEQUENCER`.
+    static func describe(_ point: String) -> String {
+        guard let sequencer = point.split(separator: ":").last.flatMap({ Sequencer($0) }) else {
+            return point
+        }
+        return "\(Clock.text(sequencer.time / 1_000_000)) (\(point))"
     }
 
     static func plan(_ plan: RestorePlanView, _ palette: Palette) -> [String] {

@@ -52,7 +52,7 @@ import Testing
             id: ShardID(1), table: TableID(2), range: .all, group: GroupID(1), epoch: Epoch(1),
             state: .creating)
         return ArchivedShard(OwnedShard(shard: shard, partitioning: partitioning), keys: keys) {
-            backup.open($0)
+            range, _ in backup.open(range)
         }
     }
 

@@ -260,6 +260,23 @@ public struct DataBackupListView: Codable, Sendable {
         }
     }
 
+    /// A flush of a database or a drop of a table.
+    public struct DeletionLine: Codable, Sendable {
+        public var table: String
+        /// `flush` or `drop`.
+        public var kind: String
+        public var at: UInt64
+        /// The recovery point just before it, as a value for `at`.
+        public var point: String
+
+        public init(table: String, kind: String, at: UInt64, point: String) {
+            self.table = table
+            self.kind = kind
+            self.at = at
+            self.point = point
+        }
+    }
+
     public var destination: String
     public var pages: Int
     public var changeSets: Int
@@ -268,6 +285,8 @@ public struct DataBackupListView: Codable, Sendable {
     public var kept: [KeptLine]
     /// Damaged or missing objects.
     public var unusable: [String]
+    /// The latest 1,000, newest first. Absent before 0.5.
+    public var deletions: [DeletionLine]?
 
     public init(
         destination: String, pages: Int, changeSets: Int, bytes: UInt64, tables: [TableLine],

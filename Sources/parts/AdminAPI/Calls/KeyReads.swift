@@ -12,7 +12,7 @@ extension API {
 
         /// A glob pattern, as for SCAN.
         public var pattern: String
-        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
+        /// As in `PlanTableRestore`.
         public var at: String
         /// From 0 (the default) to 15.
         public var database: Int?
@@ -34,7 +34,7 @@ extension API {
 }
 
 public struct KeyReadView: Codable, Sendable {
-    /// The recovery point as a sequencer.
+    /// The recovery point as a sequencer, or as it was given if it names a flush or drop.
     public var moment: String
     /// The caller may not read every key. The others are left out, as in SCAN.
     public var isRestricted: Bool
@@ -52,6 +52,8 @@ public struct KeyPageView: Codable, Sendable {
     /// Matching tables that are left out because they have options.
     public var omitted: [String] = []
     public var isLast = false
+    /// The flush or drop that was selected, as a value for `at`.
+    public var deletion: String?
 
     public init() {}
 }

@@ -12,7 +12,8 @@ extension API {
         public var table: String
         /// The name of the restored table.
         public var name: String
-        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
+        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. `before-flush` and `before-drop` select the point
+        /// before the table's last flush or drop, and with `:` and one of the other forms the last one up to then.
         public var at: String
         /// The key range to restore; `to` is exclusive.
         public var from: String?
@@ -194,6 +195,23 @@ public struct ClusterRestoreView: Codable, Sendable {
     /// Tables that an earlier attempt is still restoring.
     public var running: [RunningRestore] = []
     public var notes: [String] = []
+    /// Collections that a gap divides, up to 512 KiB of them. Absent if there are none, and for callers other than admins.
+    public var incompleteKeys: [IncompleteKey]?
+
+    public static let incompleteKeysField = "incompleteKeys"
+
+    public struct IncompleteKey: Codable, Sendable {
+        public var table: String
+        public var key: String
+        /// `outdated`: it returns as it was before the gap. `missing`: it is left out.
+        public var state: String
+
+        public init(table: String, key: String, state: String) {
+            self.table = table
+            self.key = key
+            self.state = state
+        }
+    }
 
     public struct RunningRestore: Codable, Sendable {
         public var table: String

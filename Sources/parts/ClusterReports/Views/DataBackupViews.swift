@@ -9,6 +9,8 @@ import RestoreCore
 import ShardCore
 
 extension DataBackupListView {
+    private static let deletionsMax = 1_000
+
     public init(_ archive: Archive, destination: String) {
         let coverage = Coverage(archive)
         let size = archive.size
@@ -30,6 +32,11 @@ extension DataBackupListView {
                 KeptLine(
                     moment: "\($0.moment)", at: $0.moment.time / 1_000_000, note: $0.note)
             }, unusable: archive.unusable.sorted())
+        deletions = coverage.deletions.prefix(Self.deletionsMax).map {
+            DeletionLine(
+                table: $0.table.name, kind: $0.kind.rawValue, at: $0.sequencer.time / 1_000_000,
+                point: $0.pointName)
+        }
     }
 }
 

@@ -18,13 +18,14 @@ extension Command {
         .toggle("dry-run", "run all checks and count the keys, without writing"),
     ]
 
-    private static let keyReadFlags: [Flag] = [
-        .option(
-            "at", "TIME|SEQUENCER",
-            "read the backup as of a time with its zone (2026-03-01T12:00:00Z), an age (10m) or a sequencer"
-        ),
-        .toggle("incomplete", "leave out matching tables that have options, and exit 5"),
-    ]
+    private static let keyReadFlags: [Flag] =
+        [
+            .option(
+                "at", "TIME|SEQUENCER",
+                "read the backup as of a time with its zone (2026-03-01T12:00:00Z), an age (10m) or a sequencer"
+            ),
+            .toggle("incomplete", "leave out matching tables that have options, and exit 5"),
+        ] + deletionFlags
 
     static let keyCommands: [Command] = [
         Command(
@@ -69,6 +70,7 @@ extension Command {
             examples: [
                 "keys restore 'user:*' --at 10m --dry-run --dir /tmp/rk",
                 "keys restore '*' --database 3 --at 10m --dir /tmp/rk",
+                "keys restore '*' --database 3 --before-flush --dir /tmp/rk",
                 "keys restore user:1 --at 10m --prefix old: --dir /tmp/rk",
                 "keys restore 'cart:*' --at 2026-03-01T12:00:00Z --replace --dir /tmp/rk",
             ], run: restoreKeys),
@@ -87,12 +89,12 @@ extension Command {
             throw Failure(.refused, "\(target) exists: --replace overwrites it")
         }
         let source: any KeySource =
-            invocation.has("at")
+            invocation.hasRecoveryPoint
             ? try backedUpKeys(invocation)
             : LiveKeys(
                 matching: pattern,
                 try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase()))
-        if !invocation.has("at") {
+        if !invocation.hasRecoveryPoint {
             let cluster = try Cluster(invocation)
             if cluster.mayReadAllKeys(at: try cluster.router()) != true {
                 Terminal.say(KeyTransfer.restrictionNote)
@@ -118,7 +120,7 @@ extension Command {
     private static func backedUpKeys(_ invocation: Invocation) throws(Failure) -> BackedUpKeys {
         BackedUpKeys(
             matching: invocation.positionals[0], in: try invocation.keyDatabase(),
-            at: try invocation.dataMoment(),
+            at: try invocation.recoveryPoint(),
             try Cluster(invocation))
     }
 }

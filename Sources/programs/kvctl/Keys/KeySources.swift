@@ -67,7 +67,7 @@ final class BackedUpKeys: KeySource {
     private let pattern: String
     private let database: DatabaseID
     private let at: String
-    /// The recovery point as a sequencer. The first read fixes it, since `at` may be relative.
+    /// The recovery point as a sequencer, or the name of a flush or drop. The first read fixes it, since `at` may be relative.
     private(set) var moment: String?
 
     init(matching pattern: String, in database: DatabaseID, at: String, _ cluster: Cluster) {
@@ -90,6 +90,10 @@ final class BackedUpKeys: KeySource {
         let signals = SignalWatch()
         while !signals.waitForStop(milliseconds: pauseMilliseconds) {
             let page = try cluster.call(API.NextKeyPage()).body
+            if let deletion = page.deletion, deletion != moment {
+                Terminal.say("recovery point: \(DataBackupReport.describe(deletion))")
+                moment = deletion
+            }
             for table in page.omitted { try emit(.omitted(table: table)) }
             reader.append(Bytes(page.lines.utf8))
             if page.isLast { reader.finish() }

@@ -16,6 +16,8 @@ struct ArchivedKeys {
         var database = DatabaseID.zero
         var pattern: GlobPattern
         var moment: Sequencer
+        /// Replaces `moment` with the points just before a flush or drop of the database.
+        var deletion: DeletionQuery?
         /// The recovery point was given as a time, not as a record's sequencer.
         var isTime: Bool
         var cluster: UInt64
@@ -45,6 +47,9 @@ struct ArchivedKeys {
     private let query: Query
     private let archive: DataArchive
     private var catalog: Catalog?
+    /// Those of the database's table, fixed when the read begins. Other tables are read at the earliest.
+    private var points: RecoveryPoints
+    private var deletion: Deletion?
     private var hasBegun = false
     private var keyspace: Scan?
     /// Matching records of the database's table.
@@ -67,6 +72,7 @@ struct ArchivedKeys {
     init(_ query: Query, in archive: DataArchive) {
         self.query = query
         self.archive = archive
+        points = RecoveryPoints(query.moment)
     }
 
     /// Does a bounded amount of work, and returns a page if that completes one.
@@ -83,10 +89,12 @@ struct ArchivedKeys {
         guard page.isLast || lines.count >= Self.batchBytes else { return nil }
         page.lines = String(decoding: exchange(&lines, with: []), as: UTF8.self)
         page.omitted = exchange(&omitted, with: [])
+        page.deletion = deletion?.pointName
         return page
     }
 
-    private var time: Timestamp { Timestamp(query.moment) }
+    private var moment: Sequencer { points.earliest }
+    private var time: Timestamp { Timestamp(moment) }
 
     private mutating func step(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
         if !hasBegun {
@@ -118,9 +126,26 @@ struct ArchivedKeys {
         }
     }
 
+    /// Sets `points`, and returns the database's table if it had one.
+    private mutating func resolveRecoveryPoint() throws(DatabaseError) -> Table? {
+        points = RecoveryPoints(query.moment)
+        let loaded = try loadedCatalog()
+        var table = loaded.tables.first { $0.database == query.database }
+        if let wanted = query.deletion {
+            let found = try loaded.coverage.deletion(of: query.database.tableName, wanted)
+            (deletion, table, points) = (found, found.table, found.precedingPoints)
+        } else if let table {
+            points = loaded.coverage.points(of: table, containing: query.moment)
+        }
+        let tables = loaded.coverage.archive.tables(at: moment)
+        catalog?.tables = tables
+        return table
+    }
+
     private mutating func begin(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
+        let table = try resolveRecoveryPoint()
         let catalog = try loadedCatalog()
-        if let table = catalog.tables.first(where: { $0.database == query.database }) {
+        if let table {
             let prefix = table.partitioning == .range ? Bytes(query.pattern.prefix) : []
             home = table
             keyspace = Scan(table: table, range: Self.range(ofPrefix: prefix))
@@ -194,7 +219,7 @@ struct ArchivedKeys {
         }
         // A claim can outlive its table.
         let wasDropped = catalog.coverage.archive.entries(named: name).contains {
-            $0.table.id == claim && $0.until ?? .highest <= query.moment
+            $0.table.id == claim && $0.until ?? .highest <= moment
         }
         guard wasDropped else { throw Self.missing(name) }
     }
@@ -330,15 +355,17 @@ struct ArchivedKeys {
             query.isTime
             ? EventLoop.wallClockNanoseconds() + ControllerServer.clockDifferenceMax : nil
         let ahead = clock.flatMap {
-            coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: query.moment)
+            coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: moment)
         }
-        if ahead == nil, let plan = try? coverage.plan(scan.table.id, scan.range, at: query.moment)
-        {
+        let isHome = scan.table.id == home?.id
+        let wanted = isHome ? points : RecoveryPoints(moment)
+        if ahead == nil, let plan = try? coverage.plan(scan.table.id, scan.range, at: wanted) {
             return plan
         }
         // Throws the cause and the nearest recovery points. It is too slow to run for each of many tables.
         _ = try RestoreInquiry(
-            table: scan.table.name, moment: query.moment, name: scan.table.name, keys: scan.range,
+            table: scan.table.name, moment: moment, deletion: isHome ? query.deletion : nil,
+            name: scan.table.name, keys: scan.range,
             cluster: query.cluster, groups: 1, clock: clock
         ).plan(in: coverage.archive)
         throw Self.missing(scan.table.name)
@@ -347,7 +374,7 @@ struct ArchivedKeys {
     private mutating func loadedCatalog() throws(DatabaseError) -> Catalog {
         if let catalog { return catalog }
         let known = try archive.load()
-        let loaded = Catalog(coverage: Coverage(known), tables: known.tables(at: query.moment))
+        let loaded = Catalog(coverage: Coverage(known), tables: known.tables(at: moment))
         catalog = loaded
         return loaded
     }

@@ -99,7 +99,7 @@ extension ControllerServer {
     }
 
     func showDataJob(_ call: APICall<API.ShowDataBackupJob>) throws(DatabaseError) {
-        call.succeed(try siteRestores.jobs.view(call.request.job))
+        call.succeed(try siteRestores.view(of: call.request.job, for: call.caller.principal))
     }
 
     func listDataBackup(_ call: APICall<API.ListDataBackup>) throws(DatabaseError) {
@@ -156,8 +156,7 @@ extension ControllerServer {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let arguments = call.request
-        let moment = try moment(call.request.at)
-        try checkHasCome(moment)
+        let (moment, deletion) = try recoveryPoint(arguments.at)
         var keys = KeyRange.all
         if let from = arguments.from { keys.start = try key(from) }
         if let to = arguments.to { keys.end = try key(to) }
@@ -175,7 +174,7 @@ extension ControllerServer {
                     + " their pages; use kvctl keys restore")
         }
         let inquiry = RestoreInquiry(
-            table: arguments.table, moment: moment,
+            table: arguments.table, moment: moment, deletion: deletion,
             name: arguments.name, keys: keys, cluster: controller.cluster,
             groups: controller.groups.count)
         // What was written a moment ago is on its way to the backup.
@@ -191,10 +190,16 @@ extension ControllerServer {
             let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
             guard isDry else { return request }
             // In a real run the nodes find damaged objects, as they read them.
+            let assessed =
+                deletion == nil ? moment : request.moments.min() ?? request.records.moment
             let assessment = try archive.assess(
-                at: moment,
+                at: assessed,
                 select: { known in
                     known.adopt(live, at: moment)
+                    // The catalog can end a table's name shortly before its shards log the drop.
+                    if deletion != nil {
+                        known.tables = [TableEntry(table: request.source, since: .zero)]
+                    }
                     return .table(inquiry.table, keys: inquiry.keys)
                 }, progress.goOn)
             if let problem = assessment.tables.first(where: { !$0.objects.isEmpty })?.problem {
@@ -312,6 +317,22 @@ extension ControllerServer {
             keeper.jobs.end(id, result)
         }
         call.succeed(startedJob: id)
+    }
+
+    /// As `moment`, but also accepts `before-flush` and `before-drop`, alone or followed by a colon and an upper bound.
+    /// For those, `moment` is the present or that bound.
+    func recoveryPoint(
+        _ text: String
+    ) throws(DatabaseError) -> (moment: Sequencer, deletion: DeletionQuery?) {
+        let words = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
+        guard let kind = Deletion.Kind.allCases.first(where: { $0.pointName == words[0] }) else {
+            let moment = try moment(text)
+            try checkHasCome(moment)
+            return (moment, nil)
+        }
+        let now = Sequencer(endOf: EventLoop.wallClockNanoseconds())
+        let until = words.count == 1 ? .highest : try moment(String(words[1]))
+        return (min(now, until), DeletionQuery(kind, until: until, now: now))
     }
 
     /// `time:MILLISECONDS`, with all that happened in it, `ago:MILLISECONDS` by the clock here, or a sequencer.

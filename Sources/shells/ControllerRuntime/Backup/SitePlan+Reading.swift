@@ -44,17 +44,43 @@ extension SitePlan {
             source, assessment, at: options.moment, groups: options.groups,
             usesCallersNames: isChanged
         ) { RestoreSize(of: $0).bytes(in: archive) }
-        let names = try NameCheck(
-            assessment, keyspace: keyspace(in: assessment.archive), in: archive,
-            now: EventLoop.wallClockNanoseconds() / 1_000_000
-        ) { () throws(DatabaseError) in
+        func poll() throws(DatabaseError) {
             try progress.goOn(done: progress.value.done, total: progress.value.total)
         }
+        try findIncompleteCollections(in: archive, assessment.archive, poll)
+        let names = try NameCheck(
+            assessment, keyspace: keyspace(in: assessment.archive), in: archive,
+            now: EventLoop.wallClockNanoseconds() / 1_000_000, poll)
         apply(names)
         for table in names.vanishedTables(options.metadata) {
             report(table.problem, about: table.name)
         }
         if let limit = options.replicasMax { limitReplicas(to: limit) }
+    }
+
+    /// Makes the decisions that the nodes will make when they skip the gaps.
+    private mutating func findIncompleteCollections(
+        in archive: DataArchive, _ known: Archive, _ poll: () throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        let affected = requests.filter { $0.skipsGaps && $0.source.database != nil }
+        guard !affected.isEmpty else { return }
+        let coverage = Coverage(known, skipsGaps: true)
+        for request in affected {
+            let table = request.records.table
+            var found: [IncompleteCollection] = []
+            let shards = request.source.partitioning.shardRanges(cuts: request.cuts)
+            for (index, shard) in shards.enumerated() {
+                let point =
+                    request.moments.isEmpty ? request.records.moment : request.moments[index]
+                guard let shardBreak = coverage.shardBreak(of: table, shard, before: point),
+                    !shardBreak.gaps.isEmpty, let plan = try? coverage.plan(table, shard, at: point)
+                else { continue }
+                found += try GapSkippingReader(
+                    archive, plan, shardBreak, from: shard.start, poll: poll
+                ).incomplete
+            }
+            report(found, in: request.name)
+        }
     }
 
     private mutating func apply(_ names: NameCheck) {

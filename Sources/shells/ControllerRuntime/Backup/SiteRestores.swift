@@ -22,6 +22,8 @@ final class SiteRestores {
     private static let planLifetime = Nanoseconds.seconds(600)
     private static let probeTimeout = Nanoseconds.seconds(60)
     private static let sourceBytesMax = 64 << 10
+    /// Of the keys that a plan lists. Its problems count all of them.
+    private static let listedKeyBytesMax = 512 << 10
 
     private unowned let server: ControllerServer
     private let ownJobs = BackupJobs()
@@ -101,6 +103,19 @@ final class SiteRestores {
         call.succeed(NothingView())
     }
 
+    /// Any viewer can poll any job, but the keys of a lost cluster are for admins alone.
+    func view(of job: UInt64, for caller: Principal) throws(DatabaseError) -> BackupJobView<
+        JSONValue
+    > {
+        var view = try jobs.view(job)
+        if !isAdmin(caller), var fields = view.result?.fields,
+            fields.removeValue(forKey: ClusterRestoreView.incompleteKeysField) != nil
+        {
+            view.result = .object(fields)
+        }
+        return view
+    }
+
     /// Nil unless the job planned a site restore.
     func requests(of job: UInt64, for caller: Principal) throws(DatabaseError) -> [RestoreRequest]?
     {
@@ -112,13 +127,15 @@ final class SiteRestores {
 
     // MARK: Arguments
 
+    private func isAdmin(_ caller: Principal) -> Bool {
+        switch caller {
+        case .peer(let peer): server.role(of: peer) == .admin
+        case .token(let token): token.role == .admin
+        }
+    }
+
     private func requireAdmin(_ caller: Principal, to action: String) throws(DatabaseError) {
-        let role: OperatorRole? =
-            switch caller {
-            case .peer(let peer): server.role(of: peer)
-            case .token(let token): token.role
-            }
-        guard role == .admin else {
+        guard isAdmin(caller) else {
             throw DatabaseError(.refused, "permission denied: only an admin may \(action)")
         }
     }
@@ -214,6 +231,18 @@ final class SiteRestores {
         )
     }
 
+    private static func listedKeys(of plan: SitePlan) -> [ClusterRestoreView.IncompleteKey]? {
+        var keys: [ClusterRestoreView.IncompleteKey] = []
+        var bytes = 0
+        for (table, collection) in plan.incompleteCollections where bytes < listedKeyBytesMax {
+            let key = KeyText.text(collection.key)
+            keys.append(.init(table: table, key: key, state: collection.state.rawValue))
+            // With the other fields in JSON.
+            bytes += key.utf8.count + 48
+        }
+        return keys.isEmpty ? nil : keys
+    }
+
     private static func rehearse(
         _ plan: SitePlan, _ arguments: API.PlanClusterRestore, on controller: Controller,
         now: Instant
@@ -222,6 +251,7 @@ final class SiteRestores {
             cluster: hex(plan.source.cluster), newest: plan.newest.time / 1_000_000, tables: [],
             problems: plan.problems.map { BackupFindingView(name: $0.table, problem: $0.problem) })
         (view.source, view.notes) = (plan.source.location, plan.notes)
+        view.incompleteKeys = listedKeys(of: plan)
         var requests = plan.requests
         if arguments.replaceKeys == true,
             let index = requests.firstIndex(where: { $0.name == Table.ofNames })

@@ -15,8 +15,7 @@ extension ControllerServer {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let permissions = try keyPermissions(of: call.caller)
-        let moment = try moment(call.request.at)
-        try checkHasCome(moment)
+        let (moment, deletion) = try recoveryPoint(call.request.at)
         guard let database = DatabaseID(call.request.database ?? 0) else {
             throw DatabaseError(
                 .invalidRequest, "database must be from 0 to \(DatabaseID.count - 1)")
@@ -24,17 +23,20 @@ extension ControllerServer {
         let query = ArchivedKeys.Query(
             database: database,
             pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)), moment: moment,
-            isTime: Sequencer(call.request.at) == nil, cluster: controller.cluster,
+            deletion: deletion, isTime: deletion == nil && Sequencer(call.request.at) == nil,
+            cluster: controller.cluster,
             liveTables: controller.tables.elements.filter { $0.state == .active })
         try keeper.keyReads.open(
             query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id
         ) { permissions?.cover(.read, on: $0) ?? true }
         // Makes idle groups upload a watermark beyond the recovery point.
         step(.markLogs)
-        auditAnswer(nil, call.token, of: call.caller.id, done: "keys as of \(moment.utc)")
+        let point = deletion.map { "before the last \($0.kind.rawValue) up to" } ?? "as of"
+        auditAnswer(nil, call.token, of: call.caller.id, done: "keys \(point) \(moment.utc)")
         call.succeed(
             KeyReadView(
-                moment: "\(moment)", isRestricted: permissions?.everywhere.contains(.read) == false)
+                moment: deletion == nil ? "\(moment)" : call.request.at,
+                isRestricted: permissions?.everywhere.contains(.read) == false)
         )
     }
 

@@ -23,12 +23,36 @@ final class ArchiveListing: Sendable {
     }
 
     /// Opens the records of a range of routed keys. Nothing is given where some would be missing.
+    /// `shard`: ends with the range, if that is not all of it.
     func open(
-        _ records: ArchivedRecords, _ range: KeyRange
+        _ records: ArchivedRecords, _ range: KeyRange, of shard: KeyRange? = nil,
+        poll: () throws(DatabaseError) -> Void = {}
     ) throws(DatabaseError) -> ArchivedShard.Records {
-        var reader = StateReader(archive, try plan(records, range))
+        if skipsGaps, let next = try openAcrossGaps(records, shard ?? range, range.start, poll) {
+            return next
+        }
+        var reader = StateReader(archive, try plan(records, range).plan)
         return reading { (bytesMax, emit) throws(DatabaseError) in
             try reader.read(bytesMax, into: emit)
+        }
+    }
+
+    /// Nil for a table without collections.
+    private func openAcrossGaps(
+        _ records: ArchivedRecords, _ shard: KeyRange, _ start: Bytes,
+        _ poll: () throws(DatabaseError) -> Void
+    ) throws(DatabaseError) -> ArchivedShard.Records? {
+        let (plan, coverage) = try plan(records, shard)
+        guard let shardBreak = coverage.shardBreak(of: records.table, shard, before: records.moment)
+        else { return nil }
+        do throws(DatabaseError) {
+            var reader = try GapSkippingReader(archive, plan, shardBreak, from: start, poll: poll)
+            return reading { (bytesMax, emit) throws(DatabaseError) in
+                try reader.read(bytesMax, into: emit)
+            }
+        } catch {
+            forget()
+            throw error
         }
     }
 
@@ -107,14 +131,16 @@ final class ArchiveListing: Sendable {
 
     private func plan(
         _ records: ArchivedRecords, _ range: KeyRange
-    ) throws(DatabaseError) -> RestorePlan {
+    ) throws(DatabaseError) -> (plan: RestorePlan, coverage: Coverage) {
         // Whoever comes second waits for the look of the first.
         try coverage.withLock { (known) throws(DatabaseError) in
-            if let plan = try? known?.plan(records.table, range, at: records.moment) { return plan }
+            if let known, let plan = try? known.plan(records.table, range, at: records.moment) {
+                return (plan, known)
+            }
             let found = try load()
             known = found
             do throws(CoverageGap) {
-                return try found.plan(records.table, range, at: records.moment)
+                return (try found.plan(records.table, range, at: records.moment), found)
             } catch {
                 // The next attempt finds what was put back meanwhile.
                 if case .unusable = error.reason { archive.forgetDamage() }

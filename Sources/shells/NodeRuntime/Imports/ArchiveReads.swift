@@ -172,11 +172,11 @@ final class ArchiveReads {
             source: ArchivedShard(
                 owned, keys: records.keys, isLed: isLed, omitsClaims: isLed && isForeign
             ) {
-                (range) throws(DatabaseError) in
+                (range, poll) throws(DatabaseError) in
                 guard isLed else {
                     return try listing.openCopies(records, whole, from: range.start)
                 }
-                return try listing.open(records, range)
+                return try listing.open(records, range, of: whole, poll: poll)
             })
         return free
     }

@@ -13,8 +13,10 @@ final class ArchivedShard: Sendable {
     /// Gives the next records, about so many bytes of them; none at the end.
     typealias Records = (_ bytesMax: Int, _ emit: (ChangeList.Change) -> Void) throws(DatabaseError)
         -> Void
-    /// Of the routed keys in a range, in order.
-    typealias Opening = @Sendable (KeyRange) throws(DatabaseError) -> Records
+    /// Of the routed keys in a range, in order. `poll` throws once the records are no longer wanted.
+    typealias Opening =
+        @Sendable (KeyRange, _ poll: () throws(DatabaseError) -> Void) throws(DatabaseError) ->
+        Records
 
     struct Chunk: Sendable {
         /// The cursor that it was asked for.
@@ -105,7 +107,7 @@ final class ArchivedShard: Sendable {
         if let last = state.last, last.from == cursor { return last }
         if !goesOn(from: cursor, state.last) {
             state = State()
-            state.next = try open(KeyRange(start: cursor, end: range.end))
+            state.next = try open(KeyRange(start: cursor, end: range.end), checkIsWanted)
         }
         try fill(&state, bytesMax: bytesMax)
         var chunk = state.ahead.isEmpty ? Chunk() : state.ahead.removeFirst()
@@ -114,6 +116,12 @@ final class ArchivedShard: Sendable {
         chunk.summary.end = CopyPosition(after: chunk.lastKey, before: chunk.to)
         state.last = chunk
         return chunk
+    }
+
+    private func checkIsWanted() throws(DatabaseError) {
+        guard !isGivenUp.load(ordering: .relaxed) else {
+            throw DatabaseError(.unavailable, "the read from the backup was cancelled")
+        }
     }
 
     /// The cursor lies behind the last chunk, and not behind what comes next.
@@ -127,9 +135,7 @@ final class ArchivedShard: Sendable {
     private func fill(_ state: inout State, bytesMax: Int) throws(DatabaseError) {
         do throws(DatabaseError) {
             while state.ahead.count < 2, let next = state.next {
-                guard !isGivenUp.load(ordering: .relaxed) else {
-                    throw DatabaseError(.unavailable, "the read from the backup was cancelled")
-                }
+                try checkIsWanted()
                 guard let chunk = try pack(next, bytesMax: bytesMax) else {
                     state.next = nil
                     return

@@ -38,7 +38,9 @@ extension GroupReplica {
     /// Gives the turn's batches to the core. Their sequencers are issued here, in log order.
     func propose() {
         guard requests.hasUnlogged || programs.hasWaiting else { return }
-        let wallClock = node.versionTime
+        // Each turn gets a timestamp of its own, also while the wall clock is behind. A database is restored to
+        // the end of a timestamp, which then includes no later turn.
+        let wallClock = max(node.versionTime, clock.floor.time + 1)
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
         guard requests.hasUnlogged else { return }
         guard core.canPropose else {

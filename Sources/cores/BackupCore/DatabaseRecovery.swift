@@ -1,0 +1,94 @@
+// Chooses recovery points at which a database is consistent.
+//
+// A collection spans many records, and a program changes many records, each with a sequencer of its own. All keys of a
+// shard must therefore return to one point, and that point must not lie within a log entry. Watermarks, the floors of
+// backup pages, the positions of range events and the ends of timestamps never do.
+
+import KVBase
+import ShardCore
+
+extension Coverage {
+    /// The plan for a table at a requested point, or with nil at the latest one. Unlike a plan for a table ID, it
+    /// divides no program and no collection.
+    public func plan(
+        restoring table: Table, _ range: KeyRange = .all, at moment: Sequencer?
+    ) throws(CoverageGap) -> RestorePlan {
+        if let moment {
+            return try plan(table.id, range, at: points(of: table, containing: moment))
+        }
+        let latest = try plan(table.id, range, at: nil)
+        guard table.database != nil, latest.moments.lowerBound < latest.moments.upperBound else {
+            return latest
+        }
+        var points = RecoveryPoints(latest.moments.upperBound)
+        for shard in atomicRanges(of: table, in: latest) {
+            points.set(try latestCommonPoint(of: shard, in: latest), in: shard)
+        }
+        return try plan(table.id, range, at: points)
+    }
+
+    /// For a database, the earliest known boundary between programs that is not before `sequencer`. All entries of
+    /// one turn of the leader share a timestamp, so that is normally the end of the sequencer's timestamp.
+    public func points(of table: Table, containing sequencer: Sequencer) -> RecoveryPoints {
+        let end = Sequencer(endOf: sequencer.time)
+        guard table.database != nil, sequencer < end else { return RecoveryPoints(sequencer) }
+        var points = RecoveryPoints(end)
+        let deletions = (flushes[table.id] ?? []) + (drops[table.id] ?? [])
+        for event in deletions.filter({ $0.sequencer > sequencer && $0.sequencer <= end })
+            .sorted(by: { $0.sequencer > $1.sequencer })
+        {
+            points.set(event.sequencer.previous, in: event.range)
+        }
+        // The stored log may end within the timestamp, after the entry that is wanted.
+        for gap in survey(table.id, .all, at: end).gaps {
+            guard let known = gap.known, known >= sequencer else { continue }
+            for shard in table.partitioning.virtualRanges
+            where shard.overlaps(gap.range) && known < points.earliest(in: shard) {
+                points.set(known, in: shard)
+            }
+        }
+        return points
+    }
+
+    /// The key ranges that no program or collection crosses.
+    private func atomicRanges(of table: Table, in latest: RestorePlan) -> [KeyRange] {
+        let whole = KeyRange(
+            start: latest.pieces.first?.range.start ?? [], end: latest.pieces.last?.range.end)
+        guard table.partitioning == .range, !table.isIndivisible else {
+            return table.partitioning.virtualRanges.filter { $0.overlaps(whole) }
+        }
+        // Only keys that different groups owned at the same time prove that `_keys` was split. The ends of two
+        // chains may also lie before and after a move.
+        let simultaneous = survey(table.id, whole, at: latest.moments.lowerBound).plan ?? latest
+        var ranges: [KeyRange] = []
+        var owner: GroupID?
+        for piece in simultaneous.pieces {
+            if exchange(&owner, with: piece.owner) == piece.owner {
+                ranges[ranges.count - 1].end = piece.range.end
+            } else {
+                ranges.append(piece.range)
+            }
+        }
+        return ranges
+    }
+
+    /// Backup pages are uploaded independently of the log, so after a crash some are newer than its end. Their keys
+    /// then return to that end, by way of older pages.
+    private func latestCommonPoint(
+        of shard: KeyRange, in latest: RestorePlan
+    ) throws(CoverageGap) -> Sequencer {
+        let ends = Set(latest.pieces(in: shard).map(\.moment))
+        var point = ends.min() ?? latest.moments.lowerBound
+        guard ends.count > 1 else { return point }
+        while true {
+            let gaps = survey(latest.table, shard, at: point).gaps
+            guard let earliest = gaps.min(by: { $0.known ?? .zero < $1.known ?? .zero }) else {
+                return point
+            }
+            // Going back across a break would lose writes without saying so.
+            if let broken = gaps.first(where: { !$0.mayClose }) { throw broken }
+            guard let known = earliest.known, known < point else { throw earliest }
+            point = known
+        }
+    }
+}

@@ -1,0 +1,153 @@
+// Flushes and drops as recovery points.
+
+import KVBase
+import ShardCore
+
+/// One flush of a database or drop of a table. Each shard logs it separately, with a sequencer of its own.
+public struct Deletion: Hashable, Sendable {
+    public enum Kind: String, CaseIterable, Sendable {
+        case flush
+        case drop
+
+        /// The name of the recovery point before the latest such deletion.
+        public var pointName: String { "before-\(rawValue)" }
+    }
+
+    /// In nanoseconds. The shards of one flush log it within seconds, by clocks that may differ.
+    private static let flushSpreadMax: UInt64 = 60_000_000_000
+
+    public let kind: Kind
+    /// With the last name that it had.
+    public let table: Table
+    /// In descending order of sequencers. Their ranges do not overlap.
+    private var events: [RangeEvent]
+    private var uncovered: [KeyRange]
+
+    /// When the first shard logged it.
+    public var sequencer: Sequencer { events[events.count - 1].sequencer }
+
+    /// Selects this deletion wherever a recovery point is accepted.
+    public var pointName: String { "\(kind.pointName):\(sequencer)" }
+
+    /// Each shard with every write that preceded its own deletion.
+    public var precedingPoints: RecoveryPoints {
+        var points = RecoveryPoints(sequencer.previous)
+        for event in events { points.set(event.sequencer.previous, in: event.range) }
+        return points
+    }
+
+    private init(_ kind: Kind, of table: Table, _ event: RangeEvent) {
+        self.kind = kind
+        self.table = table
+        events = [event]
+        uncovered = KeyRange.all.without(event.range)
+    }
+
+    /// Joins the events of a table's shards, and returns the latest deletion first. It works backwards, so that an
+    /// earlier flush which failed halfway takes no shard from a later one.
+    fileprivate static func group(_ events: [RangeEvent], as kind: Kind, of table: Table)
+        -> [Deletion]
+    {
+        var deletions: [Deletion] = []
+        var open: [Int] = []
+        // Overlapping runs repeat an event.
+        let ordered = Set(events).sorted {
+            $0.sequencer == $1.sequencer
+                ? compareBytes($0.range.start, $1.range.start) < 0 : $0.sequencer > $1.sequencer
+        }
+        for event in ordered {
+            open.removeAll { !deletions[$0].mayContinue(at: event.sequencer) }
+            if let index = open.first(where: { deletions[$0].lacks(event.range) }) {
+                deletions[index].add(event)
+            } else {
+                open.append(deletions.count)
+                deletions.append(Deletion(kind, of: table, event))
+            }
+        }
+        return deletions
+    }
+
+    /// A drop waits for groups that are down, for any time.
+    private func mayContinue(at earlier: Sequencer) -> Bool {
+        !uncovered.isEmpty
+            && (kind == .drop || events[0].sequencer.time - earlier.time <= Self.flushSpreadMax)
+    }
+
+    private func lacks(_ range: KeyRange) -> Bool {
+        uncovered.contains { $0.common(with: range) == range }
+    }
+
+    private mutating func add(_ event: RangeEvent) {
+        events.append(event)
+        uncovered = uncovered.flatMap { $0.without(event.range) }
+    }
+}
+
+/// Selects the last flush or drop of a table, up to some point.
+public struct DeletionQuery: Hashable, Sendable {
+    public var kind: Deletion.Kind
+    /// Later deletions are ignored.
+    public var until: Sequencer
+    /// The present time. The backup must reach it or `until`, or the wanted deletion may still be on its way there.
+    public var now: Sequencer
+
+    public init(_ kind: Deletion.Kind, until: Sequencer = .highest, now: Sequencer) {
+        self.kind = kind
+        self.until = until
+        self.now = now
+    }
+}
+
+extension Coverage {
+    /// Those of the tables in the catalog, the latest first. Quorum tables have none: each replica logs a drop
+    /// whenever it gives up a shard.
+    public var deletions: [Deletion] {
+        latestNames.flatMap { table in Deletion.Kind.allCases.flatMap { deletions($0, of: table) } }
+            .sorted { ($0.sequencer, $0.table.id) > ($1.sequencer, $1.table.id) }
+    }
+
+    /// Throws `.unavailable` while the backup is too far behind to tell.
+    public func deletion(of name: String, _ query: DeletionQuery) throws(DatabaseError) -> Deletion
+    {
+        let tables = latestNames.filter { $0.name == name }
+        for table in tables where table.quorum == nil {
+            let gaps = survey(table.id, .all, at: min(query.until, query.now)).gaps
+            guard let gap = gaps.first(where: \.mayClose) else { continue }
+            throw DatabaseError(
+                .unavailable,
+                "the last \(query.kind.rawValue) of table \(name) is unknown: \(gap.message); "
+                    + "choose one from kvctl data-backup list")
+        }
+        let candidates = tables.flatMap { deletions(query.kind, of: $0) }
+            .filter { $0.sequencer <= query.until }
+        let found = candidates.max { $0.sequencer < $1.sequencer }
+        // An earlier table of the same name must not stand in for a quorum table.
+        if tables.contains(where: { $0.quorum != nil && $0.id > found?.table.id ?? .none }),
+            found == nil || query.until == .highest
+        {
+            throw DatabaseError(
+                .refused,
+                "table \(name) is a quorum table, whose drop is no recovery point: give a time with --at"
+            )
+        }
+        guard let found else {
+            throw DatabaseError(
+                .refused,
+                "the backup has no \(query.kind.rawValue) of table \(name)"
+                    + (query.until == .highest ? "" : " up to \(query.until.utc)")
+                    + "; see: kvctl data-backup list")
+        }
+        return found
+    }
+
+    private var latestNames: [Table] {
+        let entries = Dictionary(archive.tables.map { ($0.table.id, $0) }) {
+            $0.since > $1.since ? $0 : $1
+        }
+        return entries.values.map(\.table).sorted { $0.id < $1.id }
+    }
+
+    private func deletions(_ kind: Deletion.Kind, of table: Table) -> [Deletion] {
+        Deletion.group((kind == .flush ? flushes : drops)[table.id] ?? [], as: kind, of: table)
+    }
+}

@@ -1,0 +1,85 @@
+// Reads a shard of a database across gaps, without dividing a collection.
+
+import BackupCore
+import KVBase
+
+/// Calls block. Every reader of a shard yields the same records, wherever it starts.
+public struct GapSkippingReader {
+    private static let recordsPerPoll = 4_096
+
+    private var rollback: CollectionRollback
+    private var versions: VersionReader
+
+    /// Reads all of the shard once, which also finds any damaged object before a record depends on it.
+    /// `plan`: of the whole shard, skipping gaps. `start`: the first routed key to return. `poll` cancels by throwing.
+    public init(
+        _ archive: DataArchive, _ plan: RestorePlan, _ shardBreak: ShardBreak, from start: Bytes,
+        poll: () throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        rollback = CollectionRollback(plan.partitioning, gaps: shardBreak.gaps)
+        var all = VersionReader(archive, earlier: shardBreak.earlier, later: plan)
+        var count = 0
+        while let next = try all.next() {
+            if count % Self.recordsPerPoll == 0 { try poll() }
+            count += 1
+            rollback.examine(next)
+        }
+        rollback.decide()
+        versions = VersionReader(
+            archive, earlier: shardBreak.earlier?.suffix(from: start),
+            later: plan.suffix(from: start))
+    }
+
+    public var incomplete: [IncompleteCollection] { rollback.incomplete }
+
+    /// Emits the next records, about so many bytes; none at the end.
+    public mutating func read(_ bytesMax: Int, into emit: (ChangeList.Change) -> Void)
+        throws(DatabaseError)
+    {
+        var bytes = 0
+        while bytes < bytesMax, let next = try versions.next() {
+            guard let record = rollback.select(next) else { continue }
+            record.withUnsafeChange(emit)
+            bytes += record.byteCount
+        }
+    }
+}
+
+/// Joins two states of a shard by key.
+private struct VersionReader {
+    private struct Cursor {
+        private static let batchBytes = 1 << 20
+
+        var reader: StateReader?
+        var records: ArraySlice<RecordChange> = []
+
+        mutating func fill() throws(DatabaseError) {
+            guard records.isEmpty else { return }
+            records = try reader?.next(Self.batchBytes)[...] ?? []
+            if records.isEmpty { reader = nil }
+        }
+    }
+
+    private var earlier: Cursor
+    private var later: Cursor
+
+    init(_ archive: DataArchive, earlier: RestorePlan?, later: RestorePlan) {
+        self.earlier = Cursor(reader: earlier.map { StateReader(archive, $0) })
+        self.later = Cursor(reader: StateReader(archive, later))
+    }
+
+    mutating func next() throws(DatabaseError) -> RecordVersions? {
+        try earlier.fill()
+        try later.fill()
+        let order: Int
+        switch (earlier.records.first, later.records.first) {
+        case (nil, nil): return nil
+        case (_, nil): order = -1
+        case (nil, _): order = 1
+        case (let left?, let right?): order = compareBytes(left.key, right.key)
+        }
+        return RecordVersions(
+            earlier: order <= 0 ? earlier.records.removeFirst() : nil,
+            later: order >= 0 ? later.records.removeFirst() : nil)
+    }
+}

@@ -1,0 +1,146 @@
+// The recovery points of databases, and flushes and drops as recovery points.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+import Testing
+
+@testable import BackupCore
+
+@Suite struct DatabaseRecoveryTests {
+    private static let low = KeyRange(start: [], end: Bytes("m".utf8))
+    private static let high = KeyRange(start: Bytes("m".utf8), end: nil)
+
+    private var archive = Archive()
+
+    private func table(_ name: String = "_keys") -> Table {
+        Table(
+            id: TableID(7), name: name, partitioning: .range, engine: .lsm, replicas: 3,
+            state: .active)
+    }
+
+    private func at(_ time: UInt64, _ counter: UInt32 = 0) -> Sequencer {
+        Sequencer(time: time, counter: counter, node: NodeID(1))
+    }
+
+    private func position(_ index: UInt64) -> LogPosition {
+        LogPosition(index: LogIndex(index), term: Term(1))
+    }
+
+    /// An entry's time is its index.
+    private mutating func page(_ range: KeyRange, at index: UInt64, in group: UInt32 = 1) {
+        let header = PageHeader(
+            table: TableID(7), partitioning: .range, range: range, group: GroupID(group),
+            position: position(index), floor: at(index), records: 1, digest: 1)
+        archive.pages.append(StoredPage(name: "p\(archive.pages.count)", bytes: 1, header: header))
+    }
+
+    private mutating func run(
+        _ entries: ClosedRange<UInt64>, in group: UInt32 = 1, mark: Sequencer? = nil,
+        _ events: [RangeEvent] = []
+    ) {
+        let run = GroupRun(
+            group: GroupID(group), before: position(entries.lowerBound),
+            through: LogIndex(entries.upperBound), mark: mark ?? at(entries.upperBound),
+            events: events)
+        archive.sets.append(ChangeSet(name: "c\(archive.sets.count)", runs: [run], parts: []))
+    }
+
+    private func event(_ kind: RangeEvent.Kind, _ range: KeyRange = .all, at sequencer: Sequencer)
+        -> RangeEvent
+    {
+        RangeEvent(
+            index: LogIndex(sequencer.time), sequencer: sequencer, table: TableID(7), range: range,
+            kind: kind)
+    }
+
+    private func moments(of name: String = "_keys", at moment: Sequencer? = nil) throws
+        -> [Sequencer]
+    {
+        try Coverage(archive).plan(restoring: table(name), at: moment).pieces.map(\.moment)
+    }
+
+    @Test mutating func pagesBeyondTheLogDoNotDateKeysApart() throws {
+        page(.all, at: 10)
+        run(10...20)
+        page(Self.high, at: 25)
+        #expect(Set(try moments()) == [at(20)])
+        #expect(try moments(of: "plain") == [at(20), at(25)])
+        page(Self.low, at: 23)
+        #expect(Set(try moments()) == [at(20)])
+        #expect(Set(try moments(of: "_db1")) == [at(20)])
+    }
+
+    @Test mutating func aMoveWhoseFenceIsNotStoredIsNoSplit() throws {
+        page(.all, at: 10)
+        run(10...20)
+        page(Self.high, at: 30, in: 2)
+        run(30...35, in: 2)
+        #expect(Set(try moments()) == [at(20)])
+    }
+
+    @Test mutating func theGroupsOfASplitKeyspaceKeepTheirOwnPoints() throws {
+        page(Self.low, at: 10)
+        page(Self.high, at: 10, in: 2)
+        run(10...20)
+        run(10...40, in: 2)
+        #expect(try moments() == [at(20), at(40)])
+    }
+
+    /// The copy that follows a gap was interrupted. The last common point lies before the gap.
+    @Test mutating func goingBackAcrossAGapMakesTheTableIncomplete() throws {
+        page(.all, at: 10)
+        run(10...20)
+        page(Self.low, at: 50)
+        run(45...60)
+        page(Self.high, at: 65)
+        archive.tables = [TableEntry(table: table(), since: .zero)]
+        let assessed = try #require(RestoreAssessment(archive, at: nil).tables.first)
+        #expect(!assessed.isComplete && assessed.recoveryPoint == nil)
+        #expect(assessed.latestRestorable == at(20))
+    }
+
+    @Test mutating func aSequencerIsExtendedToTheNextBoundary() throws {
+        page(.all, at: 10)
+        run(10...20, mark: at(20, 9), [event(.flushed, at: at(15, 7))])
+        #expect(try moments(at: at(12, 3)) == [Sequencer(endOf: 12)])
+        #expect(try moments(of: "plain", at: at(12, 3)) == [at(12, 3)])
+        #expect(try moments(at: at(15, 3)) == [at(15, 7).previous])
+        #expect(try moments(at: at(20, 3)) == [at(20, 9)])
+        #expect((try? moments(at: at(20, 10))) == nil)
+    }
+
+    /// The second group's clock is ahead by more than the time between the flushes.
+    @Test mutating func eachShardReturnsToItsOwnFlush() throws {
+        page(Self.low, at: 10)
+        page(Self.high, at: 10, in: 2)
+        let events = [20, 21].map { event(.flushed, Self.low, at: at($0)) }
+        run(10...40, events)
+        run(15...40, events)
+        run(10...40, in: 2, [30, 31].map { event(.flushed, Self.high, at: at($0)) })
+        archive.tables = [TableEntry(table: table(), since: .zero)]
+        let coverage = Coverage(archive)
+        func points(until: Sequencer) throws -> [Sequencer] {
+            let query = DeletionQuery(.flush, until: until, now: at(40))
+            let points = try coverage.deletion(of: "_keys", query).precedingPoints
+            return try coverage.plan(TableID(7), at: points).pieces.map(\.moment)
+        }
+        #expect(coverage.deletions.map(\.sequencer) == [at(21), at(20)])
+        #expect(try points(until: .highest) == [at(21).previous, at(31).previous])
+        #expect(try points(until: at(20)) == [at(20).previous, at(30).previous])
+        let early = at(19)
+        let error = #expect(throws: DatabaseError.self) { try points(until: early) }
+        #expect(error?.code == .refused)
+    }
+
+    @Test mutating func theLastFlushIsUnknownWhileTheBackupLags() {
+        page(.all, at: 10)
+        run(10...40, [event(.flushed, at: at(20))])
+        archive.tables = [TableEntry(table: table(), since: .zero)]
+        let (coverage, query) = (Coverage(archive), DeletionQuery(.flush, now: at(50)))
+        let error = #expect(throws: DatabaseError.self) {
+            try coverage.deletion(of: "_keys", query)
+        }
+        #expect(error?.code == .unavailable)
+    }
+}
