@@ -44,6 +44,7 @@ SIMULATORS = {
     "kvsim": ["--seeds", "1000000"],
     "kvsim moves": ["moves", "--seeds", "1000000"],
     "kvsim cluster": ["cluster", "--budget", "{seconds}", "--whole"],
+    "kvsim cluster --backups": ["cluster", "--backups", "--budget", "{seconds}", "--whole"],
     "kvsim quorum": ["quorum", "--seeds", "1000000"],
 }
 #: Goes into the copy: which fault the program has, 0 for none.
@@ -270,7 +271,7 @@ def main() -> int:
     wanted = [fault for fault in faults if not arguments.only or fault.name in arguments.only]
     simulators = list(SIMULATORS)
     if arguments.cluster:
-        simulators = ["kvsim cluster"]
+        simulators = ["kvsim cluster", "kvsim cluster --backups"]
         wanted = [replace(fault, test="") for fault in wanted]
     build(texts, wanted)
     by_test = {fault.test: [one for one in wanted if one.test == fault.test] for fault in wanted}

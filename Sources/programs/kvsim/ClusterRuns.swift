@@ -11,6 +11,7 @@ struct ClusterRuns {
     private var disturbancesMax = Int.max
     private var canary: ClusterCanary?
     private var revives = false
+    private var restores = false
     private var isVerbose = false
     private var shrinks = true
     private var keepsGoing = false
@@ -43,6 +44,7 @@ struct ClusterRuns {
                 }
                 self.canary = canary
             case "--revive": revives = true
+            case "--backups": restores = true
             case "--verbose": isVerbose = true
             case "--whole": shrinks = false
             case "--keep-going": keepsGoing = true
@@ -53,6 +55,7 @@ struct ClusterRuns {
             default: refuse("unknown option \(flag)")
             }
         }
+        if revives, restores { refuse("--revive cannot be used with --backups") }
     }
 
     private static func kinds(_ text: String) -> [Disturbance] {
@@ -74,7 +77,7 @@ struct ClusterRuns {
             if let budget, cpuSecondsOfRuns >= Double(budget) { break }
             let options = ClusterOptions(
                 seed: seed, seconds: seconds, kinds: kinds, disturbancesMax: disturbancesMax,
-                canary: canary, revives: revives)
+                canary: canary, revives: revives, restores: restores)
             let report =
                 isVerbose && count == 1
                 ? ForkedRun.run(options, trace: trace) : ForkedRun.run(options)

@@ -76,6 +76,12 @@ import Testing
         }
     }
 
+    @Test func restoresGiveStatesThatExisted() {
+        cover(["gapChecks", "sequencer", "flush", "site"].map { "restore.\($0)" }) {
+            ClusterOptions(seed: $0, seconds: 6, restores: true)
+        }
+    }
+
     @Test func aSeedRepeatsExactlyWithAndWithoutTrace() {
         let options = ClusterOptions(seed: 7, seconds: 3)
         var lines = 0

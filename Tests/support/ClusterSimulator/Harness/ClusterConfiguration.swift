@@ -21,6 +21,8 @@ public struct ClusterConfiguration: Sendable {
     /// Set before the nodes start.
     public var runtimeSettings: [String: String]
 
+    /// Nodes and controllers back up the data to `SimulatedCluster.backupPath`.
+    public var hasDataBackup = false
     public var controllerOptions = SimulatedController.Options()
 
     public init(

@@ -11,6 +11,8 @@ public enum ClusterRule: String, Codable, Sendable {
     /// An error that no fault explains.
     case service
     case metadata
+    /// What a restore returns, and which recovery points the data backup has.
+    case backup
     /// Which replicas the controller removes, where it places new ones, and what it reports.
     case repair
     /// Something did not finish in time.

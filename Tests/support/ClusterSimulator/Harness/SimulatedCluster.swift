@@ -15,6 +15,8 @@ public final class SimulatedCluster {
     /// Covers the backoffs and probation periods that a series of faults can leave behind.
     public static let settleTimeout = Nanoseconds.seconds(180)
 
+    private static let backupDirectory = "backup"
+
     public let configuration: ClusterConfiguration
     public let world: World
     public let recorder: Recorder
@@ -39,9 +41,15 @@ public final class SimulatedCluster {
         trace: ((String) -> Void)? = nil
     ) {
         let world = World(seed: configuration.seed)
-        self.configuration = configuration
         self.world = world
         self.directory = directory ?? ScratchDirectory()
+        var configuration = configuration
+        if configuration.hasDataBackup {
+            let path = self.directory.subdirectory(Self.backupDirectory)
+            configuration.nodeSettings["data-backup.to"] = path
+            configuration.controllerSettings["data-backup.to"] = path
+        }
+        self.configuration = configuration
         ownsDirectory = directory == nil
         recorder = Recorder(
             milliseconds: { world.milliseconds },
@@ -136,6 +144,8 @@ public final class SimulatedCluster {
     public var daemons: [any SimulatedDaemon] {
         controllers as [any SimulatedDaemon] + routers as [any SimulatedDaemon] + nodes
     }
+
+    public var backupPath: String { "\(directory.path)/\(Self.backupDirectory)" }
 
     var devices: [SimulatedDevice] {
         nodes.flatMap(\.disks).map(\.device) + controllers.map(\.device)

@@ -19,6 +19,8 @@ extension NodeLimits {
         // Most simulated shards hold a few hundred bytes.
         limits.loggedCopyBytesMax = random.below(5) == 0 ? 512 : 0
         limits.laneTurnBytesMin = 1 << random.below(9)
+        limits.backupPageBytesMax = 2 << 10
+        limits.backupChangedBytesMin = 1 << 10
         return limits
     }
 }

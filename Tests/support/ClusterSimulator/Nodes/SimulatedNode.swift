@@ -43,6 +43,7 @@ public final class SimulatedNode {
                 index: $0, path: "\(directory)/disk\($0)", process: process,
                 smallLimits: smallLimits, realEngines: realEngines)
         }
+        for disk in self.disks { disk.keepsUnrequestedBatches = settings["data-backup.to"] == nil }
         zone = settings["zone"] ?? ""
         random = process.world.random.fork()
         injected = ReplicaDamage(disks: self.disks, keepsEngineCopies: !realEngines)

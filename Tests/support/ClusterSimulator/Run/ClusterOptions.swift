@@ -20,18 +20,22 @@ public struct ClusterOptions: Codable, Sendable {
     public var canary: ClusterCanary?
     /// Skips the trial, and ends with an unsafe quorum recovery.
     public let revives: Bool
+    /// Runs a data backup, and restores from it instead of the trial and the ending.
+    public let restores: Bool
 
     /// Without `kinds`, the seed selects them.
     public init(
         seed: UInt64, seconds: UInt64 = 20, kinds: [Disturbance]? = nil,
-        disturbancesMax: Int = .max, canary: ClusterCanary? = nil, revives: Bool = false
+        disturbancesMax: Int = .max, canary: ClusterCanary? = nil, revives: Bool = false,
+        restores: Bool = false
     ) {
         self.seed = seed
         self.seconds = seconds
-        self.kinds = kinds ?? RunPlan(seed: seed, revives: revives).kinds
+        self.kinds = kinds ?? RunPlan(seed: seed, revives: revives, restores: restores).kinds
         self.disturbancesMax = disturbancesMax
         self.canary = canary
         self.revives = revives
+        self.restores = restores
     }
 
     /// The command that repeats the run.
@@ -41,6 +45,7 @@ public struct ClusterOptions: Codable, Sendable {
         if disturbancesMax != .max { command += " --disturbances \(disturbancesMax)" }
         if let canary { command += " --canary \(canary.rawValue)" }
         if revives { command += " --revive" }
+        if restores { command += " --backups" }
         return command
     }
 }

@@ -27,12 +27,12 @@ struct RunPlan {
     let trial: Trial?
     let ending: Ending
 
-    init(seed: UInt64, revives: Bool) {
+    init(seed: UInt64, revives: Bool, restores: Bool = false) {
         var random = SeededRandom(seed: SeededRandom.mix(seed &+ 0xC1))
         // The kind of run and the trial rotate, so that a few consecutive seeds have them all.
         isFaultFree = seed % 3 == 0 && !revives
         let turn = Int(seed % UInt64(Trial.allCases.count + 1))
-        trial = isFaultFree || revives ? nil : Trial.allCases.dropFirst(turn).first
+        trial = isFaultFree || revives || restores ? nil : Trial.allCases.dropFirst(turn).first
         if isFaultFree {
             let emphasis: [Disturbance] = random.pick([
                 [.transfer], [.split, .merge], [.split, .move],
@@ -40,16 +40,24 @@ struct RunPlan {
             kinds = Disturbance.work.filter { emphasis.contains($0) || random.chance(1, in: 3) }
             intervalMillisMax = random.pick([10, 30])
         } else {
-            kinds = Disturbance.allCases.filter { _ in random.coin() }
+            // Only a crash of all replicas makes the backup depend on what is on their disks.
+            kinds = Disturbance.allCases.filter { random.coin() || restores && $0 == .killAllNodes }
             intervalMillisMax = random.pick([200, 600, 600])
         }
         pauseMillisMax = random.pick([600, 2_000, 6_000])
         clients = random.pick([3, 6, 12])
-        cluster = Self.drawCluster(seed: seed, &random)
-        environment = Environment(isFaultFree: isFaultFree, allowsClockJumps: !revives, &random)
+        var cluster = Self.drawCluster(seed: seed, &random)
+        if restores {
+            (cluster.hasDataBackup, cluster.smallLimits) = (true, true)
+            cluster.controllerOptions.initialFormat = .highest
+            cluster.routerSettings["hashes.convert"] = nil
+        }
+        self.cluster = cluster
+        environment = Environment(
+            isFaultFree: isFaultFree, allowsClockJumps: !revives && !restores, &random)
         let isCurrent = cluster.controllerOptions.initialFormat == .highest
         upgrades = !isCurrent && (random.chance(2, in: 3) || revives)
-        if isFaultFree {
+        if isFaultFree || restores {
             ending = .finalReads
         } else if revives || (random.chance(1, in: 4) && (isCurrent || upgrades)) {
             ending = .majorityLoss

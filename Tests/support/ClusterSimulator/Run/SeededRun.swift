@@ -15,6 +15,7 @@ public final class SeededRun {
     private let operators: Operators
     private var random: SeededRandom
     private var disturbances = 0
+    private var backupCheck: BackupCheck?
 
     private var workload: Workload { clients.workload }
     private var recorder: Recorder { cluster.recorder }
@@ -23,7 +24,7 @@ public final class SeededRun {
         _ options: ClusterOptions, in directory: ScratchDirectory? = nil,
         trace: ((String) -> Void)? = nil
     ) -> ClusterReport {
-        let plan = RunPlan(seed: options.seed, revives: options.revives)
+        let plan = RunPlan(seed: options.seed, revives: options.revives, restores: options.restores)
         let run = SeededRun(
             options, plan, SimulatedCluster(plan.cluster, in: directory, trace: trace))
         do {
@@ -51,7 +52,15 @@ public final class SeededRun {
     private func runPhases() throws {
         try start()
         try disturb()
+        backupCheck?.stopWriting()
         try settle()
+        if let backupCheck {
+            recorder.note("phase: restores")
+            let losesChanges = options.kinds.contains {
+                [.fullDisk, .putBack, .damage].contains($0)
+            }
+            try backupCheck.verify(allowsGaps: losesChanges, &random)
+        }
         if let trial = plan.trial {
             recorder.note("phase: trial \(trial)")
             if try Trials(cluster, workload, operators, random: random.fork()).run(trial) {
@@ -114,6 +123,9 @@ public final class SeededRun {
         }
         workload.start()
         try cluster.wait("the clients' tables") { workload.isReady }
+        if options.restores {
+            backupCheck = try BackupCheck(cluster, clockSkewMax: plan.environment.wallSkewMax)
+        }
         try cluster.waitUntilSettled()
         for disk in cluster.nodes.flatMap(\.disks) {
             disk.device.ignoresSyncs = options.canary == .lyingDisk
@@ -132,6 +144,7 @@ public final class SeededRun {
         while cluster.world.now < end {
             let interval = 1 + schedule.below(plan.intervalMillisMax)
             try cluster.run(for: .milliseconds(interval))
+            backupCheck?.copyBackupIfItHasNewPages()
             // About every 5 s. Paused operations and drained nodes would block most further requests.
             if schedule.chance(interval, in: 5_000), plan.isFaultFree { operators.resumeAll() }
             // Drawn even if disabled, so that shrinking leaves the other disturbances unchanged.

@@ -21,6 +21,10 @@ public final class SimulatedDisk: @unchecked Sendable {
     /// Space that other programs use. It affects the reported space only; `device.isFull` blocks writes.
     public var foreignBytes: UInt64 = 0
 
+    /// A crash may keep any prefix of an engine's batches. A node with a data backup relies on more than that: its
+    /// engines write only what a checkpoint was asked to.
+    var keepsUnrequestedBatches = true
+
     private let index: Int
     private let usesRealEngines: Bool
     private let logFile: SimulatedLogFile
@@ -56,7 +60,7 @@ public final class SimulatedDisk: @unchecked Sendable {
         guard let opened = opened.take() else { return }
         opened.log.abandon()
         logFile.crash()
-        guard !usesRealEngines else { return }
+        guard !usesRealEngines, keepsUnrequestedBatches else { return }
         lsm.crash(opened.lsm)
         btree.crash(opened.btree)
     }
