@@ -8,7 +8,8 @@ public enum LeaderCommands {
     public static let native: [LeaderCommand] = [
         ListCommands.all, ListPopCommands.all, SetCommands.all, SetAlgebraCommands.all,
         SortedSetCommands.all, SortedSetRangeCommands.all, SortedSetPopCommands.all,
-        SortedSetAlgebraCommands.all, StreamCommands.all, [StreamRead.command], Sort.commands,
+        SortedSetAlgebraCommands.all, StreamCommands.all, [StreamRead.command, StreamInfo.command],
+        Sort.commands,
         BitCommands.all, BitField.commands, [CommonSubsequence.command],
     ].flatMap { $0 }
 

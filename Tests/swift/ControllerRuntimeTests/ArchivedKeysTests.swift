@@ -39,6 +39,8 @@ import ValueCore
             _ = try word.withUnsafeBytes { try hash.apply(FieldUpdate($0, ValueUpdate(.set($0)))) }
         }
         stream.history.lastID = StreamID(9, 9)
+        stream.history.greatestDeletedID = StreamID(8, 8)
+        stream.history.entriesAdded = 1 << 40
         try list.save()
         try set.save()
         try ranks.save()
@@ -50,13 +52,15 @@ import ValueCore
         let items = words.enumerated().map {
             StreamItem(id: .init(7, UInt64($0)), fields: [.init(name: $1, value: [])])
         }
+        let history = StreamHistory(
+            lastID: .init(9, 9), greatestDeletedID: .init(8, 8), entriesAdded: 1 << 40)
         return [
             KeyEntry(key: key("list"), .list(words), expires: Self.deadline),
             KeyEntry(key: key("set"), .set(words)),
             KeyEntry(
                 key: key("zset"),
                 .sortedSet(words.enumerated().map { .init(member: $1, score: Double($0)) })),
-            KeyEntry(key: key("stream"), .stream(items, lastID: .init(9, 9))),
+            KeyEntry(key: key("stream"), .stream(items, history: history)),
             KeyEntry(key: key("hash"), .hash(words.map { .init(name: $0, value: $0) })),
         ]
     }

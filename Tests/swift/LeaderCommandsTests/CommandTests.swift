@@ -120,6 +120,10 @@ import Testing
         XREAD STREAMS x s 0 1000000 => *1 *2 s *1 *2 1000000-1 *2 f 3
         XSETID s 7 => -ERR
         XDEL s 1000000-1 9 => :1
+        XINFO STREAM s => *20 length :1 radix-tree-keys :0 radix-tree-nodes :0 last-generated-id 1000000-1 max-deleted-entry-id 1000000-1 entries-added :3 recorded-first-entry-id 1000000-0 groups :0 first-entry *2 1000000-0 *2 f 2 last-entry *2 1000000-0 *2 f 2
+        XINFO STREAM s FULL COUNT 0 => *18 length :1 radix-tree-keys :0 radix-tree-nodes :0 last-generated-id 1000000-1 max-deleted-entry-id 1000000-1 entries-added :3 recorded-first-entry-id 1000000-0 entries *1 *2 1000000-0 *2 f 2 groups *0
+        XINFO STREAM s COUNT 1 => -ERR
+        XINFO STREAM x => -ERR
         XTRIM s MINID ~ 2000000 => :1
         XLEN s => :0
         TYPE s => +stream
@@ -159,7 +163,12 @@ import Testing
     func repliesFollowTheScript(name: String) throws { try Client().expect(Self.scripts[name]!) }
 
     @Test func everyCommandIsInAScript() {
-        let names = Set(Self.lines.joined().map { $0.prefix { $0 != " " }.lowercased() })
+        let names = Set(
+            Self.lines.joined().flatMap { line in
+                [1, 2].map {
+                    line.lowercased().split(separator: " ").prefix($0).joined(separator: "|")
+                }
+            })
         #expect(LeaderCommands.native.map(\.spec.name).filter { !names.contains($0) } == [])
     }
 
@@ -171,8 +180,11 @@ import Testing
             let client = Client()
             for line in script {
                 let arguments = words(line)
-                var variants = arguments.indices.map { Array(arguments[...$0]) }
-                for position in arguments.indices.dropFirst() {
+                let nameLength = line.hasPrefix("XINFO") ? 2 : 1
+                var variants = arguments.indices.dropFirst(nameLength - 1).map {
+                    Array(arguments[...$0])
+                }
+                for position in arguments.indices.dropFirst(nameLength) {
                     variants += extremes.map {
                         arguments[..<position] + [$0] + arguments[(position + 1)...]
                     }

@@ -53,8 +53,21 @@ import Testing
                 KeyEntry(key: Self.key, content),
             ]
         }
-        entries.append(KeyEntry(key: Self.key, .stream([], lastID: .init(.max, .max))))
+        entries.append(
+            KeyEntry(key: Self.key, .stream([], history: .init(lastID: .init(.max, .max)))))
+        let history = StreamHistory(
+            lastID: .init(7, 0), greatestDeletedID: .init(6, 1), entriesAdded: .max)
+        entries.append(KeyEntry(key: Self.key, .stream([], history: history)))
         #expect(try read(file(entries), piece: piece) == entries)
+    }
+
+    @Test func countersThatAnImportReproducesAreOmitted() {
+        func line(_ history: StreamHistory) -> Bytes {
+            file([KeyEntry(key: Self.key, .stream([], history: history))])
+        }
+        #expect(
+            line(.init(lastID: .zero, greatestDeletedID: .zero, entriesAdded: 0))
+                == line(.init(lastID: .zero)))
     }
 
     @Test func anEditedFileIsRead() throws {
@@ -95,6 +108,9 @@ import Testing
         #""type":"stream","entries":[{"id":"1","fields":[{"field":"a","value":""}]}]"#,
         #""type":"stream","entries":[{"id":"2-0","fields":[{"field":"a","value":""}]}],"lastId":"1-0""#,
         #""type":"stream","entries":[],"lastId":"1-0","more":true"#,
+        #""type":"stream","entries":[],"entriesAdded":1"#,
+        #""type":"stream","entries":[],"lastId":"1-0","entriesAdded":-1"#,
+        #""type":"stream","entries":[{"id":"2-0","fields":[{"field":"a","value":""}]}],"lastId":"2-0","entriesAdded":0"#,
     ])
     func anInvalidLineIsNamed(members: String) {
         let text = "\n\n{\"key\":\"k\",\(members)}\n"
@@ -120,7 +136,7 @@ import Testing
         for next in [
             KeyEntry(key: Self.key, .list([[]])), KeyEntry(key: Self.key, .stream([item])),
             KeyEntry(key: Self.key, .stream([]), expires: Self.time),
-            KeyEntry(key: Self.key, .stream([], lastID: .init(4, 9))),
+            KeyEntry(key: Self.key, .stream([], history: .init(lastID: .init(4, 9)))),
         ] {
             #expect(#expect(throws: FileProblem.self) { try read(file([first, next])) }?.line == 2)
         }

@@ -47,16 +47,51 @@ import Testing
 
     @Test func aStreamKeepsItsHighestID() {
         var assembler = KeyAssembler(key: Self.key, .stream, expires: nil)
-        #expect(assembler.finish(lastID: .zero)?.content == .stream([], lastID: .zero))
+        #expect(
+            assembler.finish(history: .init(lastID: .zero))?.content
+                == .stream([], history: .init(lastID: .zero)))
         let items = [StreamItem(id: .init(5, 0), fields: [.init(name: [0x61], value: [0x62])])]
         _ = assembler.add(.stream(items))
         #expect(
-            assembler.finish(lastID: .init(4, 0))?.content == .stream(items, lastID: .init(5, 0)))
+            assembler.finish(history: .init(lastID: .init(4, 0)))?.content
+                == .stream(items, history: .init(lastID: .init(5, 0))))
         #expect(
-            words(.stream(items, lastID: .init(7, 1))) == [
+            words(.stream(items, history: .init(lastID: .init(7, 1)))) == [
                 ["DEL k", "XADD k 5-0 a b", "XSETID k 7-1"]
             ])
-        #expect(words(.stream([])) == [["DEL k", "XADD k MAXLEN 0 0-1  ", "XSETID k 0-0"]])
+        #expect(
+            words(.stream([])) == [
+                ["DEL k", "XADD k MAXLEN 0 0-1  ", "XSETID k 0-0 ENTRIESADDED 0"]
+            ])
+    }
+
+    @Test func aStreamKeepsItsCounters() throws {
+        let items = [StreamItem(id: .init(5, 0), fields: [.init(name: [0x61], value: [0x62])])]
+        func stream(deleted: UInt64, added: UInt64) -> KeyEntry.Content {
+            .stream(
+                items,
+                history: .init(
+                    lastID: .init(5, 0), greatestDeletedID: .init(deleted, 0), entriesAdded: added))
+        }
+        #expect(
+            words(stream(deleted: 3, added: 2))[0].last
+                == "XSETID k 5-0 ENTRIESADDED 2 MAXDELETEDID 3-0")
+        #expect(
+            words(stream(deleted: 7, added: 2))[0].suffix(2) == [
+                "XSETID k 7-0 ENTRIESADDED 2 MAXDELETEDID 7-0", "XSETID k 5-0",
+            ])
+        let original = try digest(stream(deleted: 3, added: 2))
+        #expect(try original.difference(from: digest(stream(deleted: 4, added: 2))) == .value)
+        #expect(try original.difference(from: digest(stream(deleted: 3, added: 3))) == .value)
+        #expect(
+            try original.difference(
+                from: digest(.stream(items, history: .init(lastID: .init(5, 0))))) == nil)
+
+        // The entry was added after the counters had been read.
+        var assembler = KeyAssembler(key: Self.key, .stream, expires: nil)
+        _ = assembler.add(.stream(items))
+        let earlier = StreamHistory(lastID: .zero, greatestDeletedID: .zero, entriesAdded: 0)
+        #expect(assembler.finish(history: earlier)?.content == stream(deleted: 0, added: 1))
     }
 
     @Test func onlyASmallCollectionIsOneTransaction() {
@@ -94,7 +129,10 @@ import Testing
                 .sortedSet([.init(member: a, score: 1)]), .sortedSet([.init(member: a, score: 2)]),
                 .value
             ),
-            (.stream([], lastID: .zero), .stream([], lastID: .init(1, 0)), .value),
+            (
+                .stream([], history: .init(lastID: .zero)),
+                .stream([], history: .init(lastID: .init(1, 0))), .value
+            ),
         ]
         for (first, second, difference) in cases {
             #expect(try digest(first).difference(from: digest(second)) == difference)

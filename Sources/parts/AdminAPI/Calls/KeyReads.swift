@@ -16,6 +16,8 @@ extension API {
         public var at: String
         /// From 0 (the default) to 15.
         public var database: Int?
+        /// Include `maxDeletedId` and `entriesAdded`, which kvctl 0.4 would refuse.
+        public var streamCounters: Bool?
 
         public init(pattern: String, at: String) {
             self.pattern = pattern

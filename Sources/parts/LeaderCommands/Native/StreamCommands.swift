@@ -38,11 +38,13 @@ enum StreamCommands {
     ) throws(DatabaseError) {
         evaluation.reply.array(count: range.count)
         let entries = stream.entries(range, reversed: reversed)
-        while let entry = try entries.next() {
-            evaluation.reply.array(count: 2)
-            evaluation.reply.bulk(entry.id.text)
-            try evaluation.write(array: entry.items)
-        }
+        while let entry = try entries.next() { try write(entry, into: evaluation) }
+    }
+
+    static func write(_ entry: StreamEntry, into evaluation: Evaluation) throws(DatabaseError) {
+        evaluation.reply.array(count: 2)
+        evaluation.reply.bulk(entry.id.text)
+        try evaluation.write(array: entry.items)
     }
 
     private static func add(_ command: ParsedCommand, _ evaluation: Evaluation)

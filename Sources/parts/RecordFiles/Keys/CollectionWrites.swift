@@ -45,13 +45,26 @@ public enum CollectionWrites {
     public static func ending(_ content: KeyEntry.Content, of key: Bytes, isEmpty: Bool)
         -> [[Bytes]]
     {
-        guard case .stream(let items, let lastID) = content else { return [] }
-        let setID = [word("XSETID"), key, word("\(lastID ?? .zero)")]
-        // Only XADD creates a stream.
-        if isEmpty {
-            return [[word("XADD"), key] + ["MAXLEN", "0", "0-1", "", ""].map(word), setID]
+        guard case .stream(_, let known) = content else { return [] }
+        guard isEmpty else { return known.map { commands(setting: $0, of: key) } ?? [] }
+        // Only XADD creates a stream, and its entry must not be counted.
+        var history = known ?? StreamHistory(lastID: .zero)
+        history.entriesAdded = history.entriesAdded ?? 0
+        let create = [word("XADD"), key] + ["MAXLEN", "0", "0-1", "", ""].map(word)
+        return [create] + commands(setting: history, of: key)
+    }
+
+    private static func commands(setting history: StreamHistory, of key: Bytes) -> [[Bytes]] {
+        func setID(_ id: StreamItem.ID) -> [Bytes] { [word("XSETID"), key, word("\(id)")] }
+        var options: [String] = []
+        if let count = history.entriesAdded {
+            options += ["ENTRIESADDED", "\(Int64(clamping: count))"]
         }
-        return lastID == nil || lastID == items.last?.id ? [] : [setID]
+        let deleted = history.greatestDeletedID ?? .zero
+        if deleted != .zero { options += ["MAXDELETEDID", "\(deleted)"] }
+        // XSETID refuses a deleted ID above the last ID, but can lower the last ID afterwards.
+        let first = setID(max(history.lastID, deleted)) + options.map(word)
+        return deleted > history.lastID ? [first, setID(history.lastID)] : [first]
     }
 
     /// The command that adds elements, in lowercase as COMMAND LIST has it.

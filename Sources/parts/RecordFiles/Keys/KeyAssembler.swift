@@ -8,7 +8,9 @@ public struct KeyAssembler {
     /// Of the current part of a hash. HSCAN may repeat a field, and a line of a key file must not.
     private var names: Set<Bytes> = []
     private var isFirst = true
+    /// Of all parts of a stream.
     private var highestID = StreamItem.ID.zero
+    private var entryCount: UInt64 = 0
 
     public init(key: Bytes, _ type: KeyType, expires: UInt64?) {
         part = KeyEntry(key: key, KeyEntry.Content(empty: type), expires: expires)
@@ -34,19 +36,25 @@ public struct KeyAssembler {
         case (.stream(let old, _), .stream(let new, _)):
             part.content = .stream(old + new)
             highestID = new.last?.id ?? highestID
+            entryCount += UInt64(new.count)
         default: preconditionFailure("internal error: a page has another type than its key")
         }
         return full
     }
 
     /// The last part; nil if the key has no elements, and so does not exist. A stream exists even then.
-    /// `lastID`: of a stream, which may have grown since that was read.
-    public func finish(lastID: StreamItem.ID? = nil) -> KeyEntry? {
+    /// `history`: of a stream, which may have grown since that was read.
+    public func finish(history: StreamHistory? = nil) -> KeyEntry? {
         guard case .stream(let items, _) = part.content else {
             return isFirst && part.content.count == 0 ? nil : part
         }
-        let content = KeyEntry.Content.stream(items, lastID: lastID.map { max($0, highestID) })
-        return KeyEntry(key: part.key, content, expires: part.expires)
+        let current = history.map { history in
+            StreamHistory(
+                lastID: max(history.lastID, highestID),
+                greatestDeletedID: history.greatestDeletedID,
+                entriesAdded: history.entriesAdded.map { max($0, entryCount) })
+        }
+        return KeyEntry(key: part.key, .stream(items, history: current), expires: part.expires)
     }
 
     private var isFull: Bool {

@@ -31,12 +31,12 @@ public struct KeyDigest: Sendable {
                 for field in fields where insert(hash(field), into: &sum) {
                     if let time = field.expires { sum.fieldTTLs &+= chain(hash(field.name), time) }
                 }
-            case .stream(let items, let lastID):
+            case .stream(let items, let history):
                 for item in items {
                     let id = chain(item.id.milliseconds, item.id.sequence)
                     sum.append(item.fields.reduce(id) { chain($0, hash($1)) })
                 }
-                sum.lastID = lastID
+                sum.history = history
             }
             if part.hasMore { digest = sum } else { seen = [] }
             return part.hasMore ? nil : sum
@@ -65,7 +65,7 @@ public struct KeyDigest: Sendable {
     public private(set) var count = 0
     private var content: UInt64 = 0
     private var fieldTTLs: UInt64 = 0
-    private var lastID: StreamItem.ID?
+    private var history: StreamHistory?
 
     private init(type: KeyType, expires: UInt64?) {
         self.type = type
@@ -77,7 +77,7 @@ public struct KeyDigest: Sendable {
         guard let copy else { return .missing }
         guard type == copy.type else { return .type }
         guard count == copy.count, content == copy.content else { return .value }
-        if let lastID, let other = copy.lastID, lastID != other { return .value }
+        if let history, let other = copy.history, !history.agrees(with: other) { return .value }
         let (own, other) = (expires ?? .max, copy.expires ?? .max)
         return max(own, other) - min(own, other) <= tolerance && fieldTTLs == copy.fieldTTLs
             ? nil : .ttl

@@ -40,8 +40,8 @@ public struct KeyEntry: Hashable, Sendable {
         case list([Bytes])
         case set([Bytes])
         case sortedSet([ScoredMember])
-        /// `lastID`: the highest ID that the stream ever had. Only in the last part, and only if it is known.
-        case stream([StreamItem], lastID: StreamItem.ID? = nil)
+        /// `history`: only in the last part, and only if it is known.
+        case stream([StreamItem], history: StreamHistory? = nil)
     }
 
     public var key: Bytes

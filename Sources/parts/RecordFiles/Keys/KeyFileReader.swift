@@ -68,18 +68,21 @@ public struct KeyFileReader {
         }
         open = entry.hasMore ? entry : nil
         elementCount += content.count
-        if case .stream(let items, let lastID) = content {
+        if case .stream(let items, let history) = content {
             for item in items {
                 guard item.id > highestID else {
                     throw problem("stream ID \(item.id) must be greater than \(highestID)")
                 }
                 highestID = item.id
             }
-            guard lastID == nil || !entry.hasMore else {
+            guard history == nil || !entry.hasMore else {
                 throw problem("only the last line of a stream can have 'lastId'")
             }
-            guard lastID ?? highestID >= highestID else {
+            guard history?.lastID ?? highestID >= highestID else {
                 throw problem("'lastId' must be at least \(highestID)")
+            }
+            guard history?.entriesAdded ?? .max >= UInt64(elementCount) else {
+                throw problem("'entriesAdded' must be at least \(elementCount)")
             }
         } else if elementCount == 0, !entry.hasMore, !content.isTable {
             let noun = content.type == .hash ? "field" : "element"

@@ -24,16 +24,27 @@ public enum KeyLine {
                 let score = member.score.isFinite ? "\(member.score)" : #""\#(member.score)""#
                 file += #","score":\#(score)}"#.utf8
             }
-        case .stream(let items, let lastID):
+        case .stream(let items, let history):
             append(#","type":"stream","entries":"#, each: items, to: &file) { item, file in
                 append(#"{"id":"\#(item.id)","fields":"#, fields: item.fields, to: &file)
                 file.append(UInt8(ascii: "}"))
             }
-            if let lastID { file += #","lastId":"\#(lastID)""#.utf8 }
+            if let history { append(history, entryCount: items.count, to: &file) }
         }
         if entry.hasMore { file += #","more":true"#.utf8 }
         endObject(expires: entry.expires, in: &file)
         file.append(0x0A)
+    }
+
+    /// Omits the counters if an import arrives at them anyway, because release 0.4 refuses a line that has them.
+    private static func append(_ history: StreamHistory, entryCount: Int, to file: inout Bytes) {
+        file += #","lastId":"\#(history.lastID)""#.utf8
+        if let id = history.greatestDeletedID, id != .zero {
+            file += #","maxDeletedId":"\#(id)""#.utf8
+        }
+        if let count = history.entriesAdded, count != UInt64(entryCount) {
+            file += #","entriesAdded":\#(count)"#.utf8
+        }
     }
 
     private static func append(_ label: String, fields: [KeyEntry.Field], to file: inout Bytes) {

@@ -7,7 +7,8 @@ struct KeyLineParser {
     private typealias Member = JSONScanner.Member
 
     private enum Name: String, CaseIterable {
-        case key, type, value, fields, elements, members, entries, lastId, expires, more
+        case key, type, value, fields, elements, members, entries, expires, more
+        case lastId, maxDeletedId, entriesAdded
     }
 
     private static let keyMembers = Name.allCases.map { Bytes($0.rawValue.utf8) }
@@ -47,10 +48,9 @@ struct KeyLineParser {
         case "set": content = .set(try strings(take(.members), "members"))
         case "zset": content = .sortedSet(try scoredMembers(take(.members)))
         case "stream":
-            let lastID = try take(.lastId).map { (member) throws(FileProblem) in
-                try streamID(member, "lastId")
-            }
-            content = .stream(try items(take(.entries)), lastID: lastID)
+            let history = try history(
+                lastID: take(.lastId), deleted: take(.maxDeletedId), added: take(.entriesAdded))
+            content = .stream(try items(take(.entries)), history: history)
         default:
             throw problem(
                 typeMember?.place ?? 0,
@@ -217,6 +217,21 @@ struct KeyLineParser {
                 member?.place ?? object, "'\(name)' must be a stream ID such as 1700000000000-0")
         }
         return id
+    }
+
+    private func history(lastID: Member?, deleted: Member?, added: Member?) throws(FileProblem)
+        -> StreamHistory?
+    {
+        guard lastID != nil || deleted != nil || added != nil else { return nil }
+        var history = StreamHistory(lastID: try streamID(lastID, "lastId"))
+        if let deleted { history.greatestDeletedID = try streamID(deleted, "maxDeletedId") }
+        if let added {
+            guard let count = literal(added).flatMap({ UInt64($0) }) else {
+                throw problem(added.place, "'entriesAdded' must be a non-negative integer")
+            }
+            history.entriesAdded = count
+        }
+        return history
     }
 
     private func flag(_ member: Member?) throws(FileProblem) -> Bool {

@@ -12,6 +12,7 @@ extension CommandTable {
         + ScriptCommands.evaluations.map {
             CommandDefinition($0, $0.name.hasPrefix("evalsha") ? .scriptByDigest : .script)
         }
+        + container("xinfo", .stream, "inspect a stream")
         + container("script", .scripting, "manage stored Lua scripts") + [
             CommandDefinition(ScriptCommands.load, .scriptLoad),
             CommandDefinition(ScriptCommands.exists, .scriptExists),

@@ -79,6 +79,7 @@ final class BackedUpKeys: KeySource {
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
         var request = API.OpenKeyRead(pattern: pattern, at: moment ?? at)
+        request.streamCounters = true
         if database != .zero { request.database = Int(database.number) }
         let opened = try cluster.call(request).body
         if opened.isRestricted, moment == nil {

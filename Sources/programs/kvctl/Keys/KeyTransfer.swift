@@ -28,6 +28,7 @@ struct KeyTransfer {
     func export(to file: OutputFile, isNamed: Bool) throws(Failure) -> ExitCode {
         var buffer: Bytes = []
         var isReaderGone = false
+        var partial = KeyFindings()
         func flush() throws(Failure) {
             isReaderGone = !(try file.write(exchange(&buffer, with: [])))
             if isReaderGone { throw Failure(.interrupted, "the output was closed") }
@@ -42,6 +43,9 @@ struct KeyTransfer {
                         key: entry.key,
                         "its import is unfinished; repeat that import, or delete the key")
                 }
+                if case .stream(_, nil) = entry.content, !entry.hasMore {
+                    partial.add(entry.key, "stream-history", "the last ID and counters of a stream")
+                }
                 KeyLine.append(entry, to: &buffer)
                 if buffer.count >= Self.bufferBytes { try flush() }
             }
@@ -55,8 +59,13 @@ struct KeyTransfer {
         }
         report(
             pass, isNamed ? "\(Quantity.of(pass.keys, "key")), \(Quantity.bytes(file.bytes))" : nil,
-            ["bytes": .integer(Int64(file.bytes))])
-        return pass.exitCode
+            ["bytes": .integer(Int64(file.bytes)), "missing": partial.json])
+        guard partial.count > 0 else { return pass.exitCode }
+        Terminal.say(
+            "the export is incomplete, because routers and nodes before release 0.5 lack XINFO STREAM"
+        )
+        for line in partial.lines("missing") { Terminal.say(line) }
+        return .unhealthy
     }
 
     /// `checksFirst`: a dry run precedes the writes. `moment`: the recovery point, if the source has one.

@@ -12,7 +12,7 @@ final class LiveKeys: KeySource {
         /// Nil if the first page was too large.
         var page: KeyEntry.Content?
         var expires: UInt64?
-        var lastID: StreamItem.ID?
+        var history: StreamHistory?
         var hasGroups = false
     }
 
@@ -150,7 +150,7 @@ final class LiveKeys: KeySource {
                 $0.cursor.type == .stream ? (index: index, key: $0.cursor.key) : nil
             }
         }
-        // Without XINFO, the last ID is unknown. Such a router has no consumer groups to overlook.
+        // Without XINFO, the history is unknown. Such a router has no consumer groups to overlook.
         if !streams.isEmpty, let router, try !router.commandNames().contains("xinfo") { return }
         let replies = try connection.replies(
             to: streams.map { redis("XINFO", "STREAM") + [$0.key] })
@@ -159,14 +159,25 @@ final class LiveKeys: KeySource {
             {
                 beginnings[index] = nil
             } else if case .error(let message) = reply {
-                throw Failure(key: key, message)
+                // Behind a router that has XINFO, the leader may be of a release that lacks it.
+                guard router != nil else { throw Failure(key: key, message) }
             } else {
-                beginnings[index]?.lastID = reply.member("last-generated-id")?.text.flatMap {
-                    StreamItem.ID($0)
-                }
+                beginnings[index]?.history = try Self.history(in: reply)
                 beginnings[index]?.hasGroups = reply.member("groups")?.integer ?? 0 > 0
             }
         }
+    }
+
+    private static func history(in reply: RESPReply) throws(Failure) -> StreamHistory {
+        func id(_ name: String) -> StreamItem.ID? {
+            reply.member(name)?.text.flatMap { StreamItem.ID($0) }
+        }
+        guard let lastID = id("last-generated-id") else {
+            throw Failure(unexpectedReplyTo: "XINFO STREAM")
+        }
+        return StreamHistory(
+            lastID: lastID, greatestDeletedID: id("max-deleted-entry-id"),
+            entriesAdded: reply.member("entries-added")?.integer.flatMap { UInt64(exactly: $0) })
     }
 
     /// Reads the remaining pages and emits the key. False if it has no elements left.
@@ -188,7 +199,7 @@ final class LiveKeys: KeySource {
             }
             page = .hash(timed)
         }
-        guard let last = parts.finish(lastID: beginning.lastID) else { return false }
+        guard let last = parts.finish(history: beginning.history) else { return false }
         try emit(.entry(last))
         return true
     }

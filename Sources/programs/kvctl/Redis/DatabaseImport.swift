@@ -10,7 +10,7 @@ final class DatabaseImport {
     /// Of the dry run, and later of the writes.
     private(set) var counts = KeyLoader.Counts()
 
-    private let number: Int
+    let number: Int
     private let source: RedisSource
     private let target: KeyspaceConnection
     private let keys: RedisKeys
@@ -71,6 +71,24 @@ final class DatabaseImport {
             "\(name): \(Quantity.grouped(verifier.verified)) verified, \(Quantity.grouped(mismatchCount)) different"
         ]
             + verifier.mismatches.lines("mismatch")
+    }
+
+    /// Where the passes disagree with each other, or with the source's own `count`. Call it after `verify`.
+    func discrepancies(with count: SourceStatus.KeyCount?) throws(Failure) -> [String] {
+        let time = max((try? source.time()) ?? 0, try target.time()) + KeyVerifier.expiryMargin
+        let vanished = keys.census.vanishedCount(at: time)
+        let unread = (count?.persistent ?? 0) - keys.census.persistentCount
+        var lines: [String] = []
+        if vanished > 0 {
+            lines.append(
+                "\(name): \(Quantity.of(vanished, "key")) disappeared from the source without expiring"
+            )
+        }
+        if unread > 0 {
+            lines.append(
+                "\(name): the source counts \(Quantity.of(unread, "key")) that no pass found")
+        }
+        return lines
     }
 
     var json: JSONValue {

@@ -8,7 +8,7 @@ final class KeyVerifier {
     /// Milliseconds by which an expiry time may differ if it was computed from a TTL.
     private static let ttlTolerance: UInt64 = 1_000
     /// Milliseconds. The second comparison ignores what expires so soon, since that may happen between its two reads.
-    private static let expiryMargin: UInt64 = 2_000
+    static let expiryMargin: UInt64 = 2_000
 
     /// Keys that are equal.
     private(set) var verified = 0

@@ -2,6 +2,7 @@
 
 import AdminAPI
 import KVBase
+import RecordFiles
 import ShardCore
 
 struct RedisImport {
@@ -23,6 +24,7 @@ struct RedisImport {
 
     private let invocation: Invocation
     private let source: RedisSource
+    private let monitor: SourceMonitor
     private let usage: RedisUsage
     private var databases: [DatabaseImport] = []
 
@@ -31,8 +33,9 @@ struct RedisImport {
         let chosen = invocation.has("database") ? try invocation.keyDatabase() : nil
         source = try RedisSource(invocation)
         let cluster = try Cluster(invocation)
-        usage = try RedisUsage(
-            of: source, supported: try KeyspaceConnection(cluster, .zero).commandNames())
+        let supported = try KeyspaceConnection(cluster, .zero).commandNames()
+        monitor = try SourceMonitor(source)
+        usage = try RedisUsage(of: source, supported: supported)
         guard let numbers = source.url.database.map({ [$0] }) ?? usage.databases else {
             throw Failure(
                 .refused, "the source refuses INFO keyspace: name a database in the URL, such as /0"
@@ -60,7 +63,15 @@ struct RedisImport {
 
     func run() throws(Failure) -> ExitCode {
         show(usageLines)
+        if let problem = monitor.problem, !invocation.has("incomplete") {
+            report(hasCopied: false)
+            throw Failure(
+                .refused,
+                "the source may lack keys or hold outdated ones: \(problem.text)\n"
+                    + "nothing was written; --incomplete copies what the source has")
+        }
         for database in databases { show(try database.check()) }
+        try monitor.confirm()
         let obstacles = databases.reduce(0) { $0 + $1.obstacleCount }
         guard obstacles == 0 || invocation.has("incomplete") else {
             report(hasCopied: false)
@@ -69,22 +80,48 @@ struct RedisImport {
                 "not everything can be copied, so nothing was written; --incomplete leaves out what is listed"
             )
         }
-        let success: ExitCode = obstacles == 0 ? .ok : .unhealthy
+        let success: ExitCode = obstacles == 0 && monitor.problem == nil ? .ok : .unhealthy
         guard !invocation.has("dry-run") else {
             show(["dry run: nothing was written"])
             report(hasCopied: false)
             return success
         }
         for database in databases { show(try database.copy()) }
+        let beforeVerification = try monitor.confirm()
         for database in databases { show(try database.verify()) }
-        report(hasCopied: true)
-        guard databases.contains(where: { $0.mismatchCount > 0 }) else { return success }
-        let hasKept = databases.contains { $0.counts.kept > 0 }
-        throw Failure(
-            .failure,
-            "the cluster differs from the source" + (hasKept ? ", and existing keys were kept" : "")
-                + "\nthe source's writers must be stopped; then run the command again with --replace"
-        )
+        let changes = try sourceChanges(since: beforeVerification)
+        report(hasCopied: true, changes: changes)
+        var lines = changes.map { "the source changed during the import: " + $0 }
+        if databases.contains(where: { $0.mismatchCount > 0 }) {
+            let hasKept = databases.contains { $0.counts.kept > 0 }
+            lines.append(
+                "the cluster differs from the source"
+                    + (hasKept ? ", and existing keys were kept" : ""))
+        }
+        guard !lines.isEmpty else { return success }
+        lines.append(
+            "the source's writers must be stopped; then run the command again with --replace")
+        throw Failure(.failure, lines.joined(separator: "\n"))
+    }
+
+    /// The changes that a comparison of the source's present keys with their copies cannot find.
+    private func sourceChanges(since beforeVerification: SourceStatus) throws(Failure) -> [String] {
+        var counts = try source.keyCounts() ?? [:]
+        let status = try monitor.confirm()
+        var changes: [String] = []
+        for database in databases {
+            changes += try database.discrepancies(with: counts.removeValue(forKey: database.number))
+        }
+        // Other applications may go on writing to the databases that are not imported.
+        guard source.url.database == nil else { return changes }
+        for (number, count) in counts.sorted(by: { $0.key < $1.key }) {
+            changes.append(
+                "database \(number) was empty, and now has \(Quantity.of(count.total, "key"))")
+        }
+        if status.hasWrites(since: beforeVerification) {
+            changes.append("clients wrote to it while the copy was verified")
+        }
+        return changes
     }
 
     private var usageLines: [String] {
@@ -98,6 +135,9 @@ struct RedisImport {
                 "  \(TextTable.plain($0.name).uppercased().replacing("|", with: " ")): \(Quantity.of($0.calls, "call"))"
             }
         }
+        if let problem = monitor.problem, invocation.has("incomplete") {
+            lines.append("the source may be incomplete: \(problem.text)")
+        }
         return lines + usage.notes.map { "note: " + $0 }
             + (databases.isEmpty ? ["the source has no keys"] : [])
     }
@@ -106,13 +146,17 @@ struct RedisImport {
         if !invocation.wantsJSON { Terminal.data(lines.joined(separator: "\n")) }
     }
 
-    private func report(hasCopied: Bool) {
+    private func report(hasCopied: Bool, changes: [String] = []) {
         guard invocation.wantsJSON else { return }
         var json: [String: JSONValue] = [
             "source": .string(source.url.shown), "copied": .bool(hasCopied),
             "notes": .array(usage.notes.map(JSONValue.string)),
             "databases": .array(databases.map(\.json)),
+            "sourceChanges": .array(changes.map(JSONValue.string)),
         ]
+        json["sourceProblem"] = monitor.problem.map {
+            .object(["code": .string($0.rawValue), "text": .string($0.text)])
+        }
         json["unsupportedCommands"] = usage.unsupportedCommands.map { commands in
             .array(
                 commands.map {

@@ -21,6 +21,8 @@ final class RedisKeys: KeySource {
     let live: LiveKeys
     private(set) var survey = Survey()
     private(set) var skipped: Set<Bytes> = []
+    /// Includes the skipped keys.
+    private(set) var census = KeyCensus()
 
     private let target: KeyspaceConnection
     private var hasSurveyed = false
@@ -33,9 +35,12 @@ final class RedisKeys: KeySource {
     }
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
+        census.beginPass()
         try live.read { (item) throws(Failure) in
+            if case .entry(let entry) = item { census.add(entry) }
             switch item {
             case .foreign(let key, let type):
+                census.add(unread: key)
                 if !skipped.contains(key) { try skip(key, ("module", "the module type \(type)")) }
             case .consumerGroups(let key):
                 if !hasSurveyed {

@@ -5,12 +5,14 @@ import Glibc
 import KVBase
 import OperatorClient
 import RESP
+import RecordFiles
 
 final class RedisSource: KeyServer {
     /// All that is ever sent. None of them changes data.
     private static let commands = Set(
         redis(
-            "AUTH", "SELECT", "PING", "INFO", "TIME", "SCAN", "TYPE", "PEXPIRETIME", "PTTL",
+            "AUTH", "HELLO", "SELECT", "PING", "INFO", "TIME", "SCAN", "TYPE", "PEXPIRETIME",
+            "PTTL",
             "GETRANGE", "HSCAN",
             "HPEXPIRETIME", "LRANGE", "SSCAN", "ZSCAN", "XRANGE", "XINFO"))
     private static let systemAuthorities = "/etc/ssl/certs/ca-certificates.crt"
@@ -22,6 +24,8 @@ final class RedisSource: KeyServer {
     private let timeout: Double
     private var connection: RouterConnection?
     private var database = 0
+    /// Identifies the server process of the first connection; nil if the server does not say.
+    private var runID: String?
 
     init(_ invocation: Invocation) throws(Failure) {
         do throws(RedisURL.Problem) {
@@ -53,7 +57,29 @@ final class RedisSource: KeyServer {
 
     /// The fields of a section of INFO; nil if the server refuses it.
     func info(_ section: String) throws(Failure) -> [String: String]? {
-        guard let text = try replies(to: [redis("INFO", section)])[0].bytes else { return nil }
+        Self.fields(in: try replies(to: [redis("INFO", section)])[0])
+    }
+
+    func status() throws(Failure) -> SourceStatus {
+        let sections = ["server", "replication", "persistence", "cluster"]
+        var (info, hello) = ([String: String](), [String: String]())
+        for reply in try replies(to: sections.map { redis("INFO", $0) }) {
+            info.merge(Self.fields(in: reply) ?? [:]) { first, _ in first }
+        }
+        if info["role"] == nil {
+            let reply = try replies(to: [redis("HELLO", "2")])[0]
+            for name in ["role", "mode"] { hello[name] = reply.member(name)?.text }
+        }
+        return SourceStatus(info: info, hello: hello)
+    }
+
+    /// Of the databases that have keys; nil if the server does not say.
+    func keyCounts() throws(Failure) -> [Int: SourceStatus.KeyCount]? {
+        try info("keyspace").map(SourceStatus.keyCounts(in:))
+    }
+
+    private static func fields(in reply: RESPReply) -> [String: String]? {
+        guard let text = reply.bytes else { return nil }
         var fields: [String: String] = [:]
         for line in String(decoding: text, as: UTF8.self).split(whereSeparator: \.isNewline) {
             let parts = line.split(separator: ":", maxSplits: 1)
@@ -91,6 +117,14 @@ final class RedisSource: KeyServer {
         if case .error(let line) = try exchange([first], new)[0], database != 0 {
             throw ClientError(.answered(.refused), "database \(database): \(line)")
         }
+        let current = Self.fields(in: try exchange([redis("INFO", "server")], new)[0])?["run_id"]
+        guard runID == nil || runID == current else {
+            throw ClientError(
+                .answered(.refused),
+                "\(url.address) has restarted or leads to another server now, so the copy may be incomplete"
+            )
+        }
+        runID = current
         return new
     }
 

@@ -27,10 +27,7 @@ struct RedisUsage {
         unsupportedCommands = try source.info("commandstats").map {
             Self.unsupported(in: $0, supported)
         }
-        databases = try source.info("keyspace")?.keys.compactMap {
-            $0.hasPrefix("db") ? Int($0.dropFirst(2)) : nil
-        }
-        .sorted()
+        databases = try source.keyCounts()?.keys.sorted()
         if unsupportedCommands == nil {
             notes.append("the source refuses INFO commandstats: its commands were not checked")
         }

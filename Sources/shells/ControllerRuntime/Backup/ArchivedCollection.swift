@@ -28,13 +28,17 @@ struct ArchivedCollection {
     }
 
     /// Reads some elements, and returns the part that they complete.
-    mutating func advance() throws(DatabaseError) -> KeyEntry? {
+    mutating func advance(withStreamCounters: Bool) throws(DatabaseError) -> KeyEntry? {
         let page = try nextPage()
         guard page.count == 0 else { return parts.add(page) }
         isAtEnd = true
-        guard case .stream(_, let history) = contents else { return parts.finish() }
-        return parts.finish(
-            lastID: StreamItem.ID(history.lastID.milliseconds, history.lastID.sequence))
+        guard case .stream(_, let stored) = contents else { return parts.finish() }
+        var history = StreamHistory(lastID: Self.id(stored.lastID))
+        if withStreamCounters {
+            history.greatestDeletedID = Self.id(stored.greatestDeletedID)
+            history.entriesAdded = stored.entriesAdded
+        }
+        return parts.finish(history: history)
     }
 
     private func nextPage() throws(DatabaseError) -> KeyEntry.Content {
@@ -66,8 +70,11 @@ struct ArchivedCollection {
         let fields = stride(from: 0, to: entry.items.count - 1, by: 2).map {
             KeyEntry.Field(name: Bytes(entry.items[$0]), value: Bytes(entry.items[$0 + 1]))
         }
-        return StreamItem(
-            id: StreamItem.ID(entry.id.milliseconds, entry.id.sequence), fields: fields)
+        return StreamItem(id: id(entry.id), fields: fields)
+    }
+
+    private static func id(_ id: StreamID) -> StreamItem.ID {
+        StreamItem.ID(id.milliseconds, id.sequence)
     }
 
     private static func take<Element>(

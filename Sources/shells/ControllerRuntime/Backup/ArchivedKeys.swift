@@ -23,6 +23,7 @@ struct ArchivedKeys {
         var cluster: UInt64
         /// The active tables now. A backup that lacks one is behind.
         var liveTables: [Table]
+        var includesStreamCounters = true
     }
 
     private struct Scan {
@@ -320,7 +321,8 @@ struct ArchivedKeys {
                 .refused, "read permission on \(Self.shown(current.key)) was revoked")
         }
         do throws(DatabaseError) {
-            if let entry = try current.advance() { KeyLine.append(entry, to: &lines) }
+            let entry = try current.advance(withStreamCounters: query.includesStreamCounters)
+            if let entry { KeyLine.append(entry, to: &lines) }
         } catch {
             throw Self.invalid(current.key, error)
         }

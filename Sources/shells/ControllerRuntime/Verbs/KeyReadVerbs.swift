@@ -25,7 +25,8 @@ extension ControllerServer {
             pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)), moment: moment,
             deletion: deletion, isTime: deletion == nil && Sequencer(call.request.at) == nil,
             cluster: controller.cluster,
-            liveTables: controller.tables.elements.filter { $0.state == .active })
+            liveTables: controller.tables.elements.filter { $0.state == .active },
+            includesStreamCounters: call.request.streamCounters == true)
         try keeper.keyReads.open(
             query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id
         ) { permissions?.cover(.read, on: $0) ?? true }

@@ -1,0 +1,49 @@
+// Records which keys each pass over a server has found, to detect keys that disappear between passes.
+
+import KVBase
+
+/// Holds a 64-bit hash of each key, so a scan may return a key twice.
+public struct KeyCensus {
+    private struct Record {
+        /// Unix seconds, rounded down, until which the key must exist.
+        var lifetime: UInt32
+        var pass: UInt8
+        var hasTTL: Bool
+    }
+
+    private var records: [UInt64: Record] = [:]
+    private var pass: UInt8 = 0
+
+    public init() {}
+
+    public mutating func beginPass() { pass += 1 }
+
+    /// Takes a key, or any part of one.
+    public mutating func add(_ entry: KeyEntry) {
+        // A hash disappears with its last field.
+        let fields = entry.fields.lazy.map { $0.expires ?? .max }.max() ?? .max
+        add(entry.key, until: min(entry.expires ?? .max, fields), hasTTL: entry.expires != nil)
+    }
+
+    /// Takes a key whose TTL is unknown, so that it may disappear at any time.
+    public mutating func add(unread key: Bytes) { add(key, until: 0, hasTTL: false) }
+
+    /// The number of keys that an earlier pass found and the last one did not, although they had not expired by
+    /// `time`, in Unix milliseconds.
+    public func vanishedCount(at time: UInt64) -> Int {
+        records.values.count { $0.pass != pass && UInt64($0.lifetime) > time / 1_000 }
+    }
+
+    /// The number of keys without a TTL that any pass found.
+    public var persistentCount: Int { records.values.count { !$0.hasTTL } }
+
+    private mutating func add(_ key: Bytes, until time: UInt64, hasTTL: Bool) {
+        // `stableHash` alone is equal for some binary keys that differ in length.
+        let hash = key.withUnsafeBytes { stableHash($0) } &+ SeededRandom.mix(UInt64(key.count))
+        var lifetime = UInt32(clamping: time / 1_000)
+        if let earlier = records[hash], earlier.pass == pass {
+            lifetime = max(lifetime, earlier.lifetime)
+        }
+        records[hash] = Record(lifetime: lifetime, pass: pass, hasTTL: hasTTL)
+    }
+}

@@ -1,0 +1,27 @@
+// The state of a stream that outlives its entries.
+
+public struct StreamHistory: Hashable, Sendable {
+    /// The highest ID that the stream ever had. XADD requires a higher one.
+    public var lastID: StreamItem.ID
+    /// The highest ID that XDEL removed. Nil if it is unknown, as in Redis before 7.0.
+    public var greatestDeletedID: StreamItem.ID?
+    /// Includes entries that were removed since. Nil if it is unknown.
+    public var entriesAdded: UInt64?
+
+    public init(
+        lastID: StreamItem.ID, greatestDeletedID: StreamItem.ID? = nil, entriesAdded: UInt64? = nil
+    ) {
+        self.lastID = lastID
+        self.greatestDeletedID = greatestDeletedID
+        self.entriesAdded = entriesAdded
+    }
+
+    /// Compares only what both know.
+    func agrees(with other: StreamHistory) -> Bool {
+        func agree<Value: Equatable>(_ first: Value?, _ second: Value?) -> Bool {
+            first == nil || second == nil || first == second
+        }
+        return lastID == other.lastID && agree(greatestDeletedID, other.greatestDeletedID)
+            && agree(entriesAdded, other.entriesAdded)
+    }
+}
