@@ -56,6 +56,12 @@ struct HeldSegments {
         while held.first.map({ $0.number <= last }) == true { Glibc.close(held.removeFirst().file) }
     }
 
+    /// Cheap enough to ask after every write, unlike `areInPlace`.
+    var isNewestDeleted: Bool {
+        var status = stat()
+        return fstat(file, &status) == 0 && status.st_nlink == 0
+    }
+
     var areInPlace: Bool { renamed.isEmpty && !held.contains { isLost($0.number) } }
 
     /// Writes those again that were deleted, or replaced by an empty file, and returns their numbers.

@@ -55,6 +55,9 @@ final class LogWriter: @unchecked Sendable {
     private var obsolete: ClosedRange<UInt64>?
     /// When it looks next whether its files are there.
     private var filesDue = Instant.origin
+    private var lossWarningDue = Instant.origin
+    /// The log failed because its files were deleted. Their content is intact while they are open.
+    private var hasLostFiles = false
     private var thread: NamedThread?
 
     init(
@@ -77,7 +80,7 @@ final class LogWriter: @unchecked Sendable {
     private func wait(after error: DatabaseError) -> Bool {
         guard waitsForRoom, error.fault?.isPassing == true else { return false }
         // Not put back here: a batch may be half written.
-        if Instant.monotonic >= filesDue, !appender.segments.areInPlace { warnOfLoss(error) }
+        if Instant.monotonic >= lossWarningDue, !appender.segments.areInPlace { warnOfLoss(error) }
         let isStopping = monitor.locked {
             pace.obstacle = error
             return stopping
@@ -154,7 +157,6 @@ final class LogWriter: @unchecked Sendable {
         while takeQueued() {
             do throws(DatabaseError) {
                 try writeTaken()
-                if takenAt >= filesDue { keepFiles() }
             } catch {
                 // Final: the state of the file is unknown from here on (a failed sync may have
                 // dropped the pages), so nothing is written or reported durable ever again.
@@ -169,35 +171,45 @@ final class LogWriter: @unchecked Sendable {
                 report?(.failure(error))
             }
         }
-        if currentFailure.map({ $0.fault?.isPassing == true }) ?? true { keepFiles() }
+        // The last chance to save deleted files, unless an I/O error has left their content unknown.
+        guard hasLostFiles || currentFailure.map({ $0.fault?.isPassing == true }) ?? true else {
+            return
+        }
+        do throws(DatabaseError) { try restoreFiles() } catch { warnOfLoss(error) }
     }
 
-    /// A failure does not end the log: that would lose what only this process has now.
-    private func keepFiles() {
+    /// Returns only if the log's files exist, so that nothing is reported durable that a restart would not find.
+    /// While they cannot be restored for lack of space or descriptors, it waits.
+    private func requireFiles() throws(DatabaseError) {
+        guard takenAt >= filesDue || appender.segments.isNewestDeleted else { return }
         filesDue = takenAt + .seconds(1)
-        guard !appender.segments.areInPlace else { return }
-        // Writes wait for it, as for a slow one.
-        monitor.locked { pace.startedAt = Instant.monotonic }
-        defer { monitor.locked { end() } }
-        do throws(DatabaseError) {
-            let names = try appender.putBack().map { directory.path(of: $0) }.joined(
-                separator: ", ")
-            monitor.locked {
-                warning = "log files were deleted while in use and have been restored: " + names
+        while true {
+            do throws(DatabaseError) {
+                return try restoreFiles()
+            } catch {
+                guard !wait(after: error) else { continue }
+                hasLostFiles = true
+                throw DatabaseError(error.fault ?? .broken, Self.lossMessage(error))
             }
-        } catch {
-            warnOfLoss(error)
+        }
+    }
+
+    private func restoreFiles() throws(DatabaseError) {
+        guard !appender.segments.areInPlace else { return }
+        let names = try appender.putBack().map { directory.path(of: $0) }.joined(separator: ", ")
+        monitor.locked {
+            warning = "log files were deleted while in use and have been restored: " + names
         }
     }
 
     private func warnOfLoss(_ error: DatabaseError) {
-        filesDue = Instant.monotonic + .seconds(10)
-        monitor.locked {
-            warning =
-                "log files were deleted while in use and cannot be restored; their data is lost"
-                + " if this daemon stops: "
-                + error.message
-        }
+        lossWarningDue = Instant.monotonic + .seconds(10)
+        monitor.locked { warning = Self.lossMessage(error) }
+    }
+
+    private static func lossMessage(_ cause: DatabaseError) -> String {
+        "log files were deleted while in use and cannot be restored; their data is lost"
+            + " if this daemon stops: " + cause.message
     }
 
     /// Waits for submissions and takes as many as one batch may hold, or none for a probe; false when
@@ -244,6 +256,7 @@ final class LogWriter: @unchecked Sendable {
     private func writeTaken() throws(DatabaseError) {
         guard let first = taken.first, let last = taken.last else {
             try appender.writeProbe()
+            try requireFiles()
             return monitor.locked {
                 pace.endsWithProbe = true
                 end()
@@ -259,6 +272,7 @@ final class LogWriter: @unchecked Sendable {
         try appender.synchronize()
         let took = Instant.monotonic - began
         appender.advance(past: written)
+        try requireFiles()
         try appender.markSynced()
         let (report, tell) = finish(written: written, syncTook: took)
         report?(.success(last.number))

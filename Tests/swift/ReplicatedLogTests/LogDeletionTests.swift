@@ -3,6 +3,7 @@
 import Foundation
 import KVBase
 import ReplicationCore
+import Synchronization
 import TestKit
 import Testing
 
@@ -67,16 +68,52 @@ import Testing
         #expect(directory.segments.count == harness.log.segmentCount)
     }
 
-    @Test func aCopyThatFailsLeavesNoPartAndTheLogGoesOn() throws {
+    @Test func aCopyThatFailsLeavesNoPartAndNothingIsAcknowledged() throws {
         var options = LogOptions.small
         options.operations.create = { path in
             path.contains(LogFormat.segmentName(2)) ? -ENOSPC : FileOperations.system.create(path)
         }
         let harness = try reopened(options)
         deleteAll()
-        try write(61...62, to: harness)
+        #expect(throws: DatabaseError.self) { try write(61...61, to: harness) }
         harness.log.close()
         #expect(harness.log.takeWarning()?.contains("cannot be restored") == true)
         #expect(!directory.files.contains { $0.hasPrefix(LogFormat.segmentName(1)) })
+    }
+
+    /// The first write has used up the periodic check, so the second must notice by itself.
+    @Test func noWriteIsAcknowledgedOnceTheDirectoryIsGone() throws {
+        let harness = try reopened()
+        try write(61...61, to: harness)
+        try FileManager.default.removeItem(atPath: directory.path)
+        for index: UInt64 in 62...63 {
+            let error = #expect(throws: DatabaseError.self) {
+                try write(index...index, to: harness)
+            }
+            #expect(error?.fault == .broken)
+        }
+        // The files are still open, so a stop can save them.
+        #expect(mkdir(directory.path, 0o700) == 0)
+        harness.log.close()
+        let found = try LogHarness(directory).group(1)?.entries.prefix(61)
+        #expect(found.map(Array.init) == (1...61).map { entry(1, $0, bytes: 700) })
+    }
+
+    @Test func aWriteWaitsUntilThereIsSpaceToRestoreThem() throws {
+        let refusals = Atomic(0)
+        var options = LogOptions.small
+        options.waitsForRoom = true
+        options.operations.create = { path in
+            let isFull =
+                path.contains(LogFormat.segmentName(2))
+                && refusals.add(1, ordering: .relaxed).oldValue < 3
+            return isFull ? -ENOSPC : FileOperations.system.create(path)
+        }
+        let harness = try reopened(options)
+        deleteAll()
+        try write(61...61, to: harness)
+        #expect(directory.segments.contains(LogFormat.segmentName(2)))
+        harness.log.close()
+        try expectEntries(through: 61)
     }
 }
