@@ -87,8 +87,10 @@ def test_what_somebody_has_said_stays_text_on_its_line(cluster):
     for command in ("story", "audit"):
         shown = cluster.kvctl(command).stdout
         assert "\x1b" not in shown and "\n03:00:00  anna" not in shown and r"1\x0A03:00:00  anna: \x1B[2J" in shown
-    refused = cluster.kvctl("story", "table", "t" * 100_000)
+    refused = cluster.kvctl("story", "table", "t" * 1_000)
     assert refused.returncode != 0 and "more than 128 bytes" in refused.stderr
+    refused = cluster.kvctl("story", "table", "t" * 100_000)
+    assert refused.returncode == 7 and "the argument table is too large" in refused.stderr
 
 
 def test_the_story_says_what_is_wrong_with_a_question_or_a_command(cluster):

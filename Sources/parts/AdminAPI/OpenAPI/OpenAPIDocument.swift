@@ -14,7 +14,7 @@ public struct OpenAPIDocument {
         403: "The role is insufficient, TLS is required, or the request is cross-origin.",
         404: "The table or operation does not exist.",
         409: "A precondition does not hold, or the outcome for this idempotency key is unknown.",
-        413: "The request exceeds a size limit.",
+        413: "The request or an argument exceeds a size limit. maxLength counts bytes of UTF-8.",
         415: "Content-Type is not application/json.",
         421: "Host is not an address or configured name of this controller.",
         422: "The idempotency key was used for a different request.",

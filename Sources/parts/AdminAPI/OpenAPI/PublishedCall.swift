@@ -9,12 +9,12 @@ public struct PublishedCall: Sendable {
     /// The response to a dry run; nil if the call has none.
     let plan: Schema?
 
-    /// Throws if the schema of one of its types cannot be derived.
+    /// Throws if the schema of one of its types cannot be derived, or if an argument has no limit.
     public init<Request: APIRequest>(_ type: Request.Type) throws {
         endpoint = type.endpoint
         response = try SchemaDecoder().schema(of: Request.Response.self)
         plan = try (type as? any PlannableRequest.Type)?.planSchema()
-        var arguments = try SchemaDecoder().schema(of: type).properties
+        var arguments = try RequestSchema(type).schema.properties
         if plan != nil {
             arguments["dryRun"] = Schema.Property(schema: .boolean, isRequired: false)
         }

@@ -6,6 +6,8 @@ indirect enum Schema: Equatable, Sendable {
     struct Property: Equatable, Sendable {
         var schema: Schema
         var isRequired: Bool
+        /// Only in requests, where `RequestSchema` enforces it.
+        var limit: ArgumentLimit?
     }
 
     case anything, boolean, number, string
@@ -25,7 +27,7 @@ indirect enum Schema: Equatable, Sendable {
     // MARK: Validation
 
     /// Keeps free-form arguments far below the nesting at which `JSONEncoder` fails.
-    private static let depthMax = 32
+    static let depthMax = 32
 
     /// Stricter than decoding: an unknown or null argument is an error, because ignoring it changes what a call does.
     func validate(_ value: JSONValue, at path: [String] = []) throws(DatabaseError) {
@@ -89,26 +91,40 @@ indirect enum Schema: Equatable, Sendable {
     // MARK: JSON Schema
 
     /// Objects of requests are inline and closed. Those of responses go into `components`, and may gain fields.
-    func json(isRequest: Bool, components: inout [String: JSONValue]) -> JSONValue {
-        func nested(_ schema: Schema) -> JSONValue {
-            schema.json(isRequest: isRequest, components: &components)
+    func json(isRequest: Bool, limit: ArgumentLimit? = nil, components: inout [String: JSONValue])
+        -> JSONValue
+    {
+        func nested(_ schema: Schema, _ own: ArgumentLimit? = nil) -> JSONValue {
+            schema.json(isRequest: isRequest, limit: own ?? limit, components: &components)
+        }
+        func bounded(_ schema: [String: JSONValue], _ bounds: [String: Int?]) -> JSONValue {
+            .object(
+                schema.merging(bounds.compactMapValues { $0.map { .integer(Int64($0)) } }) { $1 })
         }
         switch self {
-        case .anything: return [:]
+        case .anything:
+            return bounded(
+                [:],
+                [
+                    "maxLength": limit?.bytes, "maxItems": limit?.items,
+                    "maxProperties": limit?.items,
+                ])
         case .boolean: return ["type": "boolean"]
         case .number: return ["type": "number"]
-        case .string: return ["type": "string"]
+        case .string: return bounded(["type": "string"], ["maxLength": limit?.bytes])
         case .integer(let min, let max):
             return ["type": "integer", "minimum": .integer(min), "maximum": .unsigned(max)]
         case .nullable(let schema): return ["anyOf": [nested(schema), ["type": "null"]]]
         case .either(let first, let second): return ["anyOf": [nested(first), nested(second)]]
-        case .array(let schema): return ["type": "array", "items": nested(schema)]
+        case .array(let schema):
+            return bounded(["type": "array", "items": nested(schema)], ["maxItems": limit?.items])
         case .map(let schema): return ["type": "object", "additionalProperties": nested(schema)]
         case .reference(let name): return ["$ref": .string("#/components/schemas/\(name)")]
         case .object(let name, let properties):
             let required = properties.filter(\.value.isRequired).keys.sorted()
             let object: JSONValue = [
-                "type": "object", "properties": .object(properties.mapValues { nested($0.schema) }),
+                "type": "object",
+                "properties": .object(properties.mapValues { nested($0.schema, $0.limit) }),
                 "required": .array(required.map(JSONValue.string)),
                 "additionalProperties": .bool(!isRequest),
             ]

@@ -10,7 +10,10 @@ extension ClusterViews {
         let page = try ListPage(offset: request.offset, limit: request.limit)
         var rows = tables(named: request.name)
         if let text = request.search?.lowercased(), !text.isEmpty {
-            rows.removeAll { !$0.name.lowercased().contains(text) }
+            let part = Bytes(text.utf8)
+            rows.removeAll {
+                Bytes($0.name.lowercased().utf8)[...].firstIndex(ofBytes: part) == nil
+            }
         }
         switch request.sort {
         case nil: break

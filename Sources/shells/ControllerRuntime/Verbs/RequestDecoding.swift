@@ -1,11 +1,19 @@
-// Decodes the arguments of an admin request. Unknown arguments are skipped.
+// Checks the size of the arguments of an admin request from any transport, and decodes them. Unknown arguments are skipped.
 
 import AdminAPI
 import FoundationEssentials
 import KVBase
 
-private struct Message<Request: Decodable>: Decodable {
+private struct Message<Request: APIRequest>: Decodable {
+    private enum CodingKeys: CodingKey { case arguments }
+
     var arguments: Request?
+
+    init(from decoder: any Decoder) throws {
+        let message = try decoder.container(keyedBy: CodingKeys.self)
+        try RequestSchema(Request.self).checkLimits(of: message.superDecoder(forKey: .arguments))
+        arguments = try message.decodeIfPresent(Request.self, forKey: .arguments)
+    }
 }
 
 extension APIRequest {
@@ -13,12 +21,13 @@ extension APIRequest {
         try self.init(message: AdminJSON.encode(["arguments": arguments]))
     }
 
-    /// Throws `invalidRequest`, naming the argument that is missing or has the wrong type.
+    /// Throws `invalidRequest`, naming the argument that is missing or has the wrong type, and `tooLarge` for one
+    /// above its limit.
     init(message: Bytes) throws(DatabaseError) {
         do {
             self = try Self.decode(Data(message))
         } catch {
-            throw DatabaseError(undecodable: error)
+            throw error as? DatabaseError ?? DatabaseError(undecodable: error)
         }
     }
 
