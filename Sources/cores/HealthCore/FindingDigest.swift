@@ -12,14 +12,17 @@ public struct FindingDigest: Hashable, Sendable {
     /// Everything else, with its kind: `zone a, group 3`.
     public let others: String
 
-    fileprivate init(_ code: FindingCode, _ findings: [Finding]) {
+    fileprivate init(
+        _ code: FindingCode, _ findings: [Finding], omitting omitted: Set<Subject.Kind>
+    ) {
         let worst = findings.lazy.map(\.severity).max() ?? .notice
         self.code = code
         severity = worst
         counts = findings.reduce(into: [:]) { $0[$1.severity.name, default: 0] += 1 }
         // An alert about a full disk must not name the nodes whose disks are only filling.
         let subjects = Set(findings.filter { $0.severity.name == worst.name }.flatMap(\.subjects))
-        let byKind = Dictionary(grouping: subjects, by: \.kind)
+        let byKind = Dictionary(
+            grouping: subjects.filter { !omitted.contains($0.kind) }, by: \.kind)
         func names(_ kind: Subject.Kind) -> [String] {
             // Shorter names first, which puts 2 before 10.
             (byKind[kind] ?? []).map(\.name).sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
@@ -34,10 +37,13 @@ public struct FindingDigest: Hashable, Sendable {
 
 extension HealthReport {
     /// Without provisional findings, which must not raise alerts.
-    public var digests: [FindingDigest] {
+    public var digests: [FindingDigest] { digests(omitting: []) }
+
+    /// The same without the subjects of some kinds.
+    public func digests(omitting kinds: Set<Subject.Kind>) -> [FindingDigest] {
         let byCode = Dictionary(grouping: findings.prefix(isProvisional ? 1 : .max), by: \.code)
         return FindingCode.allCases.compactMap { code in
-            byCode[code].map { FindingDigest(code, $0) }
+            byCode[code].map { FindingDigest(code, $0, omitting: kinds) }
         }
     }
 }

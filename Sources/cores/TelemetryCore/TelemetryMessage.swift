@@ -47,6 +47,7 @@ private enum TelemetryField: UInt8 {
     case disk = 9
     case copiedBytes = 10
     case followers = 11
+    case hidesNames = 12
 }
 
 extension TelemetryReport {
@@ -66,6 +67,7 @@ extension TelemetryReport {
         if let descriptors { field(.descriptors) { $0.write(descriptors) } }
         if let certificate { field(.certificate) { $0.write(certificate) } }
         if isStopping { field(.stopping) { _ in } }
+        if hidesNames { field(.hidesNames) { _ in } }
         if overdueRequests > 0 { field(.overdueRequests) { $0.write(overdueRequests) } }
         if let connections { field(.connections) { $0.write(connections) } }
         field(.disk) {
@@ -111,6 +113,7 @@ extension TelemetryReport {
                 expires: Timestamp(milliseconds: try reader.readAmount()),
                 isManaged: try reader.readBool())
         case .stopping: isStopping = true
+        case .hidesNames: hidesNames = true
         case .overdueRequests: overdueRequests = try reader.readCount()
         case .connections: connections = try reader.readUsage()
         case .disk:

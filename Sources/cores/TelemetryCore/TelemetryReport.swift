@@ -27,6 +27,8 @@ public struct TelemetryReport: Hashable, Sendable {
 
     public var overdueRequests: UInt64 = 0
     public var connections: ResourceUsage?
+    /// The setting `metrics.names` is off.
+    public var hidesNames = false
 
     // MARK: Nodes
 

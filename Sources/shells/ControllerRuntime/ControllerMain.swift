@@ -210,6 +210,7 @@ struct ControllerServerSettings: Sendable {
     var warnings: [String]
     var dataDirectory: String
     var redactsKeys = false
+    var exportsNames = true
     var checksTraffic = true
     var diskNoticePercent: UInt64?
     var core: ControllerSettings
@@ -252,6 +253,7 @@ extension ControllerServerSettings {
         let data = directory.value
         dataDirectory = data
         redactsKeys = settings.boolean("log.redact-keys")
+        exportsNames = settings.boolean("metrics.names")
         let knownName = Self.knownName(in: data)
         let ownName = try settings.ownName(known: knownName)
         core = ControllerSettings(name: ownName.value)

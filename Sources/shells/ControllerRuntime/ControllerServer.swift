@@ -133,7 +133,7 @@ final class ControllerServer: LoopService {
         warm = WarmShards(loop)
         passwords = PasswordQueue(loop)
         securityMetrics = SecurityMetrics(registry)
-        health = HealthReporter(registry)
+        health = HealthReporter(registry, exportsNames: settings.exportsNames)
         var hello: () -> Hello = {
             preconditionFailure(
                 "internal error: a connection was opened before the controller started")

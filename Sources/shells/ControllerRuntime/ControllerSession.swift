@@ -124,6 +124,9 @@ final class ControllerSession: RPCConnectionDelegate {
             let message = try TelemetryMessage(from: &reader)
             reportedAt = server.loop.now
             if message.reports.last?.isStopping == true { isStopping = true }
+            if let peer = connection.peer, peer.role == .router, let report = message.reports.last {
+                server.health.metrics.router(peer.name, hidesNames: report.hidesNames)
+            }
             server.telemetry.receive(message, from: daemonName, now: server.loop.now)
         case .watchMap:
             let revision: Revision = try reader.read()

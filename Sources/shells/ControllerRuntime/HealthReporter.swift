@@ -16,10 +16,12 @@ final class HealthReporter {
     /// The longest time between two reports.
     static let interval = Nanoseconds.seconds(1)
 
-    private let metrics: HealthMetrics
+    let metrics: HealthMetrics
     private var monitor = HealthMonitor()
 
-    init(_ registry: MetricsRegistry) { metrics = HealthMetrics(registry) }
+    init(_ registry: MetricsRegistry, exportsNames: Bool) {
+        metrics = HealthMetrics(registry, exportsNames: exportsNames)
+    }
 
     /// Keeps metrics and start times current while nobody asks for a report.
     func refresh(_ server: ControllerServer) {

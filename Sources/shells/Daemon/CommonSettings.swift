@@ -43,6 +43,10 @@ public enum CommonSettings {
         Setting(
             "limits.open-files", .integer(256...10_000_000), default: "4096",
             help: "Warn at startup if the open file limit is below this."),
+        Setting(
+            "metrics.names", .boolean, default: "true",
+            help: "Export table, user and client names in metrics. Controllers also omit them if a"
+                + " router has this off."),
     ]
 
     /// The setting that says what others are told instead of where this daemon listens.

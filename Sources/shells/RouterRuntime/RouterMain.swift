@@ -85,9 +85,6 @@ public enum RouterMain {
                 "Omit the keys of slow requests from the log, SLOWLOG, `kvctl slow` and the console."
         ),
         Setting(
-            "metrics.names", .boolean, default: "true",
-            help: "Export the metrics that are labelled with table and user names."),
-        Setting(
             "stop.delay", .duration(.zero...(.seconds(30))), default: "2s", reloads: true,
             help:
                 "How long a stopping router keeps serving while KV.READY fails, so that load"
@@ -171,6 +168,7 @@ extension RouterOptions {
         announced = try settings.address("announce.resp")
         controllers = try settings.addresses("controllers")
         core.redactsKeys = settings.boolean("log.redact-keys")
+        exportsNames = settings.boolean("metrics.names")
         advertisedAdmin = try settings.adminAddress(port: adminPort)
         for text in settings.list("proxy.from") where HostNetwork(text) == nil {
             throw DatabaseError(

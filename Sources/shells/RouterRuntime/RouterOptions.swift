@@ -24,4 +24,6 @@ struct RouterOptions: Sendable {
     var requestDurations: [DurationHistogram] = []
     /// How long it serves on when it is told to stop, for load balancers to notice.
     var stopDelay = Nanoseconds.zero
+    /// The setting `metrics.names`.
+    var exportsNames = true
 }

@@ -13,6 +13,7 @@ import Testing
         report.certificate = CertificateValidity(
             use: "ca", expires: Timestamp(milliseconds: epoch), isManaged: true)
         report.isStopping = true
+        report.hidesNames = true
         report.overdueRequests = 7
         report.connections = ResourceUsage(used: 8, limit: 9)
         report.fileSystems = [disk(used: 10, of: 11)]

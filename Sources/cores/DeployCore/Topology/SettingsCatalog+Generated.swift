@@ -64,6 +64,7 @@ extension SettingsCatalog {
         Setting("admin.open", .list, default: "livez,readyz,metrics", reloads: true, help: ""),
         Setting("admin.token", .string, secret: true, reloads: true, help: ""),
         Setting("limits.open-files", .integer(256...10000000), default: "4096", help: ""),
+        Setting("metrics.names", .boolean, default: "true", help: ""),
     ]
     public static let controller: [Setting] = [
         Setting("name", .string, help: ""),
@@ -162,7 +163,6 @@ extension SettingsCatalog {
         Setting("proxy.from", .list, reloads: true, help: ""),
         Setting("slow.request", .duration(Nanoseconds(0)...Nanoseconds(3600000000000)), default: "500ms", reloads: true, help: ""),
         Setting("log.redact-keys", .boolean, default: "false", help: ""),
-        Setting("metrics.names", .boolean, default: "true", help: ""),
         Setting("stop.delay", .duration(Nanoseconds(0)...Nanoseconds(30000000000)), default: "2s", reloads: true, help: ""),
         Setting("join.controller", .path, help: ""),
         Setting("clients.tls-min-version", .choice(["1.2", "1.3"]), default: "1.3", help: ""),

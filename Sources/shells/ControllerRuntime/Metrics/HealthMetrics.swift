@@ -6,8 +6,13 @@ import Synchronization
 
 final class HealthMetrics: Sendable {
     private let latest = Mutex<HealthReport?>(nil)
+    /// The routers whose last report had `metrics.names` off. One that is down stays here.
+    private let hidingRouters = Mutex<Set<String>>([])
+    private let exportsNames: Bool
 
-    init(_ registry: MetricsRegistry) {
+    /// `exportsNames`: this controller's own setting `metrics.names`.
+    init(_ registry: MetricsRegistry, exportsNames: Bool) {
+        self.exportsNames = exportsNames
         registry.collector(
             "kvcontroller_health", .gauge, "1 for the cluster's current health state, else 0."
         ) { [self] in
@@ -32,7 +37,7 @@ final class HealthMetrics: Sendable {
             "kvcontroller_finding_info", .gauge,
             "What the current findings with a code are about; always 1."
         ) { [self] in
-            (report?.digests ?? []).map { digest in
+            (report?.digests(omitting: hiddenKinds) ?? []).map { digest in
                 MetricSample(
                     labels: [
                         MetricLabel("code", digest.code.rawValue),
@@ -45,6 +50,17 @@ final class HealthMetrics: Sendable {
     }
 
     private var report: HealthReport? { latest.withLock { $0 } }
+
+    private var hiddenKinds: Set<Subject.Kind> {
+        exportsNames && hidingRouters.withLock { $0.isEmpty } ? [] : [.table, .client]
+    }
+
+    /// Setting `metrics.names` on the routers alone must suffice, as it did when only they exported names.
+    func router(_ name: String, hidesNames: Bool) {
+        hidingRouters.withLock { routers in
+            if hidesNames { routers.insert(name) } else { routers.remove(name) }
+        }
+    }
 
     /// Nil on a standby, which exports none of these.
     func publish(_ report: HealthReport?) { latest.withLock { $0 = report } }

@@ -11,6 +11,7 @@ extension RouterLoop {
         router.tick()
         var report = TelemetryReport()
         report.isStopping = isLast
+        report.hidesNames = !options.exportsNames
         report.connections = ResourceUsage(
             used: UInt64(router.clients.count), limit: UInt64(sessionsMax))
         report.overdueRequests = router.clients.requestsWaiting(over: TelemetryReport.overdueAfter)
