@@ -65,6 +65,9 @@ public struct NodeCommand: Hashable, Sendable {
         case readFrom(ShardID, RestoreSource)
         /// Check that this node can read an object of the backup. Format version 6.
         case probeSource(RestoreSource, object: String)
+        /// To the group's leader: respond with `refused` if it would refuse to split this shard. Changes nothing.
+        /// Only for nodes that support format version 7.
+        case checkSplit(GroupID, ShardID)
     }
 
     /// How long one `holdCopy`, `holdFill` or `refill` holds.
@@ -215,6 +218,10 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(replica)
                 records.encode(into: &writer)
                 writer.write(list: awaited) { $0.write($1) }
+            case .checkSplit(let group, let shard):
+                writer.write(UInt8(40))
+                writer.write(group)
+                writer.write(shard)
             case .tellShards(let group):
                 writer.write(UInt8(25))
                 writer.write(group)
@@ -296,6 +303,7 @@ public struct NodeCommands: Hashable, Sendable {
                     awaited: try reader.readList(elementBytesMin: 4) {
                         (reader) throws(DatabaseError) in try reader.read()
                     })
+            case 40: action = .checkSplit(try reader.read(), try reader.read())
             case 25: action = .tellShards(try reader.read())
             case 26: action = .holdFill(try reader.read(), try reader.read())
             case 27:
@@ -404,7 +412,7 @@ extension NodeCommand {
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
         case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark,
-            .tellShards, .holdFill:
+            .tellShards, .holdFill, .checkSplit:
             64
         }
     }

@@ -51,6 +51,7 @@ final class ControllerServer: LoopService {
     /// Likewise of the data.
     private(set) var dataBackup: DataBackupManager?
     private(set) lazy var siteRestores = SiteRestores(self)
+    private(set) lazy var splitChecks = SplitChecks(self)
     /// Not behind the snapshots: nobody acts until this one is done.
     private let jobs: BackgroundJobs
     let maps: MapFeed

@@ -104,7 +104,9 @@ final class ControllerSession: RPCConnectionDelegate {
         case .nodeHeartbeat:
             server.step(.heartbeat(id, try NodeHeartbeat(from: &reader)))
         case .commandOutcomes:
-            server.step(.outcomes(id, try CommandOutcome.list(from: &reader)))
+            let outcomes = try CommandOutcome.list(from: &reader)
+            server.step(.outcomes(id, outcomes))
+            for outcome in outcomes { server.splitChecks.receive(outcome) }
         case .unreachable:
             server.step(.unreachable(id, node: try reader.read()))
         case .clientHeat:

@@ -13,6 +13,12 @@ public struct KeyspacePolicy {
     private static let reason =
         "\(Table.ofNames) is kept together for multi-key commands (split.keys is off)"
 
+    /// What holds from the first split of `_keys` on, even within one group.
+    private static let restrictionsOfSplit =
+        "scripts, blocking pops and other commands or transactions on collections fail unless all their keys "
+        + "are in one shard; each list, set, sorted set and stream is limited to 1 MiB and rewritten by every change; "
+        + "a hash above 32 KiB becomes a table, which cannot expire or be renamed, or else is limited to 1 MiB"
+
     private let table: TableID?
     private let isSplitAllowed: Bool
     private let all: Shards
@@ -58,6 +64,7 @@ public struct KeyspacePolicy {
                 ? "keys in different groups"
                 : "keys on both sides once a half moves to another group")
             + "; MSET, MGET and DEL are atomic only within one shard"
+            + (plan.work.cut == nil ? "" : "; " + Self.restrictionsOfSplit)
     }
 
     private func keepsTogether(_ id: TableID) -> Bool {

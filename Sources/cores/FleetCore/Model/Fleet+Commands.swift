@@ -69,7 +69,7 @@ extension Fleet {
         case .mark(let id): try mark(id, on: node)
         // These concern records, quorum tables, backups and throttling, which are not modelled.
         case .holdCopy, .setAside, .write, .renewPages, .hold, .refill, .tellShards, .holdFill,
-            .fillFrom, .readFrom, .probeSource:
+            .fillFrom, .readFrom, .probeSource, .checkSplit:
             break
         }
     }

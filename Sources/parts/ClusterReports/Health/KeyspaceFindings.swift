@@ -16,7 +16,8 @@ extension Finding {
             text: "table \(Table.ofNames) is split into \(shards.count) shards"
                 + (groups > 1
                     ? " in \(groups) groups: transactions, RENAME and MSETNX fail across groups"
-                    : ": MSET, MGET and DEL are atomic only within one shard"),
+                    : ": MSET, MGET and DEL are atomic only within one shard")
+                + "; scripts and blocking pops need their keys in one shard, and collections are limited to 1 MiB",
             advice:
                 "if applications need these, leave split.keys off and repeat until one shard is left: kvctl merge \(first.id)"
         )

@@ -21,7 +21,33 @@ extension ControllerServer {
         let views = try views()
         let operation = try call.request.operation(in: self)
         guard call.isDry else { return submit(operation, call) }
-        call.succeed(plan: try views.plan(operation))
+        try finishDryRun(of: operation, with: try views.plan(operation), call)
+    }
+
+    /// Responds with the plan if the controller and the nodes would accept the request.
+    private func finishDryRun<Request: PlannableRequest>(
+        of request: OperationRequest, with plan: PlanDocument, _ call: APICall<Request>
+    ) throws(DatabaseError) where Request.Plan == PlanDocument {
+        let views = try views()
+        try OperationRehearsal.run(request, on: views.controller, now: views.now)
+        // Only an undivided `_keys` can have pages that a split would separate from their keys.
+        guard plan.verb == API.Split.endpoint.verb, let shard = plan.basis.shards.first,
+            shard.table == Table.ofNames, shard.start.isEmpty, shard.end == nil
+        else { return call.succeed(plan: plan) }
+        splitChecks.check(ShardID(shard.id)) { verdict in
+            switch verdict {
+            case .accepted: call.succeed(plan: plan)
+            case .refused(let error):
+                call.fail(DatabaseError(.refused, "the split would be refused: \(error.message)"))
+            case .unknown:
+                var plan = plan
+                let caveat =
+                    "the split fails if the table holds large hashes, lists, sets, sorted sets or streams, "
+                    + "which was not checked: its leader did not respond in time, or runs a release before 0.5"
+                plan.warning = [caveat, plan.warning].compactMap(\.self).joined(separator: "; ")
+                call.succeed(plan: plan)
+            }
+        }
     }
 
     func endDrain(_ call: APICall<API.EndDrain>) throws(DatabaseError) {
@@ -67,7 +93,7 @@ extension ControllerServer {
         let views = try views()
         var plan = try views.plan(try views.controller.proposed(id))
         plan.grounds = views.operation(id)?.reason
-        call.succeed(plan: plan)
+        try finishDryRun(of: .apply(id), with: plan, call)
     }
 
     /// Does what a plan says, unless what it rests on has changed.

@@ -112,6 +112,7 @@ extension NodeServer {
                 finishCommand(waiter, error: $0)
             }
         case .tellShards(let group): tellShards(of: group, waiter)
+        case .checkSplit(let group, let shard): checkSplit(of: shard, in: group, waiter)
         }
     }
 
@@ -157,6 +158,18 @@ extension NodeServer {
             )
         }
         finishCommand(waiter, error: nil, shards: replica.store.state.holdings)
+    }
+
+    private func checkSplit(of shard: ShardID, in group: GroupID, _ waiter: Waiter) {
+        do throws(DatabaseError) {
+            guard let replica = replicas[group], !replica.isFailed, replica.core.canPropose else {
+                throw DatabaseError(.notLeader, "this node is not the leader of the group")
+            }
+            try replica.programs.splitCheck.check(shard, of: replica)
+            finishCommand(waiter, error: nil)
+        } catch {
+            finishCommand(waiter, error: error)
+        }
     }
 
     private func change(_ group: GroupID, _ change: MembershipChange, _ waiter: Waiter) {

@@ -1,0 +1,18 @@
+// Predicts whether a request would be accepted, by submitting it to a copy of the controller.
+
+import KVBase
+import ShardCore
+
+public enum OperationRehearsal {
+    /// Throws the error that the request would get now. A dry run thus makes the checks of the real one, including
+    /// those that are not part of its plan.
+    public static func run(_ request: OperationRequest, on controller: Controller, now: Instant)
+        throws(DatabaseError)
+    {
+        var (copy, effects) = (controller, ControllerEffects())
+        // No real request has this ID.
+        let id = RequestID(.max)
+        copy.step(.operationRequest(id, request), now: now, into: &effects)
+        for case .operationAnswer(id, .failure(let error)) in effects.list { throw error }
+    }
+}

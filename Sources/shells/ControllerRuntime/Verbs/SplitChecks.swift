@@ -1,0 +1,76 @@
+// Asks the leader of `_keys` whether it would accept a split, for a dry run. Only it knows whether there are pages.
+
+import ControllerCore
+import EventLoop
+import KVBase
+import RPC
+import ShardCore
+import WireProtocol
+
+/// The core takes no part, because a dry run must leave no trace in it.
+final class SplitChecks {
+    enum Verdict {
+        case accepted
+        case refused(DatabaseError)
+        /// The leader did not decide in time, or is of a release that cannot be asked.
+        case unknown
+    }
+
+    private struct Check {
+        var shard: ShardID
+        var completion: (Verdict) -> Void
+    }
+
+    /// Well below the time for which clients wait.
+    private static let timeout = Nanoseconds.seconds(3)
+    private static let retryDelay = Nanoseconds.milliseconds(50)
+
+    private unowned let server: ControllerServer
+    /// By the ID of their command.
+    private var pending: [UInt64: Check] = [:]
+    /// Counts down, while the IDs of the core's commands count up from 1.
+    private var nextID = UInt64.max
+
+    init(_ server: ControllerServer) { self.server = server }
+
+    /// Calls `completion` exactly once.
+    func check(_ shard: ShardID, completion: @escaping (Verdict) -> Void) {
+        let id = nextID
+        nextID -= 1
+        pending[id] = Check(shard: shard, completion: completion)
+        server.loop.schedule(after: Self.timeout) { [weak self] in self?.finish(id, .unknown) }
+        send(id)
+    }
+
+    /// Ignores the outcomes of other commands.
+    func receive(_ outcome: CommandOutcome) {
+        guard pending[outcome.id] != nil else { return }
+        guard let error = outcome.error else { return finish(outcome.id, .accepted) }
+        if error.code == .refused { finish(outcome.id, .refused(error)) } else { retry(outcome.id) }
+    }
+
+    private func send(_ id: UInt64) {
+        guard let check = pending[id] else { return }
+        guard let controller = server.controller, let shard = controller.shards[check.shard],
+            let group = controller.groups[shard.group], group.hasLeader,
+            let node = controller.nodes[group.leader.node],
+            let connection = node.connection.flatMap({ server.sessions[$0]?.connection }),
+            let peer = connection.peer
+        else { return retry(id) }
+        guard peer.levels.highest >= FormatVersion.seventh.rawValue else {
+            return finish(id, .unknown)
+        }
+        let message = NodeCommands(
+            controllerTerm: controller.term, sequence: node.sequence,
+            commands: [NodeCommand(id: id, action: .checkSplit(shard.group, shard.id))])
+        connection.send(.nodeCommands) { message.encode(into: &$0) }
+    }
+
+    private func retry(_ id: UInt64) {
+        server.loop.schedule(after: Self.retryDelay) { [weak self] in self?.send(id) }
+    }
+
+    private func finish(_ id: UInt64, _ verdict: Verdict) {
+        pending.removeValue(forKey: id)?.completion(verdict)
+    }
+}
