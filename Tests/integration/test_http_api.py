@@ -234,7 +234,7 @@ def schemathesis(api, directory, examples, *flags):
         positive_data_acceptance.enabled = false
         ignored_auth.enabled = false
         not_a_server_error.expected-statuses = ["2xx", "4xx", "503"]
-        negative_data_rejection.expected-statuses = [400, 401, 404, 405, 415]
+        negative_data_rejection.expected-statuses = [400, 401, 404, 405, 413, 415]
     """)
     with socket.socket() as own:
         own.bind(("127.0.0.1", 0))

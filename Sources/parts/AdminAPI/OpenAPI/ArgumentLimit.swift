@@ -17,6 +17,7 @@ struct ArgumentLimit: Equatable, Sendable {
     /// Escaped, a byte of a key takes up to four.
     private static let key = ArgumentLimit(bytes: 4 * Limits.keyBytesMax + 1_024)
     private static let names = ArgumentLimit(bytes: text.bytes, items: 4_096)
+    private static let perTable = ArgumentLimit(items: 2 * Limits.tablesMax)
     /// Encoded metadata, which grows with the cluster. Only kvctl and controllers send it.
     private static let metadata = ArgumentLimit(bytes: Limits.frameBytesMax)
 
@@ -30,6 +31,8 @@ struct ArgumentLimit: Equatable, Sendable {
         "accessKeyId": secret, "encryptionKeys": secret, "password": secret, "secret": secret,
         "secretAccessKey": secret, "sessionToken": secret,
         "endpoints": names, "nodes": names, "without": names,
+        "controllers": names, "fill": names, "full": names, "lose": names,
+        "data": perTable, "load": perTable,
         "move": metadata, "tables": metadata,
         "changes": ArgumentLimit(bytes: metadata.bytes, items: 65_536),
         "pattern": key,
