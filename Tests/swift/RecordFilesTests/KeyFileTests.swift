@@ -54,7 +54,7 @@ import Testing
             ]
         }
         entries.append(
-            KeyEntry(key: Self.key, .stream([], history: .init(lastID: .init(.max, .max)))))
+            KeyEntry(key: Self.key, .stream([], history: StreamHistory(lastID: .init(.max, .max)))))
         let history = StreamHistory(
             lastID: .init(7, 0), greatestDeletedID: .init(6, 1), entriesAdded: .max)
         entries.append(KeyEntry(key: Self.key, .stream([], history: history)))
@@ -66,8 +66,8 @@ import Testing
             file([KeyEntry(key: Self.key, .stream([], history: history))])
         }
         #expect(
-            line(.init(lastID: .zero, greatestDeletedID: .zero, entriesAdded: 0))
-                == line(.init(lastID: .zero)))
+            line(StreamHistory(lastID: .zero, greatestDeletedID: .zero, entriesAdded: 0))
+                == line(StreamHistory(lastID: .zero)))
     }
 
     @Test func anEditedFileIsRead() throws {
@@ -136,7 +136,7 @@ import Testing
         for next in [
             KeyEntry(key: Self.key, .list([[]])), KeyEntry(key: Self.key, .stream([item])),
             KeyEntry(key: Self.key, .stream([]), expires: Self.time),
-            KeyEntry(key: Self.key, .stream([], history: .init(lastID: .init(4, 9)))),
+            KeyEntry(key: Self.key, .stream([], history: StreamHistory(lastID: .init(4, 9)))),
         ] {
             #expect(#expect(throws: FileProblem.self) { try read(file([first, next])) }?.line == 2)
         }

@@ -48,15 +48,15 @@ import Testing
     @Test func aStreamKeepsItsHighestID() {
         var assembler = KeyAssembler(key: Self.key, .stream, expires: nil)
         #expect(
-            assembler.finish(history: .init(lastID: .zero))?.content
-                == .stream([], history: .init(lastID: .zero)))
+            assembler.finish(history: StreamHistory(lastID: .zero))?.content
+                == .stream([], history: StreamHistory(lastID: .zero)))
         let items = [StreamItem(id: .init(5, 0), fields: [.init(name: [0x61], value: [0x62])])]
         _ = assembler.add(.stream(items))
         #expect(
-            assembler.finish(history: .init(lastID: .init(4, 0)))?.content
-                == .stream(items, history: .init(lastID: .init(5, 0))))
+            assembler.finish(history: StreamHistory(lastID: .init(4, 0)))?.content
+                == .stream(items, history: StreamHistory(lastID: .init(5, 0))))
         #expect(
-            words(.stream(items, history: .init(lastID: .init(7, 1)))) == [
+            words(.stream(items, history: StreamHistory(lastID: .init(7, 1)))) == [
                 ["DEL k", "XADD k 5-0 a b", "XSETID k 7-1"]
             ])
         #expect(
@@ -70,7 +70,7 @@ import Testing
         func stream(deleted: UInt64, added: UInt64) -> KeyEntry.Content {
             .stream(
                 items,
-                history: .init(
+                history: StreamHistory(
                     lastID: .init(5, 0), greatestDeletedID: .init(deleted, 0), entriesAdded: added))
         }
         #expect(
@@ -85,7 +85,7 @@ import Testing
         #expect(try original.difference(from: digest(stream(deleted: 3, added: 3))) == .value)
         #expect(
             try original.difference(
-                from: digest(.stream(items, history: .init(lastID: .init(5, 0))))) == nil)
+                from: digest(.stream(items, history: StreamHistory(lastID: .init(5, 0))))) == nil)
 
         // The entry was added after the counters had been read.
         var assembler = KeyAssembler(key: Self.key, .stream, expires: nil)
@@ -130,8 +130,8 @@ import Testing
                 .value
             ),
             (
-                .stream([], history: .init(lastID: .zero)),
-                .stream([], history: .init(lastID: .init(1, 0))), .value
+                .stream([], history: StreamHistory(lastID: .zero)),
+                .stream([], history: StreamHistory(lastID: .init(1, 0))), .value
             ),
         ]
         for (first, second, difference) in cases {

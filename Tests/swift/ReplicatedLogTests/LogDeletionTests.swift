@@ -96,7 +96,7 @@ import Testing
         #expect(mkdir(directory.path, 0o700) == 0)
         harness.log.close()
         let found = try LogHarness(directory).group(1)?.entries.prefix(61)
-        #expect(found.map(Array.init) == (1...61).map { entry(1, $0, bytes: 700) })
+        #expect(found.map { Array($0) } == (1...61).map { entry(1, $0, bytes: 700) })
     }
 
     @Test func aWriteWaitsUntilThereIsSpaceToRestoreThem() throws {
