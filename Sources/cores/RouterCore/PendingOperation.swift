@@ -53,6 +53,8 @@ struct PendingOperation {
     var isNumbered = false
     /// One that is planned, of which the shards changed: its owner hears of it, instead of having it sent again.
     var wantsNewPlan = false
+    /// Its user has lost the permission for it, so it fails instead of being sent again.
+    var isForbidden = false
     /// Held until an operation of the same client for the same key is answered, not for a time.
     var waitsForTwin = false
     var flags: OperationFlags = []

@@ -113,7 +113,9 @@ extension RequestRouter {
             if operations[Int(index)].state == .held {
                 if !isWorldChanged, operations[Int(index)].retryAt > now { return }
                 if sent == nil { sent = sentTwins(of: client) }
-                if operations[Int(index)].wantsNewPlan || isOvertakenLookMany(index) {
+                if operations[Int(index)].isForbidden {
+                    fail(index, .permissionWithdrawn, into: &effects)
+                } else if operations[Int(index)].wantsNewPlan || isOvertakenLookMany(index) {
                     fail(
                         index,
                         DatabaseError(

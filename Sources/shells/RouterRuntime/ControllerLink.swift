@@ -37,6 +37,7 @@ final class ControllerLink {
         var origin: RequestOrigin?
         var asked: Instant
         var deadline: Instant
+        var objection: (() -> DatabaseError?)?
         var completion: (DatabaseError?) -> Void
         /// The end it was sent to; nil while it waits.
         var end: Int?
@@ -196,6 +197,7 @@ final class ControllerLink {
     /// ones when that is done.
     func request(
         _ request: TableRequest, for origin: RequestOrigin? = nil,
+        unless objection: (() -> DatabaseError?)? = nil,
         _ completion: @escaping (DatabaseError?) -> Void
     ) {
         guard requests.count < Self.requestsMax else {
@@ -207,8 +209,8 @@ final class ControllerLink {
         lastRequestID &+= 1
         requests[lastRequestID] = PendingTableRequest(
             request: request, origin: origin, asked: router.now,
-            deadline: router.now + router.core.tuning.requestDeadline, completion: completion,
-            end: nil)
+            deadline: router.now + router.core.tuning.requestDeadline, objection: objection,
+            completion: completion, end: nil)
         send(lastRequestID)
         host.wakeForControllers()
     }
@@ -251,7 +253,15 @@ final class ControllerLink {
     }
 
     private func sendWaiting() {
-        for id in requests.keys.sorted() where requests[id]!.end == nil { send(id) }
+        for id in requests.keys.sorted() {
+            guard let request = requests[id], request.end == nil else { continue }
+            if let error = request.objection?() {
+                requests[id] = nil
+                request.completion(error)
+            } else {
+                send(id)
+            }
+        }
     }
 
     private func send(_ id: UInt32) {

@@ -38,9 +38,10 @@ extension RouterLoop: RouterHost {
 
     func request(
         _ request: TableRequest, for origin: RequestOrigin?,
+        unless objection: (() -> DatabaseError?)?,
         _ completion: @escaping (DatabaseError?) -> Void
     ) {
-        controllers.request(request, for: origin, completion)
+        controllers.request(request, for: origin, unless: objection, completion)
     }
 
     func requestSequencerID(_ completion: @escaping (NodeID?) -> Void) {

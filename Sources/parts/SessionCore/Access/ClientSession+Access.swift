@@ -55,7 +55,10 @@ extension ClientSession {
         guard authentication.isIdentified else { return classifySilentClient() }
         authentication.identify(isBarred: lacksRequiredTLS)
         switch authentication.renewal(under: router.access, judged: &judged) {
-        case .proceed(let account, let credential): setAccount(account, credential)
+        case .proceed(let successor, let credential):
+            let former = account
+            setAccount(successor, credential)
+            if let former { reauthorization.accountDidChange(from: former) }
         case .disconnect:
             router.host.log(.credentialsWithdrawn(user: userName, address))
             disconnect()
@@ -231,42 +234,53 @@ extension ClientSession {
 
     /// Checks the client's permissions for a command. Returns false after replying with an error.
     func checkPermissions(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        switch id.definition.spec.access {
-        case .nothing, .allNames, .clients: return true
-        case .everywhere(let wanted):
-            let isPermitted = isFree || account?.rights.everywhere.isSuperset(of: wanted) == true
-            if !isPermitted { refuseCommand(id.definition.spec.name) }
-            return isPermitted
-        case .role(let role):
-            if !has(role) { refuseCommand(id.definition.spec.name) }
-            return has(role)
-        case .names, .pair:
-            return isFree
-                || id.definition.spec.keyPositions(of: command).enumerated().allSatisfy {
-                    number, place in
-                    // The dispatcher checks the variants of a data command.
-                    let rights =
-                        id.traits.handler == .program
-                        ? id.definition.spec.rights(onName: number, of: command)
-                        : id.definition.spec.rights(onName: number)
-                    return checkPermissions(rights, on: command[place])
-                }
-        }
-    }
-
-    func refuseCommand(_ name: String) {
-        noteRefusal(.rights, "no permission to run '\(name)'")
-        reply {
-            $0.error("NOPERM", "User \(userName) has no permissions to run the '\(name)' command")
-        }
+        guard let denial = denial(of: command, id) else { return true }
+        refuse(denial)
+        return false
     }
 
     /// Checks permissions that depend on execution: `perhaps` in the command's `CommandAccess`.
     func checkPermissions(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
-        if isFree || account?.rights.cover(wanted, on: name) ?? false { return true }
-        noteRefusal(.rights, "missing permission \(wanted.text)")
-        reply { $0.missingPermissions(wanted, on: name) }
+        guard let denial = denial(of: wanted, on: name) else { return true }
+        refuse(denial)
         return false
+    }
+
+    /// Does not cover the variants of a data command, which the dispatcher checks.
+    func denial(of command: ParsedCommand, _ id: CommandID) -> Denial? {
+        switch id.definition.spec.access {
+        case .nothing, .allNames, .clients: return nil
+        case .everywhere(let wanted):
+            return hasEverywhere(wanted) ? nil : .command(id.definition.spec.name)
+        case .role(let role): return has(role) ? nil : .command(id.definition.spec.name)
+        case .names, .pair:
+            if isFree { return nil }
+            for (number, position) in id.definition.spec.keyPositions(of: command).enumerated() {
+                let wanted =
+                    id.traits.handler == .program
+                    ? id.definition.spec.rights(onName: number, of: command)
+                    : id.definition.spec.rights(onName: number)
+                if let denial = denial(of: wanted, on: command[position]) { return denial }
+            }
+            return nil
+        }
+    }
+
+    func denial(of wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Denial? {
+        isFree || account?.rights.cover(wanted, on: name) ?? false ? nil : .key(Bytes(name), wanted)
+    }
+
+    func hasEverywhere(_ wanted: TablePermissions) -> Bool {
+        isFree || account?.rights.everywhere.isSuperset(of: wanted) == true
+    }
+
+    func refuseCommand(_ name: String) { refuse(.command(name)) }
+
+    /// `slot`: that of the command, if it has one already.
+    func refuse(_ denial: Denial, in slot: UInt32? = nil) {
+        noteRefusal(.rights, denial.reason)
+        func write(_ writer: inout RESPWriter) { denial.write(user: userName, into: &writer) }
+        if let slot { finish(slot, write) } else { reply(write) }
     }
 
     /// Keys are not told: they may say something of people.

@@ -160,7 +160,7 @@ struct CommandReplay: SessionComponent {
     func run(_ command: ParsedCommand, in slot: UInt32, on table: TableID) {
         let id = commandID(slot)
         session.replayState.slot = slot
-        dispatcher.run(command, id)
+        if session.checkPermissions(command, id) { dispatcher.run(command, id) }
         session.replayState.slot = nil
         if id.traits.deletesKeys, replies.ring.isOpen(slot) {
             replies.recordDestination(table, .none, in: slot)

@@ -108,6 +108,9 @@ struct ExchangeExecutor: SessionComponent {
     }
 
     private func write(_ running: Exchange, _ command: ParsedCommand) {
+        if let denial = reauthorization.denial(of: command) {
+            return session.refuse(denial, in: takeRunning().slot)
+        }
         var target = session.database
         if case .copy(let request) = running.goal { target = request.database ?? target }
         // The database's table exists, unless it was dropped or the map is being repaired.

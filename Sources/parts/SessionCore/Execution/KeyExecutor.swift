@@ -121,7 +121,9 @@ struct KeyExecutor: SessionComponent {
             positions, of: command, try collector.open(command, id, parts: positions.count).slot)
     }
 
-    private typealias Drops = ArraySlice<(name: String, destination: Destination)>
+    private typealias Drops = ArraySlice<
+        (name: String, permission: TablePermissions, destination: Destination)
+    >
 
     private func deleteEach(_ positions: Range<Int>, of command: ParsedCommand, _ slot: UInt32) {
         var drops: Drops = []
@@ -131,7 +133,8 @@ struct KeyExecutor: SessionComponent {
             if !isTable(command[position]) {
                 remove(command[position], destination)
             } else if dropped.insert(command.text(position)).inserted {
-                drops.append((command.text(position), destination))
+                let wasHash = clientTable(named: command[position])!.table.isConvertedHash
+                drops.append((command.text(position), wasHash ? .write : .drop, destination))
             } else {
                 responses.receive(destination, .nothing)
             }
@@ -148,20 +151,19 @@ struct KeyExecutor: SessionComponent {
 
     private func drop(_ drops: Drops, isReplayed: Bool) {
         guard let first = drops.first else { return }
-        router.host.request(.drop(name: first.name), for: session.origin) { [weak session] error in
-            session?.keys.didDropFirst(of: drops, error, isReplayed: isReplayed)
-        }
+        controllerRequests.send(
+            .drop(name: first.name), needing: first.permission, for: first.destination
+        ) { $0.keys.didDropFirst(of: drops, $1, isReplayed: isReplayed) }
     }
 
     private func didDropFirst(of drops: Drops, _ error: DatabaseError?, isReplayed: Bool) {
-        let (name, destination) = drops.first!
-        guard session.isWaiting(for: destination) else { return }
+        let (name, _, destination) = drops.first!
         var finished = 1
         if let error, error.code != .tableNotFound {
             let error = session.failure(ofRequest: error)
             // The others would time out too.
             if session.lateForControllers != nil { finished = drops.count }
-            for (_, destination) in drops.prefix(finished) { responses.receive(destination, error) }
+            for drop in drops.prefix(finished) { responses.receive(drop.destination, error) }
         } else if error == nil {
             responses.receive(destination, .found(.noBytes))
         } else if isReplayed {

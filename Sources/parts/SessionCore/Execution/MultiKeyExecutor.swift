@@ -115,6 +115,9 @@ struct MultiKeyExecutor: SessionComponent {
         }
         var queued = queued
         CommandReader.read(queued.encoded) { command in
+            guard reauthorization.denial(of: command) == nil else {
+                return fail(queued, .permissionWithdrawn)
+            }
             let plan =
                 queued.method == .perKey ? nil : plan(command, id, ignoring: queued.droppedTable)
             if plan == nil { queued.method = .perKey }

@@ -42,6 +42,8 @@ extension SessionComponent {
     var evaluation: EvaluationPolicy { EvaluationPolicy(session: session) }
     var scripts: ScriptResolver { ScriptResolver(session: session) }
     var pubSub: PubSubExecutor { PubSubExecutor(session: session) }
+    var reauthorization: Reauthorization { Reauthorization(session: session) }
+    var controllerRequests: ControllerRequests { ControllerRequests(session: session) }
     var pushes: PushWriter { PushWriter(session: session) }
 
     var router: Router { session.router }

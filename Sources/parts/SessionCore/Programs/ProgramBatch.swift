@@ -19,15 +19,15 @@ struct ProgramBatch {
         for command in queue where commands.count <= Limits.programBytesMax { append(command) }
     }
 
-    /// `sharesShard`: whether a command is for the shard of the first. One that needs all replicas goes alone, since a
+    /// `mayJoin`: whether a command may go with the first. One that needs all replicas goes alone, since a
     /// missing replica fails its whole program.
-    init(pipeline queue: ArraySlice<QueuedCommand>, sharesShard: (QueuedCommand) -> Bool) {
+    init(pipeline queue: ArraySlice<QueuedCommand>, mayJoin: (QueuedCommand) -> Bool) {
         for command in queue {
             guard
                 count == 0
                     || !needsAllReplicas && !command.needsAllReplicas
                         && commands.count + command.byteCount <= Self.pipelineBytesMax
-                        && sharesShard(command)
+                        && mayJoin(command)
             else { break }
             append(command)
         }

@@ -161,7 +161,9 @@ struct ProgramExecutor: SessionComponent {
         while session.programState.sentCount == nil, let slot = nextSlot {
             if session.programState.blocked?.slot == slot, endsBlocking() { continue }
             let destination = Destination(session.client, slot, ProgramSender.part)
-            if namesTable {
+            if let denial = session.programState.queue.first!.denial {
+                session.refuse(denial, in: removeFirst().slot)
+            } else if namesTable {
                 runOnTables()
             } else if session.programState.divided != nil {
                 sendPart(destination)
@@ -180,7 +182,8 @@ struct ProgramExecutor: SessionComponent {
     private func sendProgram(_ destination: Destination) {
         var route = programSender.route(of: session.programState.queue.first!.key)
         let batch = ProgramBatch(pipeline: session.programState.queue) {
-            programSender.route(of: $0.key)?.location.shard == route?.location.shard
+            $0.denial == nil && !isAbandoned($0.slot)
+                && programSender.route(of: $0.key)?.location.shard == route?.location.shard
         }
         session.programState.sentCount = batch.count
         var program = programSender.program(of: batch)
@@ -190,6 +193,7 @@ struct ProgramExecutor: SessionComponent {
         }
         if batch.needsAllReplicas { route?.acks = .all }
         submit(program, isLogged: batch.isLogged, to: route, destination)
+        if isAbandoned(destination.slot) { recallProgram() }
     }
 
     private func submit(
@@ -344,7 +348,12 @@ struct ProgramExecutor: SessionComponent {
 
     /// Nothing of the program has taken effect.
     private func retry(_ destination: Destination, after error: DatabaseError) {
-        guard programSender.mayRetry(destination) else { return fail(error) }
+        if isAbandoned(destination.slot) {
+            // With a reply for its timeout, `send` answers it.
+            guard isWaitingForWrite else { return fail(.inputEnded) }
+        } else if !programSender.mayRetry(destination) {
+            return fail(error)
+        }
         session.programState.sentCount = nil
         session.markResumable()
     }
@@ -377,15 +386,48 @@ struct ProgramExecutor: SessionComponent {
         }
     }
 
+    // MARK: Permissions
+
+    /// Checks the queue against the session's new account. A command in flight fails only if it has to be sent again.
+    func reauthorize() {
+        for index in session.programState.queue.indices
+        where session.programState.queue[index].lookup == nil {
+            var encoded: Bytes = []
+            session.programState.queue[index].encode(into: &encoded)
+            CommandReader.read(encoded) {
+                let denial = reauthorization.denial(of: $0)
+                session.programState.queue[index].denial = denial
+            }
+        }
+        guard session.programState.blocked?.isWaiting == true,
+            let denial = session.programState.queue.first!.denial
+        else { return }
+        // The response to the wait is ignored, because its slot is gone.
+        session.programState.sentCount = nil
+        session.refuse(denial, in: removeFirst().slot)
+    }
+
     // MARK: Blocking
 
     /// The client has ended its input, or the router is stopping: a blocked command times out now, and takes nothing.
     func stopBlocking() {
         session.programState.mayBlock = false
-        guard session.programState.blocked?.isWaiting == true else { return }
+        guard let blocked = session.programState.blocked else { return }
+        recallProgram()
+        guard blocked.isWaiting else { return }
         // The response to the wait is ignored, because its slot will be gone.
         session.programState.sentCount = nil
         session.markResumable()
+    }
+
+    /// A blocking command whose client may be gone. It gets one attempt, for a client that has only closed its own side.
+    private func isAbandoned(_ slot: UInt32) -> Bool {
+        !session.programState.mayBlock && isBlocked(slot)
+    }
+
+    /// The program comes back if it has to wait for a leader or for a move, instead of running when that is over.
+    private func recallProgram() {
+        router.core.recallPlanned(of: session.client) { $0.part == ProgramSender.part }
     }
 
     /// True if the blocked command, which is the first, has timed out and was answered.

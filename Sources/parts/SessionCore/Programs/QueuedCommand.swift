@@ -21,6 +21,8 @@ struct QueuedCommand {
     private(set) var needsAllReplicas = false
     /// The router itself asks for the script with this digest.
     let lookup: Bytes?
+    /// Set if its user has lost a permission for it since it was queued.
+    var denial: Denial?
     private(set) var encoded: Bytes = []
     /// For EVALSHA: the start of the EVAL that replaces it, and the source, which is shared with the cache.
     private var script: (head: Bytes, source: Bytes)?

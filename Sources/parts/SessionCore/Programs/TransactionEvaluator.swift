@@ -21,6 +21,8 @@ struct TransactionEvaluator: SessionComponent {
         /// That of EXEC.
         let slot: UInt32
         let need: EvaluationPolicy.Need
+        /// The permissions that its commands were checked against.
+        let account: Account?
         var stage = Stage.planning
         var commands: [QueuedCommand] = []
         /// Those that `commands` name.
@@ -48,7 +50,7 @@ struct TransactionEvaluator: SessionComponent {
 
     /// Call before the commands run. `slot`: that of EXEC.
     func begin(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
-        session.evaluatorState.pending = Pending(slot: slot, need: need)
+        session.evaluatorState.pending = Pending(slot: slot, need: need, account: session.account)
     }
 
     func append(_ command: QueuedCommand, naming tables: [Bytes]) {
@@ -76,6 +78,9 @@ struct TransactionEvaluator: SessionComponent {
 
     func send() {
         guard session.evaluatorState.pending?.stage == .ready else { return }
+        guard session.evaluatorState.pending!.account === session.account else {
+            return session.startOver()
+        }
         session.evaluatorState.pending!.stage = .sent
         do { try send(session.evaluatorState.pending!) } catch { session.endTransaction(error) }
     }

@@ -48,7 +48,8 @@ public final class Router {
     @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
     /// Who waits to learn whether a table is gone, or for one to be created.
     private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
-    private var creations: [Bytes: [(DatabaseError?) -> Void]] = [:]
+    private var creations:
+        [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
 
     private(set) lazy var hub = HubLink(router: self)
     private(set) lazy var subscribers = Subscribers(router: self)
@@ -105,7 +106,7 @@ public final class Router {
         renewAccess(access.state, access.formerAuthorities)
     }
 
-    /// `formerAuthorities`: the CAs that are no longer trusted, in DER. Requests in flight keep their permissions.
+    /// `formerAuthorities`: the CAs that are no longer trusted, in DER.
     public func setSecurity(_ state: SecurityState, formerAuthorities: [Bytes]) {
         guard state != access.state || formerAuthorities != access.formerAuthorities else { return }
         renewAccess(state, formerAuthorities)
@@ -321,7 +322,7 @@ public final class Router {
 
     private func confirmMap(about table: TableID) {
         let hadLeft = core.formerName(of: table) != nil
-        host.request(.confirmMap, for: nil) { [unowned self] error in
+        host.request(.confirmMap, for: nil, unless: nil) { [unowned self] error in
             // The answer has not waited for a drop that came behind the question.
             if error == nil, !hadLeft, core.formerName(of: table) != nil {
                 return confirmMap(about: table)
@@ -331,16 +332,25 @@ public final class Router {
         }
     }
 
-    /// Creates a table with the default options, or from the inline hash of that name. Concurrent callers share one request.
-    func ensureTable(_ name: Bytes, isHash: Bool, _ then: @escaping (DatabaseError?) -> Void) {
-        guard creations[name] == nil else { return creations[name]!.append(then) }
-        creations[name] = [then]
+    /// Creates a table with the default options, or from the inline hash of that name. Concurrent callers share one request,
+    /// which is withdrawn if it has to wait and all of them object.
+    func ensureTable(
+        _ name: Bytes, isHash: Bool, unless objection: @escaping () -> DatabaseError? = { nil },
+        _ then: @escaping (DatabaseError?) -> Void
+    ) {
+        guard creations[name] == nil else { return creations[name]!.append((objection, then)) }
+        creations[name] = [(objection, then)]
         let text = String(decoding: name, as: UTF8.self)
         let create = TableRequest.create(
             name: text, partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
             ifMissing: true)
-        host.request(isHash ? .grow(name: text) : create, for: nil) { [unowned self] error in
-            for waiter in creations.removeValue(forKey: name) ?? [] { waiter(error) }
+        let sharedObjection: () -> DatabaseError? = { [unowned self] in
+            let objections = (creations[name] ?? []).map { $0.objection() }
+            return objections.contains(nil) ? nil : objections.first ?? nil
+        }
+        host.request(isHash ? .grow(name: text) : create, for: nil, unless: sharedObjection) {
+            [unowned self] error in
+            for waiter in creations.removeValue(forKey: name) ?? [] { waiter.completion(error) }
         }
     }
 

@@ -33,9 +33,11 @@ public protocol RouterHost: AnyObject {
 
     // MARK: Controllers
 
-    /// Asks the active controller. Completes within the request deadline.
+    /// Asks the active controller. Completes within the request deadline. A request that could not be delivered at once is
+    /// withdrawn as soon as `objection` returns an error, and completes with that.
     func request(
         _ request: TableRequest, for origin: RequestOrigin?,
+        unless objection: (() -> DatabaseError?)?,
         _ completion: @escaping (DatabaseError?) -> Void)
     /// Asks for the unique ID in this router's sequencers for quorum tables. Nil on failure.
     func requestSequencerID(_ completion: @escaping (NodeID?) -> Void)

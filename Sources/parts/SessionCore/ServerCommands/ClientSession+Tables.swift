@@ -220,12 +220,13 @@ extension ClientSession {
         if let late = lateForControllers { return reply(late) }
         let slot = openSlot(id)
         beginBarrier()
-        router.host.request(request, for: origin) { [weak self] error in
-            guard let self, isWaiting(for: Destination(client, slot, 0)) else { return }
+        controllerRequests.send(
+            request, needing: id.spec.rights(onName: 0), for: Destination(client, slot, 0)
+        ) { session, error in
             let told = error.map {
-                id == .kvCreate ? self.failure(ofCreation: $0) : self.failure(ofRequest: $0)
+                id == .kvCreate ? session.failure(ofCreation: $0) : session.failure(ofRequest: $0)
             }
-            end(slot, told, success)
+            session.end(slot, told, success)
         }
     }
 

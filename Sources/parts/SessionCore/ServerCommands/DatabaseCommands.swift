@@ -149,27 +149,39 @@ struct DatabaseCommands: SessionComponent {
     }
 
     private func flushFirst(of remaining: ArraySlice<DatabaseID>, _ destination: Destination) {
-        guard session.isWaiting(for: destination) else { return }
         guard let database = remaining.first else {
             session.count(.table, nil, slot: destination.slot)
             return session.finish(destination.slot) { $0.ok() }
         }
-        router.host.request(.flush(database), for: session.origin) { [weak session] error in
-            session?.databases.didFlushFirst(of: remaining, destination, error)
+        controllerRequests.send(.flush(database), needing: .drop, for: destination) {
+            $0.databases.didFlushFirst(of: remaining, destination, $1)
         }
     }
 
     private func didFlushFirst(
         of remaining: ArraySlice<DatabaseID>, _ destination: Destination, _ error: DatabaseError?
     ) {
-        guard session.isWaiting(for: destination) else { return }
         guard let error else { return flushFirst(of: remaining.dropFirst(), destination) }
-        if error.code == .refused, router.now - replies[destination.slot].opened < Self.moveTimeout
-        {
-            return router.host.schedule(after: Self.retryDelay) { [weak session] in
-                session?.router.tick()
-                session?.databases.flushFirst(of: remaining, destination)
+        guard error.code == .refused,
+            router.now - replies[destination.slot].opened < Self.moveTimeout
+        else { return fail(remaining, destination, error) }
+        router.host.schedule(after: Self.retryDelay) { [weak session] in
+            guard let session, session.isWaiting(for: destination) else { return }
+            session.router.tick()
+            // Another attempt could delete keys that were written after the client gave up.
+            guard !session.hasInputEnded else {
+                return session.databases.fail(remaining, destination, error)
             }
+            session.databases.flushFirst(of: remaining, destination)
+        }
+    }
+
+    private func fail(
+        _ remaining: ArraySlice<DatabaseID>, _ destination: Destination, _ error: DatabaseError
+    ) {
+        if remaining.startIndex == 0, error.code != .unknownOutcome, !session.hasEverywhere(.drop) {
+            let name = commandID(destination.slot).spec.name
+            return session.refuse(.command(name), in: destination.slot)
         }
         var failure = session.failure(ofRequest: error)
         if remaining.startIndex > 0 {

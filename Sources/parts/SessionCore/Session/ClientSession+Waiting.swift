@@ -42,10 +42,11 @@ extension ClientSession {
     /// inline hash.
     func awaitTable(_ command: ParsedCommand, _ name: Bytes, isHash: Bool = false) {
         // What is a hash already only gets more room, and a database's table belongs to nobody.
-        guard
-            isHash || name.withUnsafeBytes(ClusterMap.isOfSystem)
-                || name.withUnsafeBytes({ checkPermissions(.create, on: $0) })
-        else { return }
+        let wanted: TablePermissions =
+            isHash || name.withUnsafeBytes(ClusterMap.isOfSystem) ? [] : .create
+        guard wanted.isEmpty || name.withUnsafeBytes({ checkPermissions(wanted, on: $0) }) else {
+            return
+        }
         if let late = lateForControllers { return failWithoutWaiting(late) }
         guard deferred.attemptCreation(of: name) else {
             return failWithoutWaiting(
@@ -55,7 +56,16 @@ extension ClientSession {
                 ))
         }
         postpone(command, .waitingForTable)
-        router.ensureTable(name, isHash: isHash) { [weak self] error in
+        let objection: () -> DatabaseError? = { [weak self] in
+            guard let self, mode == .waitingForTable else { return .inputEnded }
+            var isDenied =
+                !wanted.isEmpty && name.withUnsafeBytes { denial(of: wanted, on: $0) != nil }
+            CommandReader.read(deferred.command) {
+                if reauthorization.denial(of: $0) != nil { isDenied = true }
+            }
+            return isDenied ? .permissionWithdrawn : nil
+        }
+        router.ensureTable(name, isHash: isHash, unless: objection) { [weak self] error in
             guard let self, mode == .waitingForTable else { return }
             guard let error else { return proceed() }
             if error.code == .tableExists {
@@ -133,7 +143,7 @@ extension ClientSession {
             }
         }
         guard claimant == .none else { return router.ask(about: claimant, confirmed) }
-        router.host.request(.confirmMap, for: nil, confirmed)
+        router.host.request(.confirmMap, for: nil, unless: nil, confirmed)
     }
 
     /// The table has its name, and cannot be used yet.

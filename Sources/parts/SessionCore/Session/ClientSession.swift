@@ -24,12 +24,10 @@ public final class ClientSession {
 
     let replies = ReplyQueue()
     private var reader = CommandReader()
-    /// What arrived behind a blocked command, and follows the input in `reader`. Reading on is the only way to notice
-    /// that the client has left.
-    private var heldInput: Bytes = []
-    private static let heldInputBytesMax = 1 << 20
     // These never call back into the session, so accesses cannot overlap.
     @exclusivity(unchecked) private var lifecycle: SessionLifecycle
+    /// Follows the input in `reader`.
+    @exclusivity(unchecked) private var heldInput = HeldInput()
     @exclusivity(unchecked) private var flow = FlowControl()
     @exclusivity(unchecked) private var quotaGate = QuotaGate()
     @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
@@ -57,6 +55,7 @@ public final class ClientSession {
     @exclusivity(unchecked) var evaluatorState = TransactionEvaluator.State()
     @exclusivity(unchecked) var programSenderState = ProgramSender.State()
     @exclusivity(unchecked) var scriptState = ScriptResolver.State()
+    var controllerRequestState = ControllerRequests.State()
     var scanState = ScanExecutor.State()
     var exchangeState = ExchangeExecutor.State()
 
@@ -72,6 +71,8 @@ public final class ClientSession {
 
     var mode: Mode { lifecycle.mode }
     var isClosed: Bool { lifecycle.isClosed }
+    /// The client has closed the connection or only its own side, which look the same, or the router is stopping.
+    var hasInputEnded: Bool { lifecycle.isDraining }
     var address: SocketAddress { transport.address }
     var version: RESPVersion { replies.version }
     /// Values that have arrived for replies that are not yet complete.
@@ -95,20 +96,23 @@ public final class ClientSession {
     /// `fillsBuffer`: the read was cut short by the size of its buffer.
     public func receive(_ bytes: UnsafeRawBufferPointer, fillsBuffer: Bool) {
         // Reading is paused in every other mode, unless the connection is closing.
-        guard mode == .open || mode == .waitingForEarlier else {
+        guard mode == .open || heldInput.isCollecting && mode != .closing else {
             return invariant(mode == .closing, "input was lost")
         }
         router.tick()
         router.statistics.receivedBytes += UInt64(bytes.count)
         profile.receivedBytes += UInt64(bytes.count)
-        deadline.didRead(isFull: fillsBuffer, now: router.now)
         if !authentication.isIdentified {
             identify()
             guard mode == .open else { return }
         }
         authentication.countRead(of: bytes.count)
         do throws(DatabaseError) {
-            if mode == .open { try reader.receive(bytes) { take($0) } } else { heldInput += bytes }
+            if heldInput.isCollecting {
+                heldInput.append(bytes, fillsBuffer: fillsBuffer)
+            } else {
+                try run(bytes, fillsBuffer: fillsBuffer)
+            }
         } catch {
             fail(error)
         }
@@ -146,6 +150,11 @@ public final class ClientSession {
     }
 
     // MARK: Commands
+
+    private func run(_ input: UnsafeRawBufferPointer, fillsBuffer: Bool) throws(DatabaseError) {
+        deadline.didRead(isFull: fillsBuffer, now: router.now)
+        try reader.receive(input) { take($0) }
+    }
 
     /// Returns whether the next command may follow. `isAdmitted`: quotas admitted it before it was deferred.
     private func take(_ command: ClientCommand, isAdmitted: Bool = false) -> Bool {
@@ -215,7 +224,7 @@ public final class ClientSession {
 
     // MARK: Waiting
 
-    /// Defers the command. Nothing more is read until it has run.
+    /// Defers the command. No later one runs before it.
     func postpone(_ command: ParsedCommand, _ mode: Mode) {
         invariant(mode == .waitingForEarlier || mode == .waitingForTable || mode == .working)
         lifecycle.enter(mode)
@@ -276,6 +285,7 @@ public final class ClientSession {
         if replay.isPending { replay.runPending() }
         programs.send()
         evaluator.send()
+        if mode != .open { updateReading() }
         switch mode {
         // A replayed scan leaves its state behind.
         case .waitingForEarlier where replies.ring.isEmpty: scans.reset()
@@ -294,10 +304,9 @@ public final class ClientSession {
                 deferred.resetAttempts()
                 try reader.resume { take($0) }
             }
-            if mode == .open, !heldInput.isEmpty {
-                try Swift.exchange(&heldInput, with: []).withRawBytes {
-                    (bytes) throws(DatabaseError) in
-                    try reader.receive(bytes) { take($0) }
+            if mode == .open, let held = heldInput.take() {
+                try held.bytes.withRawBytes { (bytes) throws(DatabaseError) in
+                    try run(bytes, fillsBuffer: held.fillsBuffer)
                 }
             }
         } catch {
@@ -321,10 +330,10 @@ public final class ClientSession {
 
     private func updateReading() {
         guard !isClosed else { return }
-        let holdsInput =
-            mode == .waitingForEarlier && programs.hasBlocked && !lifecycle.isDraining
-            && heldInput.count < Self.heldInputBytesMax
-        if lifecycle.wantsInput || holdsInput {
+        heldInput.isCollecting =
+            mode != .open && mode != .closing && !lifecycle.isDraining
+            && (programs.hasBlocked || controllerRequests.isWaiting || mode == .waitingForTable)
+        if lifecycle.wantsInput || heldInput.wantsInput {
             transport.resumeReading()
         } else {
             transport.pauseReading()
@@ -340,7 +349,7 @@ public final class ClientSession {
 
     private func pauseForReader() {
         lifecycle.enter(.congested)
-        transport.pauseReading()
+        updateReading()
         watchReader()
     }
 
@@ -528,7 +537,7 @@ public final class ClientSession {
     /// allows it. Must not be called from a command.
     func discardInput(_ error: DatabaseError) {
         reader.discard()
-        heldInput = []
+        _ = heldInput.take()
         setInputShare(InputBudget.Share())
         guard mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else {
             return disconnect()

@@ -4,7 +4,7 @@ import KVBase
 
 struct SessionLifecycle {
     enum Mode {
-        /// The only mode in which commands are read.
+        /// The only mode in which new commands run.
         case open
         /// Waits for free slots, or for the client to read its replies.
         case congested

@@ -236,6 +236,7 @@ final class TestHost: RouterHost {
 
     func request(
         _ request: TableRequest, for origin: RequestOrigin?,
+        unless objection: (() -> DatabaseError?)?,
         _ completion: @escaping (DatabaseError?) -> Void
     ) {
         tableRequests.append(request)

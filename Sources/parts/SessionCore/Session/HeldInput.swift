@@ -1,0 +1,35 @@
+// Input that arrives behind a command that waits.
+
+import KVBase
+
+/// A session normally stops reading while it waits. But reading is the only way to notice that the client has left, so it
+/// reads on during a wait that must end with the client, and keeps the bytes here.
+struct HeldInput {
+    /// Reading stops here. A client that has sent more is not seen to leave until the wait ends.
+    private static let bytesMax = 1 << 20
+
+    /// New input belongs here. That lasts until the session has resumed, which may be later in the turn than the end of
+    /// its wait.
+    var isCollecting = false
+    private var bytes: Bytes = []
+    private var didFillBuffer = false
+
+    var count: Int { bytes.count }
+    var wantsInput: Bool { isCollecting && bytes.count < Self.bytesMax }
+
+    mutating func append(_ input: UnsafeRawBufferPointer, fillsBuffer: Bool) {
+        bytes += input
+        didFillBuffer = fillsBuffer
+    }
+
+    /// Removes the input and returns it as one read; nil if there is none.
+    mutating func take() -> (bytes: Bytes, fillsBuffer: Bool)? {
+        bytes.isEmpty ? nil : (exchange(&bytes, with: []), didFillBuffer)
+    }
+}
+
+extension DatabaseError {
+    static let inputEnded = DatabaseError(
+        .overloaded,
+        "the connection's input ended while the request waited, so the request was not applied")
+}
