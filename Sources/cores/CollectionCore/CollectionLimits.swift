@@ -5,8 +5,10 @@ import KVBase
 public enum CollectionLimits {
     /// Of a member or field. It can become a separator, and a branch page must hold several.
     public static let memberBytesMax = 256 << 10
-    /// Of a list element, a field with its value, or a stream entry. It must fit into one page.
+    /// Of a list element or a stream entry. It must fit into one page.
     public static let elementBytesMax = 1_000_000
+    /// Of a field with its value. Before format version 7, `elementBytesMax` applies instead.
+    public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
     /// Branches count elements in 4 bytes.
     public static let elementsMax = Int(UInt32.max)
     /// A larger hash becomes a `PagedHash`.
@@ -24,9 +26,19 @@ public enum CollectionLimits {
     }
 
     public static func check(element count: Int) throws(DatabaseError) {
-        guard count > elementBytesMax else { return }
+        try check(element: count, limit: elementBytesMax)
+    }
+
+    /// `allowsLarge`: the cluster has format version 7.
+    public static func check(field: Int, value: Int, allowsLarge: Bool) throws(DatabaseError) {
+        try check(member: field)
+        try check(element: field + value, limit: allowsLarge ? fieldBytesMax : elementBytesMax)
+    }
+
+    private static func check(element count: Int, limit: Int) throws(DatabaseError) {
+        guard count > limit else { return }
         throw DatabaseError(
-            .tooLarge, "element too large: \(count) bytes, at most \(elementBytesMax) are allowed")
+            .tooLarge, "element too large: \(count) bytes, at most \(limit) are allowed")
     }
 }
 

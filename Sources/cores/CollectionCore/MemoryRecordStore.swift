@@ -14,6 +14,7 @@ public final class MemoryRecordStore: RecordStore {
 
     public var now = Timestamp(milliseconds: 1_000_000)
     public var allowsPages = true
+    public var allowsLargeFields = true
     /// Includes expired values.
     public private(set) var values: [Bytes: NewValue] = [:]
     public private(set) var pages: [PageID: Bytes] = [:]
@@ -64,7 +65,7 @@ public final class MemoryRecordStore: RecordStore {
     }
 
     public func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) {
-        precondition(content?.count ?? 0 <= Limits.valueBytesMax)
+        precondition(content?.count ?? 0 <= StoredValue.pageBytesMax)
         usage.pageWrites += 1
         oldPages.append((page, pages[page]))
         pages[page] = content

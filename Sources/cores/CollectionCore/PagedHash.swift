@@ -80,9 +80,11 @@ public struct PagedHash {
         record.deadline = hash.deadline
         var fields = hash.fields(at: now)
         while let field = try fields.next() {
-            guard field.name.count <= CollectionLimits.memberBytesMax,
-                field.name.count + field.value.content.count <= CollectionLimits.elementBytesMax
-            else { return nil }
+            do {
+                try checkSize(name: field.name.count, value: field.value.content.count)
+            } catch {
+                return nil
+            }
             _ = try apply(
                 ValueUpdate(.set(field.value.content)), to: ByteSlice(field.name),
                 until: field.value.deadline, sequencer: nil)
@@ -204,8 +206,7 @@ public struct PagedHash {
             if isVersioned { try record.secondary.remove(existing: Self.namePrefix + name) }
             try moveDeadline(of: name, from: old.deadline, to: .never)
         case .put(let value):
-            try CollectionLimits.check(member: name.count)
-            try CollectionLimits.check(element: name.count + value.content.count)
+            try checkSize(name: name.count, value: value.content.count)
             let deadline = deadline ?? value.deadline
             let encoded = Self.encode(value.content, deadline, sequencer)
             if cursor.isMatch {
@@ -217,6 +218,11 @@ public struct PagedHash {
             try moveDeadline(of: name, from: old?.deadline ?? .never, to: deadline)
         }
         return outcome.answer
+    }
+
+    private func checkSize(name: Int, value: Int) throws(DatabaseError) {
+        try CollectionLimits.check(
+            field: name, value: value, allowsLarge: record.store.allowsLargeFields)
     }
 
     private mutating func moveDeadline(of name: ByteSlice, from old: Timestamp, to new: Timestamp)

@@ -11,6 +11,8 @@ public protocol RecordStore: AnyObject {
     var now: Timestamp { get }
     /// If false, every collection must fit into the record of its key.
     var allowsPages: Bool { get }
+    /// False before format version 7, when a page can be no larger than other values.
+    var allowsLargeFields: Bool { get }
 
     /// Nil if the key is missing or has expired. Throws `.isTable` for the name of a table.
     func value(of key: Bytes) throws(DatabaseError) -> NewValue?
@@ -20,7 +22,7 @@ public protocol RecordStore: AnyObject {
 
     /// `key`: the collection's, which determines the shard.
     func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes?
-    /// Nil deletes. The content has at most `Limits.valueBytesMax` bytes.
+    /// Nil deletes. The content has at most `StoredValue.pageBytesMax` bytes.
     func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError)
 
     /// Counts work that reads and writes do not reflect, in bytes processed. Throws at the limit.
@@ -36,6 +38,8 @@ public protocol RecordStore: AnyObject {
 }
 
 extension RecordStore {
+    public var allowsLargeFields: Bool { true }
+
     public func checkWrite(of byteCount: Int) throws(DatabaseError) {}
 }
 

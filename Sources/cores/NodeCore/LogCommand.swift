@@ -142,8 +142,10 @@ public struct ImportedRecord {
     }
 
     init(_ form: OperationEncoding) throws(DatabaseError) {
+        let kindBits = form.bytes[OperationEncoding.recordFlagsOffset] & StoredValue.kindBits
+        let isPage = kindBits >> 2 == ValueKind.page.rawValue
         guard form.flags.contains(.conditional), form.key.count <= Limits.keyBytesMax,
-            form.value.count <= Limits.valueBytesMax + StoredValue.overheadMax
+            form.value.count <= StoredValue.contentBytesMax(isLargePage: isPage)
         else {
             throw DatabaseError(
                 .malformed,

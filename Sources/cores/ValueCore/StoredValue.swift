@@ -46,6 +46,13 @@ public struct StoredValue {
     public static let kindBits: UInt8 = 60
     /// Most bytes beyond `Limits.valueBytesMax`: the deadlines of a hash.
     public static let overheadMax = 16
+    /// Of the content of a page from format version 7, which can hold a field with a value of the largest size. It must fit
+    /// into the value of a `store` operation.
+    public static let pageBytesMax = Limits.valueBytesMax + (62 << 10)
+
+    public static func contentBytesMax(isLargePage: Bool) -> Int {
+        isLargePage ? pageBytesMax : Limits.valueBytesMax + overheadMax
+    }
 
     public var kind: ValueKind
     /// From the next millisecond on there is nothing here.

@@ -13,6 +13,8 @@ public protocol ProgramHost: AnyObject {
     var partitioning: Partitioning { get }
     /// The shard has every key of each hash slot that it serves, and so all pages.
     var allowsPages: Bool { get }
+    /// The cluster has format version 7.
+    var allowsLargeFields: Bool { get }
     /// Set while writes must not add data.
     var lackOfRoom: DatabaseError? { get }
     /// What was read so far may be outdated. The current command is discarded, and run again later.

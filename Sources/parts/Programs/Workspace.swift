@@ -117,6 +117,8 @@ final class Workspace: RecordStore {
 
     // MARK: RecordStore
 
+    var allowsLargeFields: Bool { host.allowsLargeFields }
+
     func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
         guard let value = try valueOrClaim(of: key) else { return nil }
         guard value.kind == .table else { return value }
@@ -230,7 +232,8 @@ final class Workspace: RecordStore {
 
     private func write(_ value: NewValue?, to key: HashedBytes) throws(DatabaseError) {
         let size = value?.content.count ?? 0
-        guard size <= Limits.valueBytesMax + StoredValue.overheadMax else {
+        let isLargePage = value?.kind == .page && allowsLargeFields
+        guard size <= StoredValue.contentBytesMax(isLargePage: isLargePage) else {
             throw DatabaseError(
                 .tooLarge, "value too large: at most \(Limits.valueBytesMax) bytes are allowed")
         }

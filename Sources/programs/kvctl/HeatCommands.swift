@@ -37,9 +37,17 @@ extension Command {
     ]
 
     private static func heat(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        try report(on: invocation.argument(0), invocation) { (name) throws(Failure) in
+            try showHeat(of: name, invocation)
+        }
+    }
+
+    private static func showHeat(of table: String?, _ invocation: Invocation) throws(Failure)
+        -> ExitCode
+    {
         let span = try span(invocation, limitMax: 1_000)
         var request = API.Heat(since: span.since, until: span.until, limit: span.limit)
-        (request.table, request.by) = (invocation.argument(0), invocation.string("by"))
+        (request.table, request.by) = (table, invocation.string("by"))
         (request.node, request.name) = (invocation.string("node"), invocation.string("client"))
         if !invocation.wantsJSON {
             request.columns = HeatReport.columns(namesTables: request.table == nil)

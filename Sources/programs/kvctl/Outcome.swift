@@ -23,6 +23,8 @@ enum ExitCode: Int32 {
 struct Failure: Error {
     var code: ExitCode
     var message: String
+    /// The cluster has answered that a table does not exist.
+    private(set) var isMissingTable = false
 
     init(_ code: ExitCode, _ message: String) {
         self.code = code
@@ -40,7 +42,9 @@ struct Failure: Error {
         case .malformed: code = .failure
         case .notFound: code = .refused
         case .newer: code = .newer
-        case .answered(let answer): code = Self.exitCode(of: answer)
+        case .answered(let answer):
+            code = Self.exitCode(of: answer)
+            isMissingTable = answer == .tableNotFound
         }
     }
 

@@ -80,7 +80,11 @@ extension Command {
             request.shard = try number(shard, "--shard", invocation)
         }
         request.to = try target(invocation, words: ["new", "none"])
-        return try startOrPlan(request, invocation)
+        return try onTable(invocation.positionals[0], invocation) { () throws(Failure) in
+            try startOrPlan(request, invocation)
+        } orHash: {
+            skipSplit(ofHash: invocation.positionals[0], invocation)
+        }
     }
 
     private static func move(_ invocation: Invocation) throws(Failure) -> ExitCode {

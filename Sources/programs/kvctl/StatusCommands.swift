@@ -126,8 +126,8 @@ extension Command {
     }
 
     private static func shards(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.ListShards(table: invocation.argument(0)), invocation) {
-            StatusReport.shards($0.shards, $1)
+        try report(on: invocation.argument(0), invocation) { (name) throws(Failure) in
+            try show(API.ListShards(table: name), invocation) { StatusReport.shards($0.shards, $1) }
         }
     }
 

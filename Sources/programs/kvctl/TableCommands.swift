@@ -143,8 +143,10 @@ extension Command {
     }
 
     private static func describeTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.DescribeTable(name: invocation.positionals[0]), invocation) {
-            StatusReport.tables([$0], $1) + [""] + StatusReport.shards($0.shards.elements, $1)
+        try report(on: invocation.positionals[0], invocation) { (name) throws(Failure) in
+            try show(API.DescribeTable(name: name ?? ""), invocation) {
+                StatusReport.tables([$0], $1) + [""] + StatusReport.shards($0.shards.elements, $1)
+            }
         }
     }
 
@@ -159,7 +161,11 @@ extension Command {
 
     private static func dropTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        return try drop(table: name, describedAs: "table '\(name)'", invocation)
+        return try onTable(name, invocation) { () throws(Failure) in
+            try drop(table: name, describedAs: "table '\(name)'", invocation)
+        } orHash: { () throws(Failure) in
+            try dropHash(name, invocation)
+        }
     }
 
     static func drop(table name: String, describedAs subject: String, _ invocation: Invocation)

@@ -131,7 +131,7 @@ import Testing
         let fill = ["HSET", "h:1"] + names.flatMap { [$0, value] }
         let replies = try cluster.pipeline(
             [
-                fill + ["x", value + value.prefix(20_000)], ["HLEN", "h:1"], fill,
+                fill + [String(value.prefix(200_000)), value], ["HLEN", "h:1"], fill,
                 ["HMGET", "h:1"] + names,
             ],
             on: cluster.connect())

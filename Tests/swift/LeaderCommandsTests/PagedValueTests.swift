@@ -137,7 +137,19 @@ import ValueCore
         #expect(client.store.values.isEmpty && client.store.pages.isEmpty)
     }
 
+    @Test func aFieldTakesTheLargestValue() throws {
+        let value = Bytes(repeating: 1, count: Limits.valueBytesMax)
+        let name = Bytes(repeating: 2, count: CollectionLimits.fieldBytesMax - value.count)
+        try fillHash(300)
+        #expect(try client.run("HSET h", [name, value]) == ":1")
+        #expect(try client.run("HEXPIRE h 9 FIELDS 1", [name]) == "*1 :1")
+        #expect(try client.run("HSTRLEN h", [name]) == ":\(value.count)")
+        #expect(try client.run("HSET h", [name + [2], value]) == "-TOOLARGE")
+    }
+
     @Test func elementsAndRepliesAreLimited() throws {
+        // As before format version 7.
+        client.store.allowsLargeFields = false
         let largest = Bytes(repeating: 1, count: CollectionLimits.elementBytesMax)
         for count in 1...9 { #expect(try client.run("RPUSH l", [largest]) == ":\(count)") }
         for line in ["RPUSH l", "HSET h f", "XADD x * f"] {

@@ -5,8 +5,10 @@ import KVBase
 public enum ElementLimits {
     /// Of a member of a set or sorted set, and of the name of a hash field.
     public static let memberBytesMax = 256 << 10
-    /// Of a list element, a hash field with its value, and a stream entry as stored.
+    /// Of a list element, and of a stream entry as stored.
     public static let elementBytesMax = 1_000_000
+    /// Of a hash field with its value.
+    public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
 
     /// Whether `entry` is a hash that does not fit one record as stored; see docs/internals/values.md.
     public static func exceedsRecord(_ entry: KeyEntry) -> Bool {
@@ -30,7 +32,8 @@ public enum ElementLimits {
         case .hash(let fields):
             check(fields.lazy.map(\.name.count), "a field name", memberBytesMax)
                 ?? check(
-                    fields.lazy.map { $0.name.count + $0.value.count }, "a field", elementBytesMax)
+                    fields.lazy.map { $0.name.count + $0.value.count }, "a field", fieldBytesMax)
+                ?? check(fields.lazy.map(\.value.count), "a field's value", Limits.valueBytesMax)
         case .list(let elements): check(elements.lazy.map(\.count), "an element", elementBytesMax)
         case .set(let members): check(members.lazy.map(\.count), "a member", memberBytesMax)
         case .sortedSet(let members):

@@ -14,6 +14,7 @@ struct ResponseHandler: SessionComponent {
         guard session.isWaiting(for: destination) else { return }
         if programs.isWaiting(for: destination) { return programs.receive(destination, answer) }
         if evaluator.isWaiting(for: destination) { return evaluator.receive(destination, answer) }
+        if standalone.isWaiting(for: destination) { return standalone.receive(destination, answer) }
         if multiKey.isWaiting(for: destination) { return multiKey.receive(destination, answer) }
         if droppedTables.receiveLookup(destination, answer) { return }
         let slot = replies[destination.slot]

@@ -40,6 +40,8 @@ extension SessionComponent {
     var evaluator: TransactionEvaluator { TransactionEvaluator(session: session) }
     var programSender: ProgramSender { ProgramSender(session: session) }
     var evaluation: EvaluationPolicy { EvaluationPolicy(session: session) }
+    var standalone: StandaloneProgram { StandaloneProgram(session: session) }
+    var pagedHashTables: PagedHashTables { PagedHashTables(session: session) }
     var scripts: ScriptResolver { ScriptResolver(session: session) }
     var pubSub: PubSubExecutor { PubSubExecutor(session: session) }
     var reauthorization: Reauthorization { Reauthorization(session: session) }

@@ -1,6 +1,5 @@
 // A command on a hash of database 0 that is too large for one evaluation, and runs in parts as it would on a table.
 
-import CollectionCore
 import KVBase
 import LeaderCommands
 import RESP
@@ -16,24 +15,19 @@ struct DividedCommand {
     }
 
     private enum Kind {
-        /// HSET, HMSET or HDEL. `stride`: the arguments of one field.
-        case write(stride: Int)
-        /// HMGET.
-        case read
+        /// A command that names fields. `isRead`: all parts must see the same hash.
+        case fields(FieldList, ReplyFormat, isRead: Bool)
+        /// HRANDFIELD, which draws from the first fields as it does on a table.
+        case sample(FieldSample, ScanReply)
         case all(ScanReply)
         case page(RouterCore.ScanPage, ScanOptions, ScanReply)
     }
 
-    private static let partBytesMax = 256 << 10
     private static let wasReplaced = DatabaseError(
         .overloaded, "the hash was deleted or replaced while it was read in parts; try again")
 
     private var kind: Kind
-    private let name: Bytes
     private let key: Bytes
-    private var unsent: ArraySlice<Bytes> = []
-    /// Each field may change a page in both trees, and its branch.
-    private var partFieldsMax = 500
     /// Where KV.LIST continues, and how many records it is asked for.
     private var cursor: Bytes?
     private var limit = Limits.listPageMax
@@ -45,51 +39,61 @@ struct DividedCommand {
     private var identity: RESPReply?
     private var finalReply: Bytes?
 
-    var bufferedBytes: Int { body.count }
+    var bufferedBytes: Int {
+        if case .sample(let sample, _) = kind { sample.bufferedBytes } else { body.count }
+    }
 
     /// Nil if the command has no parts.
-    init?(_ command: ParsedCommand, _ id: CommandID, version: RESPVersion, cursors: CursorTable)
+    init?(_ command: ParsedCommand, _ id: CommandID, version: RESPVersion, router: Router)
         throws(DatabaseError)
     {
         guard id.traits.target == .fields, case .store(let operation) = id.definition.body else {
             return nil
         }
-        (name, key, body) = (command.bytes(0), command.bytes(1), RESPWriter(version: version))
+        (key, body) = (command.bytes(1), RESPWriter(version: version))
+        let list: FieldList
         switch operation {
         case .put(ifAbsent: false, let parse):
-            // Before the first part is written.
-            for field in try parse(command).positions {
-                try CollectionLimits.check(member: command[field].count)
-                try CollectionLimits.check(element: command[field].count + command[field + 1].count)
-            }
-            kind = .write(stride: 2)
-        case .delete: kind = .write(stride: 1)
+            list = FieldList(try parse(command).pairs, of: command, hasValues: true)
+        case .delete(let parse): list = FieldList(try parse(command).positions, of: command)
         case .get(_, let parse):
-            guard command.count > 3, try parse(command).positions == 2..<command.count else {
-                return nil
-            }
-            kind = .read
+            let positions = try parse(command).positions
+            guard positions.count > 1 else { return nil }
+            list = FieldList(positions, of: command)
+        case .update(_, let parse):
+            let request = try parse(command)
+            // A condition on all fields holds only within one evaluation. Tables refuse it too.
+            guard request.count > 1, request.condition.isEmpty else { return nil }
+            list = FieldList(request.arguments, of: command, hasValues: request.hasValues)
         case .scan(let parse):
             let request = try parse(command)
             switch request.selection {
             case .all: kind = .all(request.reply)
             case .page(let cursor, let options):
                 let page = RouterCore.ScanPage(
-                    table: command.bytes(1), cursor: cursor, count: options.count, cursors: cursors)
+                    table: command.bytes(1), cursor: cursor, count: options.count,
+                    cursors: router.cursors)
                 guard let page else { throw .invalidCursor }
                 kind = .page(page, options, request.reply)
+            case .sample(let count, let hasValues):
+                let sample = FieldSample(count, hasValues: hasValues, seed: router.generator.next())
+                kind = .sample(sample, request.reply)
             default: return nil
             }
             return
         default: return nil
         }
-        unsent = (2..<command.count).map(command.bytes)[...]
+        // Before the first part is written.
+        try list.checkSizes(allowsLarge: router.level >= .seventh)
+        kind = .fields(list, id.definition.reply, isRead: !id.spec.isWrite)
     }
 
     /// The last part has exceeded a limit. False if it cannot be smaller.
     mutating func shrinkParts() -> Bool {
-        guard !unsent.isEmpty, partFieldsMax > 1 else { return false }
-        partFieldsMax = max(1, partFieldsMax / 8)
+        guard case .fields(var list, let format, let isRead) = kind, list.shrinkParts() else {
+            return false
+        }
+        kind = .fields(list, format, isRead: isRead)
         return true
     }
 
@@ -97,9 +101,9 @@ struct DividedCommand {
         if let finalReply { return .reply(finalReply) }
         let identify = [Bytes(LeaderCommands.hashIdentity.utf8), key]
         switch kind {
-        case .write: return .send([[name, key] + unsent.prefix(partCount)])
-        case .read: return .send([[name, key] + unsent.prefix(partCount), identify])
-        case .all: return .send([list(from: []), identify])
+        case .fields(let list, _, let isRead):
+            return .send(isRead ? [list.nextPart, identify] : [list.nextPart])
+        case .all, .sample: return .send([list(from: []), identify])
         case .page where cursor != nil: return .send([list(from: [])])
         case .page(var page, let options, let format):
             defer { kind = .page(page, options, format) }
@@ -128,22 +132,25 @@ struct DividedCommand {
             return
         }
         switch kind {
-        case .write:
-            unsent.removeFirst(partCount)
-            guard case .integer(let added) = reply else {
-                if unsent.isEmpty { finalReply = replies[0] }
-                return
+        case .fields(var list, let format, let isRead):
+            list.removePart()
+            kind = .fields(list, format, isRead: isRead)
+            switch format {
+            case .each:
+                try append(reply.elements ?? [])
+                if list.isEmpty { finish { [count] in $0.array(count: count) } }
+            case .count:
+                if case .integer(let number) = reply { count += Int(number) }
+                if list.isEmpty { finish { [count] in $0.integer(Int64(count)) } }
+            case .ok, .one, .parameterized: if list.isEmpty { finalReply = replies[0] }
             }
-            count += Int(added)
-            if unsent.isEmpty { finish { [count] in $0.integer(Int64(count)) } }
-        case .read:
-            unsent.removeFirst(partCount)
-            for value in reply.elements ?? [] {
-                if let bytes = value.bytes { body.bulk(bytes) } else { body.null() }
-                (count, contentBytes) = (count + 1, contentBytes + (value.bytes?.count ?? 0))
+        case .sample(var sample, let format):
+            let records = try takePage(reply)
+            if let drawn = try sample.receive(records, hasMore: cursor != nil) {
+                format.write(drawn, into: &body)
+                finalReply = body.take()
             }
-            guard contentBytes <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
-            if unsent.isEmpty { finish { [count] in $0.array(count: count) } }
+            kind = .sample(sample, format)
         case .all(let format):
             let records = try takePage(reply)
             for record in records { format.write(entry: record, into: &body) }
@@ -168,15 +175,19 @@ struct DividedCommand {
         finalReply = writer.take()
     }
 
-    /// The arguments of the next part.
-    private var partCount: Int {
-        let stride = if case .write(let stride) = kind { stride } else { 1 }
-        var (count, bytes) = (0, 0)
-        while count < min(unsent.count, stride * partFieldsMax), bytes < Self.partBytesMax {
-            bytes += unsent.dropFirst(count).prefix(stride).reduce(0) { $0 + $1.count }
-            count += stride
+    /// Writes the elements again, because parts are answered in RESP2.
+    private mutating func append(_ elements: [RESPReply]) throws(DatabaseError) {
+        for element in elements {
+            switch element {
+            case .integer(let number): body.integer(number)
+            case .bulk(let bytes):
+                body.bulk(bytes)
+                contentBytes += bytes.count
+            default: body.null()
+            }
         }
-        return count
+        count += elements.count
+        guard contentBytes <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
     }
 
     /// `start` applies while there is no cursor.

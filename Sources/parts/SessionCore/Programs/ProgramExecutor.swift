@@ -246,8 +246,7 @@ struct ProgramExecutor: SessionComponent {
             CommandReader.read(first.encoded) { command in
                 do throws(DatabaseError) {
                     session.programState.divided = try DividedCommand(
-                        command, commandID(first.slot), version: session.version,
-                        cursors: router.cursors)
+                        command, commandID(first.slot), version: session.version, router: router)
                 } catch let invalid {
                     error = invalid
                 }

@@ -42,6 +42,7 @@ extension CommandTable {
 extension CommandID {
     fileprivate static let kvCreate = CommandTable.find("kv.create")!
     fileprivate static let kvDrop = CommandTable.find("kv.drop")!
+    fileprivate static let kvDescribe = CommandTable.find("kv.describe")!
 }
 
 extension ClientSession {
@@ -190,14 +191,22 @@ extension ClientSession {
         guard isLed || router.knowsQuorumTables else { return reply(Self.quorumTablesAreNotThere) }
         let partitioning: Partitioning =
             isHash ? .hash(virtualRanges: ranges ?? Partitioning.virtualRangesDefault) : .range
+        let name = command.bytes(1)
         ask(
-            .kvCreate,
+            command, .kvCreate,
             .create(
                 name: command.text(1), partitioning: partitioning, engine: engine,
                 replicas: replicas, splitPoints: splits, ifMissing: ifMissing, acks: acks,
                 quorum: isLed ? nil : quorum)
-        ) { $0.ok() }
+        ) { session, slot, error in
+            guard let error, error.code == .tableExists, ifMissing else {
+                return session.end(slot, error.map(session.failure(ofCreation:)))
+            }
+            session.pagedHashTables.find(name, slot: slot, otherwise: error) { $0.end(slot, $1) }
+        }
     }
+
+    private static let noSuchTable = DatabaseError(.tableNotFound, "no such table")
 
     private static let quorumTablesAreNotThere = DatabaseError(
         .unavailable, "this feature requires cluster format version 5: see kvctl upgrade status")
@@ -206,28 +215,27 @@ extension ClientSession {
 
     fileprivate func dropOne(_ command: ParsedCommand) {
         guard database.hasTables else { return reply(.needsDatabaseZero) }
-        guard !ClusterMap.isOfSystem(command[1]) else {
-            return reply(DatabaseError(.tableNotFound, "no such table"))
+        guard !ClusterMap.isOfSystem(command[1]) else { return reply(Self.noSuchTable) }
+        let name = command.bytes(1)
+        ask(command, .kvDrop, .drop(name: command.text(1))) { session, slot, error in
+            guard let error, error.code == .tableNotFound else {
+                return session.end(slot, error.map(session.failure(ofRequest:)))
+            }
+            session.pagedHashTables.drop(name, slot: slot, otherwise: error) { $0.end(slot, $1) }
         }
-        ask(.kvDrop, .drop(name: command.text(1))) { $0.ok() }
     }
 
-    /// One request to the controller, with nothing else on this connection meanwhile.
+    /// One request to the controller, with nothing else on this connection until `completion` has ended the slot.
     private func ask(
-        _ id: CommandID, _ request: TableRequest,
-        _ success: @escaping (inout RESPWriter) -> Void
+        _ command: ParsedCommand, _ id: CommandID, _ request: TableRequest,
+        _ completion: @escaping (ClientSession, _ slot: UInt32, DatabaseError?) -> Void
     ) {
         if let late = lateForControllers { return reply(late) }
+        postpone(command, .working)
         let slot = openSlot(id)
-        beginBarrier()
         controllerRequests.send(
             request, needing: id.spec.rights(onName: 0), for: Destination(client, slot, 0)
-        ) { session, error in
-            let told = error.map {
-                id == .kvCreate ? session.failure(ofCreation: $0) : session.failure(ofRequest: $0)
-            }
-            session.end(slot, told, success)
-        }
+        ) { completion($0, slot, $1) }
     }
 
     /// What a controller refuses while an operation works on the table it takes later.
@@ -235,63 +243,83 @@ extension ClientSession {
         error.code == .refused ? DatabaseError(.overloaded, error.message) : error
     }
 
-    private func end(
-        _ slot: UInt32, _ error: DatabaseError?, _ success: (inout RESPWriter) -> Void
-    ) {
+    private func end(_ slot: UInt32, _ error: DatabaseError?) {
         count(.table, error?.code, slot: slot)
         finish(slot) { writer in
-            if let error { writer.error(error) } else { success(&writer) }
+            if let error { writer.error(error) } else { writer.ok() }
         }
     }
 
     // MARK: Looking
 
     fileprivate func describe(_ command: ParsedCommand) {
-        guard let named = clientTable(named: command[1]) else {
-            guard isMapConfirmed else { return confirmMap(command) }
-            return reply(DatabaseError(.tableNotFound, "no such table"))
+        if let named = clientTable(named: command[1]) { return reply { $0.describe(named) } }
+        let mayBeHash = pagedHashTables.mayExist(command[1])
+        if mayBeHash, !replies.ring.isEmpty { return postpone(command, .waitingForEarlier) }
+        guard isMapConfirmed else { return confirmMap(command) }
+        guard mayBeHash, let keys = router.core.map.table(of: .zero) else {
+            return reply(Self.noSuchTable)
         }
+        postpone(command, .working)
+        let (name, slot) = (command.text(1), openSlot(.kvDescribe))
+        pagedHashTables.find(command.bytes(1), slot: slot, otherwise: Self.noSuchTable) {
+            session, error in
+            session.count(.other, error?.code, slot: slot)
+            session.finish(slot) { writer in
+                if let error { writer.error(error) } else { writer.describe(keys, forHash: name) }
+            }
+        }
+    }
+}
+
+extension RESPWriter {
+    /// The reply to KV.DESCRIBE. A paged `hash` has the properties of the table that stores it.
+    fileprivate mutating func describe(_ named: ClusterMap.NamedTable, forHash hash: String? = nil)
+    {
         var groups: [GroupID] = []
         named.index.forEachLocation { groups.append($0.group) }
         groups.sort()
         var distinct: [GroupID] = []
         for group in groups where distinct.last != group { distinct.append(group) }
         let table = named.table
-        reply { writer in
-            let wasSwapped = table.renamedAt != 0
-            writer.map(
-                pairs: (wasSwapped ? 9 : 8) + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
-            writer.bulk("name")
-            writer.bulk(table.name)
-            writer.bulk("id")
-            writer.integer(Int64(table.id.rawValue))
-            writer.bulk("partition")
-            writer.bulk(table.partitioning.description)
-            writer.bulk("vranges")
-            if case .hash(let count, _) = table.partitioning {
-                writer.integer(Int64(count))
-            } else {
-                writer.null()
-            }
-            writer.bulk("engine")
-            writer.bulk(table.engine.description)
-            writer.bulk("replicas")
-            writer.integer(Int64(table.replicas))
-            writer.bulk("shards")
-            writer.integer(Int64(named.index.count))
-            writer.bulk("groups")
-            writer.array(count: distinct.count)
-            for group in distinct { writer.integer(Int64(group.rawValue)) }
-            if let quorum = table.quorum {
-                writer.pairs(of: quorum)
-            } else {
-                writer.bulk("acks")
-                writer.bulk(table.acks.description)
-            }
-            if wasSwapped {
-                writer.bulk("swapped-at")
-                writer.integer(Int64(clamping: table.renamedAt))
-            }
+        let wasSwapped = table.renamedAt != 0
+        map(
+            pairs: (wasSwapped ? 9 : 8) + (hash == nil ? 0 : 1)
+                + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
+        bulk("name")
+        bulk(hash ?? table.name)
+        bulk("id")
+        integer(Int64(table.id.rawValue))
+        bulk("partition")
+        bulk(table.partitioning.description)
+        bulk("vranges")
+        if case .hash(let count, _) = table.partitioning {
+            integer(Int64(count))
+        } else {
+            null()
+        }
+        bulk("engine")
+        bulk(table.engine.description)
+        bulk("replicas")
+        integer(Int64(table.replicas))
+        bulk("shards")
+        integer(Int64(named.index.count))
+        bulk("groups")
+        array(count: distinct.count)
+        for group in distinct { integer(Int64(group.rawValue)) }
+        if let quorum = table.quorum {
+            pairs(of: quorum)
+        } else {
+            bulk("acks")
+            bulk(table.acks.description)
+        }
+        if wasSwapped {
+            bulk("swapped-at")
+            integer(Int64(clamping: table.renamedAt))
+        }
+        if hash != nil {
+            bulk("stored-in")
+            bulk(table.name)
         }
     }
 }

@@ -55,6 +55,7 @@ public final class ClientSession {
     @exclusivity(unchecked) var evaluatorState = TransactionEvaluator.State()
     @exclusivity(unchecked) var programSenderState = ProgramSender.State()
     @exclusivity(unchecked) var scriptState = ScriptResolver.State()
+    @exclusivity(unchecked) var standaloneState = StandaloneProgram.State()
     var controllerRequestState = ControllerRequests.State()
     var scanState = ScanExecutor.State()
     var exchangeState = ExchangeExecutor.State()
@@ -254,6 +255,7 @@ public final class ClientSession {
         exchange.reset()
         programs.reset()
         evaluator.reset()
+        standalone.reset()
     }
 
     /// Ends the wait. The deferred command runs at the end of the turn.

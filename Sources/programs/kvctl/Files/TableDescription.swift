@@ -11,9 +11,14 @@ struct TableDescription {
     let keepsConflicts: Bool
     /// It differs from the tables that Redis commands create.
     let hasOptions: Bool
+    /// It is a hash with pages, which the router describes like a table.
+    let isPagedHash: Bool
 
-    /// Nil if there is no such table.
-    init?(of name: Bytes, at router: RouterConnection, deadline: Deadline) throws(Failure) {
+    /// Nil if there is no such table. A hash with pages counts only with `includesHashes`.
+    init?(
+        of name: Bytes, at router: RouterConnection, deadline: Deadline,
+        includesHashes: Bool = false
+    ) throws(Failure) {
         let reply: RESPReply
         do throws(ClientError) {
             reply = try router.call([Bytes("KV.DESCRIBE".utf8), name], deadline: deadline)
@@ -22,6 +27,7 @@ struct TableDescription {
             return nil
         }
         try self.init(reply)
+        if isPagedHash, !includesHashes { return nil }
     }
 
     /// From the reply to KV.DESCRIBE.
@@ -36,6 +42,7 @@ struct TableDescription {
             throw Failure(.failure, "protocol error: unexpected response from the router: \(reply)")
         }
         self.id = id + (field("swapped-at").map { "@\($0)" } ?? "")
+        isPagedHash = field("stored-in") != nil
         hasLeader = field("consistency") != "QUORUM"
         keepsConflicts = field("conflicts") == "KEEP"
         let defaults = ["partition": "RANGE", "engine": "LSM", "acks": "MAJORITY"]

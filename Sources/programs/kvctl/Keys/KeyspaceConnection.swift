@@ -201,7 +201,8 @@ final class KeyspaceConnection: KeyServer {
             guard LegacyText.isMissingTable(message) else { throw Failure(key: table, message) }
             return nil
         }
-        return try TableDescription(reply)
+        let description = try TableDescription(reply)
+        return description.isPagedHash ? nil : description
     }
 
     /// A page of fields, without their TTLs. The cursor is nil before the first page and after the last.

@@ -170,7 +170,8 @@ final class ArchiveReads {
         free.work = Reader.Work(
             group: group, shard: owned.shard.id, epoch: owned.shard.epoch,
             source: ArchivedShard(
-                owned, keys: records.keys, isLed: isLed, omitsClaims: isLed && isForeign
+                owned, keys: records.keys, isLed: isLed, omitsClaims: isLed && isForeign,
+                allowsLargeFields: node.level >= .seventh
             ) {
                 (range, poll) throws(DatabaseError) in
                 guard isLed else {

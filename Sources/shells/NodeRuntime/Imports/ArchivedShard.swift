@@ -54,6 +54,8 @@ final class ArchivedShard: Sendable {
     private let isLed: Bool
     /// Another cluster's claims in `_keys` hold its table IDs. Restored tables claim their names again.
     private let omitsClaims: Bool
+    /// Before format version 7, replicas may be unable to decode a larger page.
+    private let allowsLargeFields: Bool
     private let open: Opening
     private let state = Mutex(State())
     private let result = Mutex<Result<Chunk, DatabaseError>?>(nil)
@@ -61,8 +63,9 @@ final class ArchivedShard: Sendable {
 
     init(
         _ owned: OwnedShard, keys: KeyRange, isLed: Bool = true, omitsClaims: Bool = false,
-        open: @escaping Opening
+        allowsLargeFields: Bool = false, open: @escaping Opening
     ) {
+        self.allowsLargeFields = allowsLargeFields
         self.omitsClaims = omitsClaims
         self.isLed = isLed
         range = owned.shard.range
@@ -186,8 +189,13 @@ final class ArchivedShard: Sendable {
         guard let body = change.record,
             StoredRecord(change.sequencer, body: body)?.isTombstone == false,
             change.key.count <= Limits.keyBytesMax + 2,
-            !isLed || body.count <= 1 + Limits.valueBytesMax + StoredValue.overheadMax
+            !isLed || body.count <= 1 + contentBytesMax(of: body)
         else { return nil }
         return body
+    }
+
+    private func contentBytesMax(of body: UnsafeRawBufferPointer) -> Int {
+        let isPage = StoredRecord(.zero, body: body)?.value.kind == .page
+        return StoredValue.contentBytesMax(isLargePage: isPage && allowsLargeFields)
     }
 }

@@ -1,0 +1,64 @@
+// Cuts a command that names many fields of a hash into commands that name fewer.
+
+import CollectionCore
+import KVBase
+import RESP
+
+struct FieldList {
+    private static let partBytesMax = 256 << 10
+
+    /// The arguments before the fields, without their count.
+    private let head: [Bytes]
+    /// The fields follow their count, as in `FIELDS 2 a b`.
+    private let isCounted: Bool
+    /// The arguments of one field.
+    private let stride: Int
+    private var unsent: ArraySlice<Bytes>
+    /// Each field may change a page in both trees, and its branch.
+    private var partFieldsMax = 500
+
+    /// `positions`: the last arguments of the command. They follow either the key or a count.
+    init(_ positions: Range<Int>, of command: ParsedCommand, hasValues: Bool = false) {
+        isCounted = positions.lowerBound > 2
+        head = (0..<positions.lowerBound - (isCounted ? 1 : 0)).map(command.bytes)
+        stride = hasValues ? 2 : 1
+        unsent = positions.map(command.bytes)[...]
+    }
+
+    var isEmpty: Bool { unsent.isEmpty }
+
+    var nextPart: [Bytes] {
+        let count = partCount
+        return head + (isCounted ? [Bytes("\(count / stride)".utf8)] : []) + unsent.prefix(count)
+    }
+
+    /// Call when `nextPart` has been applied.
+    mutating func removePart() { unsent.removeFirst(partCount) }
+
+    /// False if the parts cannot be smaller.
+    mutating func shrinkParts() -> Bool {
+        guard !isEmpty, partFieldsMax > 1 else { return false }
+        partFieldsMax = max(1, partFieldsMax / 8)
+        return true
+    }
+
+    /// Throws if a value does not fit into a page with its field.
+    func checkSizes(allowsLarge: Bool) throws(DatabaseError) {
+        guard stride == 2 else { return }
+        for index in Swift.stride(from: unsent.startIndex, to: unsent.endIndex, by: 2) {
+            try CollectionLimits.check(
+                field: unsent[index].count, value: unsent[index + 1].count, allowsLarge: allowsLarge
+            )
+        }
+    }
+
+    /// The arguments of the next part.
+    private var partCount: Int {
+        var (count, bytes) = (0, 0)
+        while count < min(unsent.count, stride * partFieldsMax), bytes < Self.partBytesMax {
+            bytes += unsent.dropFirst(count).prefix(stride).reduce(0) { $0 + $1.count }
+            count += stride
+        }
+        return count
+    }
+}

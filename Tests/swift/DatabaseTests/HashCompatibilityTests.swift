@@ -1,0 +1,95 @@
+// What release 0.3 accepted on a large hash of database 0, which it had converted to a table.
+
+import AdminAPI
+import ClusterSimulator
+import KVBase
+import RESP
+import SimulatedHosts
+import Testing
+
+/// Tests with `converts` run on a table too, which is the reference.
+@Suite struct HashCompatibilityTests {
+    private static let names = (100..<160).map { "f\($0)" }
+    private static let value = String(repeating: "v", count: 200_000)
+    private static let pairs = names.flatMap { [$0, $0 + value] }
+
+    /// The hash `h:1` has 12 MB, which no single evaluation can return or rewrite.
+    private func start(converts: Bool = false) throws -> SimulatedCluster {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(routerSettings: ["hashes.convert": "\(converts)"]))
+        let replies = try cluster.pipeline([["HSET", "h:1"] + Self.pairs], on: cluster.connect())
+        #expect(replies == [.integer(60)])
+        return cluster
+    }
+
+    @Test(arguments: [false, true]) func commandsWithFieldsRunInParts(converts: Bool) throws {
+        let cluster = try start(converts: converts)
+        defer { cluster.shutDown() }
+        func run(_ head: String) throws -> [String] {
+            let command = commands(head)[0] + ["FIELDS", "61", "none"] + Self.names
+            let reply = try cluster.pipeline([command], on: cluster.connect())[0]
+            return reply.elements?.map { $0.brief.replacing(Self.value, with: "") } ?? [reply.brief]
+        }
+        func each(_ reply: String) -> [String] { ["-2"] + Self.names.map { _ in reply } }
+        #expect(try run("HEXPIREAT h:1 4000000000 NX") == each("1"))
+        #expect(try run("HPERSIST h:1") == each("1"))
+        #expect(try run("HGETEX h:1 EXAT 5000000000") == ["nil"] + Self.names)
+        #expect(try run("HEXPIRETIME h:1") == each("5000000000"))
+        let set = ["HSETEX", "h:1", "EXAT", "6000000000", "FIELDS", "60"] + Self.pairs
+        #expect(try cluster.pipeline([set], on: cluster.connect()) == [.integer(1)])
+        #expect(try run("HEXPIRETIME h:1") == each("6000000000"))
+        #expect(try run("HGETDEL h:1") == ["nil"] + Self.names)
+        try cluster.expect("HLEN h:1", "0")
+    }
+
+    @Test(arguments: [false, true]) func largeSamplesRunInParts(converts: Bool) throws {
+        let cluster = try start(converts: converts)
+        defer { cluster.shutDown() }
+        for (count, expected) in [(50, 50), (900, 60), (-70, 70)] {
+            let reply = try cluster.redis("HRANDFIELD", "h:1", "\(count)", "WITHVALUES")
+            let words = try #require(reply.elements).map(\.brief)
+            let fields = stride(from: 0, to: words.count, by: 2).map { words[$0] }
+            #expect(fields.count == expected && (count < 0 || Set(fields).count == expected))
+            #expect(words == fields.flatMap { [$0, $0 + Self.value] })
+        }
+        try cluster.expect("HRANDFIELD h:1 -400 WITHVALUES", "TOOLARGE")
+    }
+
+    @Test func aFieldOfTheLargestSizeSurvivesAMoveAndACopy() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let largest = String(repeating: "v", count: Limits.valueBytesMax)
+        try cluster.expect("HSET h:1 a \(largest), HEXPIRE h:1 999 FIELDS 1 a", "1 [1]")
+        #expect(try !cluster.redis("KV.PUT", "h:1", "b", largest).isError)
+        try cluster.admin(API.Move(shard: cluster.shards(of: 0)[0].id.rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        try cluster.expect(
+            "KV.TABLES, HSTRLEN h:1 a, COPY h:1 c DB 1, SELECT 1, HSTRLEN c b, HSET c b \(largest)v",
+            "[] 1048576 1 OK 1048576 TOOLARGE")
+    }
+
+    @Test(arguments: [false, true]) func tableCommandsAcceptTheHash(converts: Bool) throws {
+        let cluster = try start(converts: converts)
+        defer { cluster.shutDown() }
+        let description = try cluster.say("KV.DESCRIBE h:1")
+        #expect(description.hasPrefix("[name h:1 id ") && description.contains(" shards 1 "))
+        #expect(description.hasSuffix("stored-in _keys]") == !converts)
+        try cluster.expect(
+            """
+            KV.CREATE h:1, KV.CREATE h:1 IFMISSING, HLEN h:1, KV.DROP h:1, EXISTS h:1, \
+            KV.DROP h:1, KV.DESCRIBE h:1
+            """, "ERR OK 60 OK 0 ERR ERR")
+    }
+
+    @Test func tableCommandsRefuseKeysThatWereNeverTables() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        try cluster.say("EXPIRE h:1 999, HSET small:1 f v, SET string v")
+        try cluster.fillList("list")
+        for key in ["h:1", "small:1", "string", "list"] {
+            try cluster.expect(
+                "KV.DESCRIBE \(key), KV.DROP \(key), EXISTS \(key)", "ERR ERR 1")
+            #expect(try cluster.redis("KV.CREATE", key, "IFMISSING").isError)
+        }
+    }
+}
