@@ -131,7 +131,7 @@ void sandbox_open_redis(lua_State *L) {
     } constants[] = {
         {"LOG_DEBUG", 0}, {"LOG_VERBOSE", 1}, {"LOG_NOTICE", 2}, {"LOG_WARNING", 3},
         {"REPL_NONE", 0}, {"REPL_AOF", 1},    {"REPL_SLAVE", 2}, {"REPL_REPLICA", 2},
-        {"REPL_ALL", 3},  {"REDIS_VERSION_NUM", 0x07000f},
+        {"REPL_ALL", 3},  {"REDIS_VERSION_NUM", 0x070200},
     };
     lua_newtable(L);
     luaL_register(L, NULL, functions);
@@ -139,6 +139,6 @@ void sandbox_open_redis(lua_State *L) {
         lua_pushinteger(L, constants[index].value);
         lua_setfield(L, -2, constants[index].name);
     }
-    lua_pushliteral(L, "7.0.15");
+    lua_pushliteral(L, "7.2.0");
     lua_setfield(L, -2, "REDIS_VERSION");
 }

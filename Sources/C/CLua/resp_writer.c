@@ -1,7 +1,9 @@
 // Converts Lua values to commands and replies. No metamethod runs here.
 #include "sandbox.h"
 
+#include <float.h>
 #include <math.h>
+#include <stdlib.h>
 
 /// Deeper tables, and so cycles, become an error element.
 enum { DEPTH_MAX = 100 };
@@ -26,13 +28,62 @@ static Digits integer_digits(int64_t value) {
     return digits;
 }
 
-static Digits number_digits(Sandbox *self, double value) {
-    if (fabs(value) < 1e15 && value != 0 && value == trunc(value)) return integer_digits((int64_t)value);
-    sandbox_charge(self, STEPS_PER_FORMAT);
+/// A positive number: the integer in `digits`, which ends in no zero, times ten to the power of `scale`.
+typedef struct {
+    char digits[DBL_DECIMAL_DIG + 1];
+    int count, scale;
+} Decimal;
+
+// The fewest digits that read back as `value`, which must be finite and positive.
+static Decimal shortest_decimal(Sandbox *self, double value) {
     char text[32];
-    Digits digits = {.count = snprintf(text, sizeof text, "%.17g", value)};
-    memcpy((char *)start_of(&digits), text, digits.count);
+    // Unless the value is subnormal, rounding it to DBL_DIG digits only appends zeros to any shorter form.
+    int count = value < DBL_MIN ? 1 : DBL_DIG;
+    for (;; count++) {
+        sandbox_charge(self, STEPS_PER_FORMAT);
+        snprintf(text, sizeof text, "%.*e", count - 1, value);
+        if (count == DBL_DECIMAL_DIG || strtod(text, NULL) == value) break;
+    }
+    Decimal decimal = {.digits = {text[0]}, .count = count};
+    memcpy(decimal.digits + 1, text + 2, count - 1);
+    while (decimal.digits[decimal.count - 1] == '0') decimal.digits[--decimal.count] = 0;
+    decimal.scale = atoi(strchr(text, 'e') + 1) - (decimal.count - 1);
+    return decimal;
+}
+
+// Chooses between the plain and the scientific notation as Redis 7.2 does. Returns the length, which is below 32.
+static int print_decimal(char text[32], const char *sign, Decimal decimal) {
+    static const char zeros[] = "0000000";
+    const char *digits = decimal.digits;
+    int scale = decimal.scale, whole_count = decimal.count + scale, exponent = whole_count - 1;
+    if (scale >= 0 && scale <= 7) return snprintf(text, 32, "%s%s%.*s", sign, digits, scale, zeros);
+    if (scale < 0 && (scale > -7 || abs(exponent) < 4)) {
+        if (whole_count <= 0) return snprintf(text, 32, "%s0.%.*s%s", sign, -whole_count, zeros, digits);
+        return snprintf(text, 32, "%s%.*s.%s", sign, whole_count, digits, digits + whole_count);
+    }
+    return snprintf(text, 32, "%s%c%s%se%+d", sign, digits[0], decimal.count > 1 ? "." : "", digits + 1, exponent);
+}
+
+static Digits text_digits(const char *text, size_t count) {
+    Digits digits = {.count = count};
+    memcpy((char *)start_of(&digits), text, count);
     return digits;
+}
+
+// For an argument of a command. Negative zero loses its sign.
+static Digits number_digits(Sandbox *self, double value) {
+    if (fabs(value) <= 0x1p62 && value == trunc(value)) return integer_digits((int64_t)value);
+    char text[32];
+    const char *sign = signbit(value) ? "-" : "";
+    int count = isfinite(value) ? print_decimal(text, sign, shortest_decimal(self, fabs(value)))
+                                : snprintf(text, sizeof text, "%s%s", sign, isnan(value) ? "nan" : "inf");
+    return text_digits(text, count);
+}
+
+// For a reply, where zero has a sign and NaN has none.
+static Digits double_digits(Sandbox *self, double value) {
+    if (value == 0 && signbit(value)) return text_digits("-0", 2);
+    return number_digits(self, isnan(value) ? fabs(value) : value);
 }
 
 static void put_text(Sandbox *self, const char *text) {
@@ -140,8 +191,7 @@ static void write_table(lua_State *L, Sandbox *self, int depth) {
         return put_line(self, "+", lua_tostring(L, -1), strlen(lua_tostring(L, -1)));
     }
     if (push_field(L, table, "double", LUA_TNUMBER)) {
-        double value = lua_tonumber(L, -1);
-        Digits digits = number_digits(self, isnan(value) ? NAN : value);
+        Digits digits = double_digits(self, lua_tonumber(L, -1));
         if (is_resp3) return put_line(self, ",", start_of(&digits), digits.count);
         return put_bulk(self, &self->output, start_of(&digits), digits.count);
     }

@@ -49,8 +49,34 @@ import Testing
         _ = runner.outcome("redis.call(KEYS[1], ARGV[1], 3, 0.1)", keys: ["k"], arguments: [""])
         #expect(
             runner.commands == [
-                "*4\r\n$1\r\nk\r\n$0\r\n\r\n$1\r\n3\r\n$19\r\n0.10000000000000001\r\n"
+                "*4\r\n$1\r\nk\r\n$0\r\n\r\n$1\r\n3\r\n$3\r\n0.1\r\n"
             ])
+    }
+
+    /// The texts are those of Redis 7.2.11.
+    @Test(arguments: [
+        ("19.99", "19.99"), ("-1.1", "-1.1"), ("0", "0"), ("1/3", "0.3333333333333333"),
+        ("0.1 + 0.2", "0.30000000000000004"), ("123456.789", "123456.789"),
+        ("4503599627370495.5", "4503599627370495.5"), ("1e15", "1000000000000000"),
+        ("1.7e18", "1700000000000000000"), ("-2^62", "-4611686018427387904"),
+        ("2^62 + 1024", "4611686018427389000"), ("-2^63", "-9223372036854776000"),
+        ("1e19", "1e+19"), ("123456789e15", "1.23456789e+23"), ("1e-6", "0.000001"),
+        ("1e-7", "1e-7"), ("1.5e-6", "1.5e-6"), ("1.234e-4", "1.234e-4"),
+        ("1.2345678e-3", "0.0012345678"), ("1e-4/3", "3.3333333333333335e-5"),
+        ("5e-324", "5e-324"), ("-1.7976931348623157e308", "-1.7976931348623157e+308"),
+        ("1/0", "inf"), ("-1/0", "-inf"),
+    ])
+    func numbersHaveTheTextOfRedis(number: String, text: String) {
+        let reply = runner.reply(
+            "redis.call(\(number)) return {double = \(number)}", version: .three)
+        #expect(reply == ",\(text)")
+        #expect(runner.commands == ["*1\r\n$\(text.count)\r\n\(text)\r\n"])
+    }
+
+    @Test func zeroHasASignOnlyInAReply() {
+        let source = "local z = 0 redis.call(-z) return {{double = -z}, {double = z/z}}"
+        #expect(runner.reply(source, version: .three) == "*2 ,-0 ,nan")
+        #expect(runner.commands == ["*1\r\n$1\r\n0\r\n"])
     }
 
     @Test func errorsNameTheScriptAndTheLine() {
