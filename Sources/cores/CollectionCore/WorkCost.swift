@@ -2,7 +2,7 @@
 
 /// The leader's event loop sends no heartbeat during a command, and the node is suspected after 600 ms. These costs
 /// approximate times, at 80 bytes per microsecond, so the limit allows about 400 ms of such work, without parsing. A
-/// limit on the time itself would make success depend on load.
+/// limit on the time itself would make success depend on load. Tests/integration/measure_stalls.py checks the rates.
 public enum WorkCost {
     /// From the root of a tree to one element. `levels`: 1 if the root is a leaf.
     static func descent(levels: Int) -> Int { 48 + 96 * levels }

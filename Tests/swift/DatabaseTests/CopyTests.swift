@@ -2,8 +2,10 @@
 
 import AdminAPI
 import ClusterSimulator
+import ControllerCore
 import KVBase
 import RESP
+import ShardCore
 import SimulatedHosts
 import Testing
 
@@ -79,6 +81,42 @@ import Testing
             SELECT 1, COPY l l DB 0, COPY h:1 t DB 0 REPLACE, COPY h:1 h:1 DB 0, SELECT 0, EXISTS l, \
             HLEN h:1, HGET t f
             """, "OK TOOLARGE WRONGTYPE 1 OK 0 900 v")
+    }
+
+    /// Each key is copied into the database that splits, and from there into a third.
+    @Test(arguments: 1...UInt64(3)) func copiesContinueDuringASplit(seed: UInt64) throws {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(seed: seed, smallLimits: true))
+        defer { cluster.shutDown() }
+        try cluster.admin(API.CreateTable(name: "_db2", partitioning: "SLOT", virtualRanges: 2))
+        // A shard can be split only between virtual ranges.
+        try cluster.admin(API.Merge(shard: cluster.shards(of: 2)[0].id.rawValue))
+        try cluster.waitUntilSettled()
+        try cluster.fillList("l", count: 60, database: 1)
+        var keys: [String] = []
+        func copy() throws {
+            let key = "k\(keys.count)"
+            keys.append(key)
+            try cluster.expect(
+                "SELECT 1, COPY l \(key) DB 2, SELECT 2, COPY \(key) \(key) DB 3", "OK 1 OK 1")
+        }
+        for _ in 0..<20 { try copy() }
+        try cluster.admin(API.Split(table: "_db2", at: "hash:1", to: "new"))
+        var copiesInMove = 0
+        while cluster.operations.last?.isFinished == false, keys.count < 500 {
+            if cluster.operations.last?.step == .copying { copiesInMove += 1 }
+            try copy()
+        }
+        try cluster.waitUntilSettled()
+        #expect(copiesInMove > 0 && Set(cluster.shards(of: 2).map(\.group)).count == 2)
+        // The sweep would have deleted pages that lie apart from their key.
+        try cluster.run(for: .seconds(3))
+        let expected = try cluster.say("SELECT 1, LRANGE l 0 -1")
+        for key in keys {
+            for database in 2...3 {
+                try cluster.expect("SELECT \(database), LRANGE \(key) 0 -1", expected)
+            }
+        }
     }
 
     @Test func aCopyAboveTheLimitsKeepsTheDestination() throws {

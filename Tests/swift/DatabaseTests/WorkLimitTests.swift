@@ -1,5 +1,6 @@
 // Commands that would hold the leader's event loop until its node is suspected.
 
+import AdminAPI
 import ClusterSimulator
 import RESP
 import Testing
@@ -34,6 +35,27 @@ import Testing
         #expect(try reply(to: "KV.GET h:1 1, KV.DEL h:1 none", times: 200).hasSuffix(" 0 7]"))
         #expect(try reply(to: "HGET h:1 1", times: 4_000).hasSuffix("TOOLARGE"))
         try cluster.expect("OBJECT ENCODING h:1", "listpack")
+    }
+
+    /// The new owner evaluates a command several times while it fetches records, and must count its work only once.
+    @Test func theLimitsAreTheSameDuringAMove() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(smallLimits: true))
+        defer { cluster.shutDown() }
+        try cluster.say("SELECT 1, RPUSH l \(numbers(0..<4_000))")
+        func reply(searches: Int) throws -> Substring {
+            let commands = String(repeating: "LPOS l none,", count: searches)
+            return try cluster.say("SELECT 1, MULTI, INCR n, \(commands) EXEC").suffix(8)
+        }
+        func expectLimits() throws {
+            #expect(try reply(searches: 350) == "nil nil]")
+            #expect(try reply(searches: 420) == "TOOLARGE")
+        }
+        try expectLimits()
+        let move = try cluster.pauseInMove(of: 1)
+        try expectLimits()
+        try cluster.admin(API.ResumeOperation(operation: move))
+        try cluster.waitUntilSettled()
+        try cluster.expect("SELECT 1, GET n", "OK 2")
     }
 
     /// None of them reads or writes much, because they use small elements or the same pages again.

@@ -97,3 +97,11 @@ struct FieldOperations {
         for answer in answers { try results.add(answer) }
     }
 }
+
+extension InlineFields {
+    /// Charges the store for parsing them.
+    init(of value: StoredValue?, in store: any RecordStore) throws(DatabaseError) {
+        try self.init(of: value, at: store.now)
+        try store.charge(all.count * WorkCost.inlineField)
+    }
+}

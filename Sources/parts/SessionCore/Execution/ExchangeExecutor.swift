@@ -2,8 +2,6 @@
 // keys. They run alone on their connection, and start over after a conflict.
 
 import KVBase
-import LeaderCommands
-import Programs
 import RESP
 import RedisCommands
 import RouterCore
@@ -34,8 +32,6 @@ struct ExchangeExecutor: SessionComponent {
     /// Values of `Destination.part`. Lower ones are reads of keys, and none may be `ProgramSender.part`.
     private static let writePart = UInt32.max
     private static let confirmationPart = UInt32.max - 1
-    private static let dumpPart = UInt32.max - 3
-    private static let restorePart = UInt32.max - 4
 
     let session: ClientSession
 
@@ -87,7 +83,6 @@ struct ExchangeExecutor: SessionComponent {
             switch destination.part {
             case Self.writePart: try didWrite(answer)
             case Self.confirmationPart: try didConfirm(answer)
-            case Self.dumpPart, Self.restorePart: try didEvaluate(destination, answer)
             default: try didRead(Int(destination.part), answer)
             }
         } catch {
@@ -140,7 +135,8 @@ struct ExchangeExecutor: SessionComponent {
                     return programs.takeOver()
                 }
                 if value.pageOwner != 0 || value.kind == .pagedHash, request.database != nil {
-                    return dumpSource()
+                    let copy = CollectionCopy(command, request, slot: takeRunning().slot)
+                    return copy.start(in: session)
                 }
                 let replaces = request.replacesDestination
                 guard request.removesSource else {
@@ -214,76 +210,9 @@ struct ExchangeExecutor: SessionComponent {
         end(isApplied: true)
     }
 
-    // MARK: Collections that are copied with DB
-
-    private func dumpSource() {
-        let encoded = session.deferred.command
-        CommandReader.read(encoded) {
-            evaluate(KeyTransfer.dump($0.bytes(1)), in: session.database, Self.dumpPart)
-        }
-    }
-
-    /// `command`: one of `KeyTransfer`.
-    private func evaluate(_ command: [Bytes], in database: DatabaseID, _ part: UInt32) {
-        var program = Program(version: .two)
-        program.isTransaction = true
-        CommandEncoder.append(command, to: &program.commands)
-        let route = command[1].withUnsafeBytes { router.core.map.route(ofName: $0, in: database) }
-        let destination = Destination(session.client, session.exchangeState.running!.slot, part)
-        do {
-            try programSender.submit(
-                program, isLogged: part == Self.restorePart, to: route, of: database, destination)
-        } catch {
-            fail(error)
-        }
-    }
-
-    private func didEvaluate(_ destination: Destination, _ answer: OperationAnswer)
-        throws(DatabaseError)
-    {
-        if answer.error == .staleEpoch { return session.startOver() }
-        if let error = answer.databaseError { throw error }
-        let result = try ProgramResult(answer.payload)
-        switch result.ending {
-        case .failed(let error): throw error
-        case .claimed(let table): return resolveClaim(of: table, destination)
-        case .finished where result.replies.count == 1: break
-        default: throw ProgramSender.invalidReplyCount
-        }
-        let reply = try RESPReply(parsing: result.replies[0])
-        guard let parts = reply.elements?.compactMap(\.bytes) else {
-            // That of COPY, or an error.
-            return programSender.finish(takeRunning().slot, with: result.replies[0])
-        }
-        guard !parts.isEmpty, case .copy(let request) = session.exchangeState.running!.goal else {
-            return end(isApplied: false)
-        }
-        let encoded = session.deferred.command
-        CommandReader.read(encoded) {
-            evaluate(
-                KeyTransfer.restore(parts, at: $0.bytes(2), replaces: request.replacesDestination),
-                in: request.database!, Self.restorePart)
-        }
-    }
-
-    private func resolveClaim(of table: TableID, _ destination: Destination) {
-        programSender.resolveClaim(of: table, for: destination) { session, claim in
-            switch claim {
-            case .table: session.exchange.fail(.keyIsTable)
-            case .dropped where session.programSender.mayRetry(destination):
-                session.exchange.dumpSource()
-            case .dropped: session.exchange.fail(.tableIsBeingDropped)
-            case .unknown(let error): session.exchange.fail(error)
-            }
-        }
-    }
-
     // MARK: Replies
 
-    private func takeRunning() -> Exchange {
-        programSender.forgetClaim()
-        return session.exchangeState.running.take()!
-    }
+    private func takeRunning() -> Exchange { session.exchangeState.running.take()! }
 
     private func end(isApplied: Bool) {
         let running = takeRunning()

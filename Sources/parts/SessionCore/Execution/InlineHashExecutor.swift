@@ -23,17 +23,6 @@ struct InlineHashExecutor: SessionComponent {
 
     let session: ClientSession
 
-    /// Otherwise a large hash gets pages with the next write that the leader evaluates.
-    private var convertsByGrowth: Bool { hashes.hasImplicitTables && !evaluation.hasPages }
-
-    /// Whether a write that may not fit into the record converts the hash. Where pages exist, that is only for a
-    /// transaction above their limits, which earlier releases accepted in this way.
-    private var convertsToFit: Bool {
-        convertsByGrowth
-            || hashes.hasImplicitTables
-                && session.transaction.evaluationFailure?.error.code == .tooLarge
-    }
-
     // MARK: Reads
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
@@ -58,7 +47,7 @@ struct InlineHashExecutor: SessionComponent {
         guard let route = keyRoute(command[1]) else {
             guard session.isMapConfirmed else { return session.confirmMap(command) }
             let read = try Read(command, id)
-            return session.reply { write(read, command, id, [], .zero, &$0) }
+            return session.reply { write(read, command, id, InlineFields(), .zero, &$0) }
         }
         if id.traits.target != .records { try checkLength(command) }
         // It starts over if the hash has pages, so it runs alone.
@@ -90,12 +79,12 @@ struct InlineHashExecutor: SessionComponent {
             guard session.isMapConfirmed else { return session.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields.count)
         }
-        let canBeTable = createsHash && convertsToFit && Limits.isValidTableName(name)
+        let canBeTable = createsHash && evaluation.convertsToFit && Limits.isValidTableName(name)
         // An estimate of the encoded size. All updates of a transaction must fit together.
         let byteCount = command.byteCount - name.count + 8 * fields.count
         let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
         guard before + byteCount <= Limits.valueBytesMax else {
-            if canBeTable, convertsByGrowth || mayFitAsTable(name) {
+            if canBeTable, evaluation.convertsByGrowth || evaluation.mayFitAsTable(name) {
                 return session.awaitOwnTable(command)
             }
             guard let failure = session.transaction.evaluationFailure else {
@@ -108,7 +97,7 @@ struct InlineHashExecutor: SessionComponent {
             if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
                 return session.postpone(command, .waitingForEarlier)
             }
-            if convertsByGrowth, !session.isHashFound,
+            if evaluation.convertsByGrowth, !session.isHashFound,
                 !router.growth.admits(command.byteCount, to: name, now: router.now)
             {
                 return session.awaitGrowth(command)
@@ -116,18 +105,6 @@ struct InlineHashExecutor: SessionComponent {
         }
         sender.submit(
             RecordUpdate(.fields(fields, condition)), route, name, replay.open(command, id))
-    }
-
-    /// False if the transaction would have too many operations with that hash as a table. Options count as fields.
-    private func mayFitAsTable(_ name: UnsafeRawBufferPointer) -> Bool {
-        var fieldCount = 0
-        CommandReader.read(session.transaction.commands) { command in
-            guard CommandTable.find(command)?.traits.createsHash == true,
-                compareBytes(command[1], name) == 0
-            else { return }
-            fieldCount += (command.count - 2) / 2
-        }
-        return fieldCount <= Limits.atomicOperationsMax
     }
 
     /// Writes a record without converting the hash. Each field has the sequencer of the whole hash.
@@ -196,7 +173,7 @@ struct InlineHashExecutor: SessionComponent {
         if target == .records, !fields[0].answer.isMet {
             throw .conditionFailed(found: fields[0].answer.existed ? answer.sequencer : .zero)
         }
-        if hash.isLarge, target != .records, convertsByGrowth {
+        if hash.isLarge, target != .records, evaluation.convertsByGrowth {
             try replay.withCommand(of: slot) { router.noteLarge($0.bytes(1), isNew: !hash.existed) }
         }
         var format = id.definition.reply
@@ -220,7 +197,7 @@ struct InlineHashExecutor: SessionComponent {
 
     /// A reply that can repeat fields may be much larger than the hash, so it is measured before it is built.
     private func admitReply(
-        to read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: [InlineHash.Field]
+        to read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: InlineFields
     ) throws(DatabaseError) {
         var (byteCount, elements) = (0, 0)
         switch read {
@@ -228,18 +205,18 @@ struct InlineHashExecutor: SessionComponent {
             guard case .each = format, id.traits.projection!.hasValue else { return }
             elements = request.positions.count
             for position in request.positions {
-                byteCount += fields.value(of: command[position])?.content.count ?? 0
+                byteCount += fields[command[position]]?.content.count ?? 0
             }
         case .scan(let request):
             guard case .sample(let count, let hasValues) = request.selection, count < 0,
-                !fields.isEmpty
+                !fields.all.isEmpty
             else { return }
             // The expected size. `ScanExecutor.sample` checks the actual one.
             elements = -count
-            let total = fields.reduce(0) {
+            let total = fields.all.reduce(0) {
                 $0 + $1.name.count + (hasValues ? $1.value.content.count : 0)
             }
-            byteCount = elements * total / fields.count
+            byteCount = elements * total / fields.all.count
         }
         guard byteCount <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
         // An element has at least 6 bytes of framing.
@@ -247,14 +224,14 @@ struct InlineHashExecutor: SessionComponent {
     }
 
     private func write(
-        _ read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: [InlineHash.Field],
+        _ read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: InlineFields,
         _ sequencer: Sequencer, _ writer: inout RESPWriter
     ) {
         switch read {
         case .get(let request, let format):
             format.write(count: request.positions.count, into: &writer) { index in
                 let field = command[request.positions.lowerBound + index]
-                var result = StoreResult(found: fields.value(of: field))
+                var result = StoreResult(found: fields[field])
                 result.sequencer = sequencer
                 // The leader has responded.
                 if request.stalenessMax != nil { result.staleness = .zero }
@@ -262,9 +239,9 @@ struct InlineHashExecutor: SessionComponent {
                 return result
             }
         case .scan(let request):
-            request.writeReply(fields: fields, sequencer: sequencer, into: &writer) {
+            request.writeReply(fields: fields.all, sequencer: sequencer, into: &writer) {
                 (count) throws(DatabaseError) in
-                try scans.sample(count, of: fields.map(ListedRecord.init))
+                try scans.sample(count, of: fields.all.map(ListedRecord.init))
             }
         }
     }
@@ -292,21 +269,6 @@ private enum Read {
         case .store(.scan(let parse)): self = try .scan(parse(command))
         default: preconditionFailure("internal error: \(id.spec.name) is not a read")
         }
-    }
-}
-
-extension [InlineHash.Field] {
-    /// They are sorted by name.
-    fileprivate func value(of name: UnsafeRawBufferPointer) -> StoredValue? {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            let order = compareBytes(self[middle].name, name)
-            if order == 0 { return self[middle].value }
-            if order < 0 { low = middle + 1 } else { high = middle }
-        }
-        return nil
     }
 }
 

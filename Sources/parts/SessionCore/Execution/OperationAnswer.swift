@@ -73,14 +73,10 @@ struct OperationAnswer {
             flags: try reader.readUInt8(), try reader.readRaw(reader.remaining))
     }
 
-    /// The fields of an inline hash, by rising name. Throws `.wrongKind` for a string.
-    func hashFields() throws(DatabaseError) -> [InlineHash.Field] {
-        guard let value = try storedValue() else { return [] }
-        // The node has left out what is over by its time.
-        var found = try InlineHash(value).fields(at: Timestamp(milliseconds: 0))
-        var fields: [InlineHash.Field] = []
-        while let field = try found.next() { fields.append(field) }
-        return fields
+    /// Throws `.wrongKind` for a string.
+    func hashFields() throws(DatabaseError) -> InlineFields {
+        // The node has left out the fields that have expired by its clock.
+        try InlineFields(of: storedValue(), at: Timestamp(milliseconds: 0))
     }
 
     /// What an update did to an inline hash and to each of the fields that it named, with the

@@ -41,6 +41,29 @@ struct EvaluationPolicy: SessionComponent {
             && largeHashes(in: session.database) != .inline
     }
 
+    /// Otherwise a large hash gets pages with the next write that the leader evaluates.
+    var convertsByGrowth: Bool { hashes.hasImplicitTables && !hasPages }
+
+    /// Whether a write that may not fit into the record converts the hash. Where pages exist, that is only for a
+    /// transaction above their limits, which earlier releases accepted in this way.
+    var convertsToFit: Bool {
+        convertsByGrowth
+            || hashes.hasImplicitTables
+                && session.transaction.evaluationFailure?.error.code == .tooLarge
+    }
+
+    /// False if the transaction would have too many operations with that hash as a table. Options count as fields.
+    func mayFitAsTable(_ name: UnsafeRawBufferPointer) -> Bool {
+        var fieldCount = 0
+        CommandReader.read(session.transaction.commands) { command in
+            guard CommandTable.find(command)?.traits.createsHash == true,
+                compareBytes(command[1], name) == 0
+            else { return }
+            fieldCount += (command.count - 2) / 2
+        }
+        return fieldCount <= Limits.atomicOperationsMax
+    }
+
     // MARK: Commands
 
     /// False for a hash of database 0 unless it joins a program, so that `HashExecutor` looks for its table only once.

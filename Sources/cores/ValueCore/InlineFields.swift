@@ -1,23 +1,23 @@
-// The fields of an inline hash, parsed for one command.
+// The fields of an inline hash, parsed once for a command that looks up several.
 
-import CollectionCore
 import KVBase
-import ValueCore
 
 /// Valid as long as the value that it was made from.
-struct InlineFields {
+public struct InlineFields {
     /// Sorted by name, without expired fields.
-    private(set) var all: [InlineHash.Field] = []
+    public private(set) var all: [InlineHash.Field] = []
+
+    /// Those of a missing hash.
+    public init() {}
 
     /// Throws `.wrongKind` for a value of another type.
-    init(of value: StoredValue?, in store: any RecordStore) throws(DatabaseError) {
+    public init(of value: StoredValue?, at time: Timestamp) throws(DatabaseError) {
         guard let value else { return }
-        var iterator = try InlineHash(value).fields(at: store.now)
+        var iterator = try InlineHash(value).fields(at: time)
         while let field = try iterator.next() { all.append(field) }
-        try store.charge(all.count * WorkCost.inlineField)
     }
 
-    subscript(name: UnsafeRawBufferPointer) -> StoredValue? {
+    public subscript(name: UnsafeRawBufferPointer) -> StoredValue? {
         var candidates = all.indices
         while !candidates.isEmpty {
             let middle = candidates.lowerBound + candidates.count / 2
