@@ -7,6 +7,52 @@
 import KVBase
 import ValueCore
 
+/// The decoded content of the record.
+struct CollectionHeader: Sendable {
+    struct Tree: Sendable {
+        let count: Int
+        let root: ByteSlice
+
+        fileprivate init(taking bytes: inout ByteSlice) throws(DatabaseError) {
+            count = try bytes.takeCount()
+            root = try bytes.takeCounted()
+        }
+    }
+
+    let kind: ValueKind
+    let owner: UInt64
+    let pageCount: Int
+    let allocations: Int
+    let attributes: ByteSlice
+    let primary: Tree
+    let secondary: Tree?
+    let deadline: Timestamp
+    let lastFieldDeadline: Timestamp
+
+    init(_ value: NewValue) throws(DatabaseError) {
+        var rest = value.content[...]
+        kind = value.kind
+        if kind == .pagedHash {
+            let expiry = try value.withStored(PagedHashExpiry.init)
+            (deadline, lastFieldDeadline) = (expiry.own, expiry.lastField)
+            rest.removeLast(expiry.byteCount)
+        } else {
+            (deadline, lastFieldDeadline) = (value.deadline, .never)
+        }
+        owner = try rest.takeOrdered().byteSwapped
+        pageCount = try rest.takeCount()
+        allocations = try rest.takeCount()
+        guard (owner == 0) == (pageCount == 0) else {
+            throw .corruptCollection("its page count is invalid")
+        }
+        attributes = try rest.takeCounted()
+        primary = try Tree(taking: &rest)
+        secondary = rest.isEmpty ? nil : try Tree(taking: &rest)
+        guard rest.isEmpty else { throw .corruptCollection("its record has trailing bytes") }
+        guard primary.count > 0 || kind == .stream else { throw .corruptCollection("it is empty") }
+    }
+}
+
 final class CollectionRecord {
     /// With more pages, removing all elements deletes only the key, and leaves the pages to the sweep.
     private static let pagesFreedAtOnceMax = 256
@@ -38,32 +84,19 @@ final class CollectionRecord {
     }
 
     init(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
-        var rest = value.content[...]
-        deadline = value.deadline
-        if value.kind == .pagedHash {
-            let expiry = try value.withStored(PagedHashExpiry.init)
-            (deadline, lastFieldDeadline) = (expiry.own, expiry.lastField)
-            rest.removeLast(expiry.byteCount)
-        }
-        let owner = try rest.takeOrdered().byteSwapped
-        let (pageCount, allocations) = (try rest.takeCount(), try rest.takeCount())
-        guard (owner == 0) == (pageCount == 0) else {
-            throw .corruptCollection("its page count is invalid")
-        }
+        let header = try CollectionHeader(value)
         let pages = PageCache(
-            store, key: key, owner: owner, count: pageCount, allocations: allocations)
-        func takeTree() throws(DatabaseError) -> CountedTree {
-            let count = try rest.takeCount()
-            return try CountedTree(pages, root: rest.takeCounted(), count: count)
-        }
+            store, key: key, owner: header.owner, count: header.pageCount,
+            allocations: header.allocations)
         self.pages = pages
         kind = value.kind
         exists = true
-        attributes = try rest.takeCounted()
-        primary = try takeTree()
-        secondTree = rest.isEmpty ? nil : try takeTree()
-        guard rest.isEmpty else { throw .corruptCollection("its record has trailing bytes") }
-        guard primary.count > 0 || kind == .stream else { throw .corruptCollection("it is empty") }
+        (deadline, lastFieldDeadline) = (header.deadline, header.lastFieldDeadline)
+        attributes = header.attributes
+        primary = try CountedTree(pages, root: header.primary.root, count: header.primary.count)
+        if let second = header.secondary {
+            secondTree = try CountedTree(pages, root: second.root, count: second.count)
+        }
     }
 
     /// Empty if the key is missing. Throws `.wrongKind` for another type.

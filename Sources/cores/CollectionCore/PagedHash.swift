@@ -40,7 +40,7 @@ public struct PagedHash {
     private static let purgedFieldsMin = 8
     private static let deadlineFlag: UInt8 = 1
     private static let sequencerFlag: UInt8 = 2
-    private static let namePrefix: ByteSlice = [0xFF]
+    static let namePrefix: ByteSlice = [0xFF]
 
     private let record: CollectionRecord
     private let now: Timestamp
@@ -150,6 +150,16 @@ public struct PagedHash {
         let sequencer = sequencerOfWrites()
         _ = try apply(ValueUpdate(.set(value)), to: name, until: nil, sequencer: sequencer)
         return sequencer
+    }
+
+    /// Writes the value and the TTL of a field of another hash.
+    mutating func put(_ field: HashField) throws(DatabaseError) {
+        let sequencer = isVersioned ? sequencerOfWrites() : nil
+        try field.withStored { (value) throws(DatabaseError) in
+            _ = try apply(
+                ValueUpdate(.set(value.content)), to: field.name, until: field.deadline,
+                sequencer: sequencer)
+        }
     }
 
     public func save() throws(DatabaseError) {
@@ -297,7 +307,7 @@ public struct PagedHash {
         return writer.take()[...]
     }
 
-    private static func decode(_ name: ByteSlice, _ encoded: ByteSlice) throws(DatabaseError)
+    static func decode(_ name: ByteSlice, _ encoded: ByteSlice) throws(DatabaseError)
         -> HashField
     {
         var rest = encoded

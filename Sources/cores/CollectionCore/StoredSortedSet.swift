@@ -134,7 +134,7 @@ public struct StoredSortedSet {
         }
     }
 
-    private static func score(_ bytes: ByteSlice) throws(DatabaseError) -> Score {
+    static func score(_ bytes: ByteSlice) throws(DatabaseError) -> Score {
         var bytes = bytes
         return try Score(ordered: bytes.takeOrdered())
     }

@@ -51,6 +51,24 @@ public struct StreamEntry: Hashable, Sendable {
     public var items: [ByteSlice]
 }
 
+extension StreamEntry {
+    init(_ entry: CountedTree.Entry) throws(DatabaseError) {
+        var (key, value) = (entry.key, entry.value)
+        var items: [ByteSlice] = []
+        while !value.isEmpty { items.append(try value.takeCounted()) }
+        self.init(id: try StreamID(taking: &key), items: items)
+    }
+}
+
+extension StoredStream.History {
+    init(attributes: ByteSlice) throws(DatabaseError) {
+        var bytes = attributes
+        self.init(
+            lastID: try StreamID(taking: &bytes), greatestDeletedID: try StreamID(taking: &bytes),
+            entriesAdded: try bytes.takeOrdered())
+    }
+}
+
 /// Changes take effect with `save`. Positions must lie within the stream.
 public struct StoredStream {
     /// What outlives the entries.
@@ -71,12 +89,7 @@ public struct StoredStream {
 
     init(_ record: CollectionRecord) throws(DatabaseError) {
         self.record = record
-        if record.exists {
-            var bytes = record.attributes
-            history.lastID = try StreamID(taking: &bytes)
-            history.greatestDeletedID = try StreamID(taking: &bytes)
-            history.entriesAdded = try bytes.takeOrdered()
-        }
+        if record.exists { history = try History(attributes: record.attributes) }
         storedHistory = history
     }
 
@@ -92,10 +105,7 @@ public struct StoredStream {
     {
         Elements(record.primary.entries(range, reversed: reversed)) {
             (entry) throws(DatabaseError) in
-            var (key, value) = (entry.key, entry.value)
-            var items: [ByteSlice] = []
-            while !value.isEmpty { items.append(try value.takeCounted()) }
-            return StreamEntry(id: try StreamID(taking: &key), items: items)
+            try StreamEntry(entry)
         }
     }
 

@@ -39,6 +39,7 @@ extension MemoryRecordStore {
     func checkStructure() throws {
         var reachable: Set<PageID> = []
         for (key, value) in values {
+            #expect(try CollectionCheck.damage(of: value, key: key) { pages[$0] } == nil)
             let record = try CollectionRecord(value, key: key, in: self)
             let owner = record.pages.owner
             let before = reachable.count

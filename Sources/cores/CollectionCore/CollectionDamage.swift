@@ -1,0 +1,40 @@
+// The ways in which the records of a collection can contradict each other.
+
+/// The first defect that a `CollectionCheck` has found. A page of nil is a root, which lies in the record of the key.
+public enum CollectionDamage: Error, Hashable, Sendable, CustomStringConvertible {
+    case invalidRecord
+    case missingKeyPage
+    /// The key page names another key, so the sweep may delete the pages.
+    case wrongKeyPage
+    case missingPage(UInt32)
+    case invalidPage(UInt32?)
+    /// The collection has not allocated this number yet, so a write would overwrite the page.
+    case unallocatedPage(UInt32)
+    case sharedPage(UInt32)
+    case wrongLevel(UInt32)
+    case wrongElementCount(UInt32?)
+    case wrongOrder(UInt32?)
+    case wrongPageCount
+    case treesDisagree
+    /// The expiry time of a hash, or the last ID of a stream, contradicts the elements.
+    case wrongAttributes
+
+    public var description: String {
+        func name(_ page: UInt32?) -> String { page.map { "page \($0)" } ?? "a root" }
+        return switch self {
+        case .invalidRecord: "the record of the key is invalid"
+        case .missingKeyPage: "the page that names its key is missing"
+        case .wrongKeyPage: "its pages belong to another key"
+        case .missingPage(let page): "page \(page) is missing"
+        case .invalidPage(let page): "\(name(page)) has an invalid entry"
+        case .unallocatedPage(let page): "page \(page) is newer than the record of the key"
+        case .sharedPage(let page): "page \(page) is used twice"
+        case .wrongLevel(let page): "page \(page) has the wrong level"
+        case .wrongElementCount(let page): "\(name(page)) has the wrong number of elements"
+        case .wrongOrder(let page): "the keys of \(name(page)) are out of order"
+        case .wrongPageCount: "its page count is wrong"
+        case .treesDisagree: "its two trees disagree"
+        case .wrongAttributes: "the record of the key contradicts the elements"
+        }
+    }
+}

@@ -1,0 +1,115 @@
+// Reads what is left of a damaged collection.
+//
+// It follows every reference that leads to a page of the right level, and ignores counts. Pages that nothing refers to
+// are not read, because they may have been freed long ago.
+
+import KVBase
+import ValueCore
+
+/// Yields the readable elements in the order of the first tree, and then those of a sorted set's second tree.
+///
+/// The pages may be of different ages, so the result need not be a state that the collection ever had.
+public struct CollectionSalvage {
+    public struct Finding: Hashable, Sendable {
+        public var element: CollectionElement
+        /// A lookup would not find it here. Any other finding of the same member or ID takes precedence.
+        public var isFallback: Bool
+    }
+
+    /// A page on the path to the next leaf.
+    private struct Frame {
+        var page: Page
+        var slots: [Page.Slot]
+        var lowerBound: ByteSlice
+        var upperBound: ByteSlice?
+        /// Of the child to visit next.
+        var index = 0
+    }
+
+    private let header: CollectionHeader
+    private let roots: [ByteSlice]
+    private var treeIndex = 0
+    private var path: [Frame] = []
+    /// The indexes at which to continue in the pages that are entered next; the first is last.
+    private var resumedIndexes: [Int]
+    private var visited = VisitedPages()
+
+    /// Throws if the record of the key is invalid. `position`: that of an earlier salvage of the same value.
+    /// Precondition: `value.kind.isCollection`.
+    public init(_ value: NewValue, from position: [UInt32] = []) throws(DatabaseError) {
+        header = try CollectionHeader(value)
+        let second = value.kind == .sortedSet ? header.secondary : nil
+        roots = [header.primary.root] + (second.map { [$0.root] } ?? [])
+        treeIndex = Int(position.first ?? 0)
+        resumedIndexes = position.dropFirst().reversed().map(Int.init)
+    }
+
+    /// Where to continue: the tree, and the index of a child on each level. Nil at the end.
+    public var position: [UInt32]? {
+        guard treeIndex < roots.count else { return nil }
+        return ([treeIndex] + path.map(\.index) + resumedIndexes.reversed()).map(UInt32.init)
+    }
+
+    /// Reads at most one page, and returns its elements if it is a leaf. Nil at the end.
+    public mutating func step(reading read: PageReader) throws(DatabaseError) -> [Finding]? {
+        guard treeIndex < roots.count else { return nil }
+        guard let parent = path.last else {
+            return enter(Bytes(roots[treeIndex]), lowerBound: [], upperBound: nil)
+        }
+        guard parent.index < parent.slots.count else {
+            path.removeLast()
+            return skipToNextPage()
+        }
+        let (page, slot) = (parent.page, parent.slots[parent.index])
+        guard header.owner != 0, let child = try? page.child(slot),
+            let content = try read(PageID(owner: header.owner, number: child.number)),
+            content.first == page.level - 1, visited.insert(child.number)
+        else { return skipToNextPage() }
+        let next = parent.slots.dropFirst(parent.index + 1).first
+        return enter(
+            content, lowerBound: parent.index == 0 ? parent.lowerBound : page.key(slot),
+            upperBound: next.map(page.key) ?? parent.upperBound)
+    }
+
+    private mutating func enter(_ content: Bytes, lowerBound: ByteSlice, upperBound: ByteSlice?)
+        -> [Finding]
+    {
+        guard let page = try? Page(number: nil, stored: content) else { return skipToNextPage() }
+        var frame = Frame(page: page, slots: [], lowerBound: lowerBound, upperBound: upperBound)
+        // The entries before an invalid one are still readable.
+        while let slot = try? page.slot(at: frame.slots.last?.end ?? Page.firstOffset) {
+            frame.slots.append(slot)
+        }
+        guard page.isLeaf else {
+            frame.index = resumedIndexes.popLast() ?? 0
+            path.append(frame)
+            return []
+        }
+        return frame.slots.compactMap { finding(at: $0, in: frame) } + skipToNextPage()
+    }
+
+    /// Returns no elements, for the convenience of callers.
+    private mutating func skipToNextPage() -> [Finding] {
+        resumedIndexes = []
+        if path.isEmpty { treeIndex += 1 } else { path[path.count - 1].index += 1 }
+        return []
+    }
+
+    private func finding(at slot: Page.Slot, in leaf: Frame) -> Finding? {
+        let entry = CountedTree.Entry(key: leaf.page.key(slot), value: leaf.page.value(slot))
+        guard treeIndex == 0 else {
+            guard entry.value.isEmpty, let score = try? StoredSortedSet.score(entry.key) else {
+                return nil
+            }
+            let member = ScoredMember(entry.key.dropFirst(8), score)
+            return Finding(element: .scoredMember(member), isFallback: true)
+        }
+        // A page from before a split still has the elements that moved to its neighbor.
+        let isInBounds =
+            !entry.key.sorts(before: leaf.lowerBound)
+            && leaf.upperBound.map(entry.key.sorts(before:)) ?? true
+        return CollectionElement(entry, of: header.kind).map {
+            Finding(element: $0, isFallback: header.kind != .list && !isInBounds)
+        }
+    }
+}
