@@ -57,7 +57,7 @@ private struct Traversal: Sendable {
         var parent: UInt32?
     }
 
-    private enum Task: Sendable {
+    private enum Visit: Sendable {
         case keyPage
         case root(CollectionHeader.Tree, isPrimary: Bool)
         case page(Reference)
@@ -66,7 +66,7 @@ private struct Traversal: Sendable {
     private let header: CollectionHeader
     private var elements: ElementCheck
     /// The next one is last.
-    private var tasks: [Task] = []
+    private var pending: [Visit] = []
     private var visited = VisitedPages()
     private var pageCount: Int
     private var isInPrimary = true
@@ -80,15 +80,15 @@ private struct Traversal: Sendable {
         elements = try ElementCheck(header)
         // A versioned hash counts one page more than it has.
         pageCount = elements.isVersioned ? 1 : 0
-        if let second = header.secondary { tasks.append(.root(second, isPrimary: false)) }
-        tasks.append(.root(header.primary, isPrimary: true))
-        if header.owner != 0 { tasks.append(.keyPage) }
+        if let second = header.secondary { pending.append(.root(second, isPrimary: false)) }
+        pending.append(.root(header.primary, isPrimary: true))
+        if header.owner != 0 { pending.append(.keyPage) }
     }
 
     /// The page whose content `advance` needs.
     var nextPage: PageID? {
         guard header.owner != 0 else { return nil }
-        return switch tasks.last {
+        return switch pending.last {
         case .keyPage: PageID(owner: header.owner, number: PageID.keyPageNumber)
         case .page(let reference): PageID(owner: header.owner, number: reference.child.number)
         case .root, nil: nil
@@ -97,7 +97,7 @@ private struct Traversal: Sendable {
 
     /// False once everything is checked.
     mutating func advance(with content: Bytes?, key: Bytes) throws(CollectionDamage) -> Bool {
-        switch tasks.popLast() {
+        switch pending.popLast() {
         case .keyPage:
             guard let content else { throw .missingKeyPage }
             guard content == key else { throw .wrongKeyPage }
@@ -148,7 +148,7 @@ private struct Traversal: Sendable {
             guard let child = try? page.child(slot) else { throw .invalidPage(number) }
             total += child.count
             let separator = slot.start == first.start ? nil : page.key(slot)
-            tasks.append(
+            pending.append(
                 .page(
                     Reference(
                         child: child, level: page.level - 1, separator: separator, parent: number)))
