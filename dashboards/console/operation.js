@@ -27,6 +27,7 @@ const TITLES = {
     verifyData: () => 'Verify data backup',
     restoreTable: ({restore}) => `Restore table ${restore.table}`,
     drill: ({restore}) => `Restore drill${restore ? ` of ${restore.table}` : ''}`,
+    verifyTables: ({verification}) => `Verify ${verification.table ? `table ${verification.table}` : 'all tables'}`,
     swapTables: ({tables}) => `Swap tables ${tables.join(' and ')}`,
 };
 

@@ -42,7 +42,8 @@ extension GroupState {
         case .finish(let id, let epoch): return try finish(id, epoch)
         case .release(let id, let epoch): return try release(id, epoch)
         case .decline(let id, let epoch): try decline(id, epoch)
-        case .verify(let id, let epoch): return try verify(id, epoch)
+        case .verify(let id, let epoch), .inspect(let id, let epoch):
+            return try verify(id, epoch)
         case .merge(let id, let epoch, let neighbour, let other):
             return try merge(id, epoch, with: neighbour, at: other)
         case .restore(let shard, let partitioning, let records):

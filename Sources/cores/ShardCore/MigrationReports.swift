@@ -86,6 +86,8 @@ public struct ShardDigest: Hashable, Sendable {
     /// The highest sequencer that entries up to `index` were logged with, so the moment of a backup at which it has the
     /// same records. Told with `NodeHeartbeat.backup`, zero where that is missing or the replica does not know it.
     public var floor = Sequencer.zero
+    /// Nil unless the command was `inspect`.
+    public var collections: CollectionReport?
 
     public init(
         group: GroupID, replica: ReplicaID, shard: ShardID, epoch: Epoch, index: LogIndex,
@@ -99,6 +101,11 @@ public struct ShardDigest: Hashable, Sendable {
         self.digest = digest
         self.records = records
         self.floor = floor
+    }
+
+    /// Meaningful only for digests of the same index.
+    public func hasSameRecords(as other: ShardDigest) -> Bool {
+        digest == other.digest && records == other.records
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -456,7 +456,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
         }
         let heat = load?.heat ?? []
         let shortages = replicas.compactMap { report in report.shortage.map { (report.group, $0) } }
-        let hasCosts = load?.hasCosts ?? false
+        let inspected = digests.indices.filter { digests[$0].collections != nil }
+        let hasCosts = load?.hasCosts == true || !inspected.isEmpty
         // Fields are positional: an empty backup report stands in for none if later fields follow.
         let backup = self.backup ?? (shortages.isEmpty && !hasCosts ? nil : BackupReport())
         guard !datedAhead.isEmpty || !heat.isEmpty || backup != nil else { return }
@@ -480,6 +481,11 @@ public struct NodeHeartbeat: Hashable, Sendable {
             entry.1.encode(into: &writer)
         }
         if hasCosts { load?.encodeCosts(into: &writer) }
+        guard !inspected.isEmpty else { return }
+        writer.write(list: inspected) { writer, index in
+            writer.write(UInt32(index))
+            digests[index].collections?.encode(into: &writer)
+        }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -581,6 +587,13 @@ public struct NodeHeartbeat: Hashable, Sendable {
         }
         guard !reader.isAtEnd else { return }
         try load?.readCosts(from: &reader)
+        guard !reader.isAtEnd else { return }
+        let inspected = try reader.readList(elementBytesMin: 24) { (reader) throws(DatabaseError) in
+            (index: Int(try reader.readUInt32()), report: try CollectionReport(from: &reader))
+        }
+        for (index, report) in inspected where index < digests.count {
+            digests[index].collections = report
+        }
     }
 }
 

@@ -48,12 +48,15 @@ public enum ShardCommand: Hashable, Sendable {
     /// commands it is not idempotent. Only the leader of `term` logs it, because a later one may have logged claims that
     /// `keeping` lacks. Format version 6.
     case flush(ShardID, Epoch, term: Term, keeping: [Bytes])
+    /// Like `verify`, and every replica also checks the structure of the shard's collections. Format version 7.
+    case inspect(ShardID, Epoch)
 
     public var shard: ShardID {
         switch self {
         case .split(let shard, _, _, _), .fence(let shard, _, _), .advance(let shard, _, _, _),
             .finish(let shard, _), .release(let shard, _), .decline(let shard, _),
-            .verify(let shard, _), .merge(let shard, _, _, _), .flush(let shard, _, _, _):
+            .verify(let shard, _), .merge(let shard, _, _, _), .flush(let shard, _, _, _),
+            .inspect(let shard, _):
             shard
         case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
             shard.id
@@ -66,7 +69,7 @@ public enum ShardCommand: Hashable, Sendable {
         case .split(_, let epoch, _, _), .fence(_, let epoch, _), .advance(_, let epoch, _, _),
             .finish(_, let epoch), .release(_, let epoch), .decline(_, let epoch),
             .verify(_, let epoch), .merge(_, let epoch, _, _), .raiseEpoch(_, let epoch),
-            .flush(_, let epoch, _, _):
+            .flush(_, let epoch, _, _), .inspect(_, let epoch):
             epoch
         case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
             shard.epoch
@@ -79,6 +82,7 @@ public enum ShardCommand: Hashable, Sendable {
         case .restore: .fourth
         case .adopt: .fifth
         case .raiseEpoch, .flush: .sixth
+        case .inspect: .seventh
         default: .first
         }
     }
@@ -128,6 +132,7 @@ public enum ShardCommand: Hashable, Sendable {
             Self.head(13, shard, epoch, &writer)
             writer.write(term)
             writer.write(list: names) { writer, name in writer.write(name) }
+        case .inspect(let shard, let epoch): Self.head(14, shard, epoch, &writer)
         }
     }
 
@@ -168,6 +173,7 @@ public enum ShardCommand: Hashable, Sendable {
                 keeping: try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
                     try reader.readBytes()
                 })
+        case 14: self = .inspect(try reader.read(), try reader.read())
         case let kind:
             throw DatabaseError(.malformed, "protocol error: unknown shard command type \(kind)")
         }

@@ -9,8 +9,8 @@ public enum LeaderCommands {
         ListCommands.all, ListPopCommands.all, SetCommands.all, SetAlgebraCommands.all,
         SortedSetCommands.all, SortedSetRangeCommands.all, SortedSetPopCommands.all,
         SortedSetAlgebraCommands.all, StreamCommands.all, [StreamRead.command, StreamInfo.command],
-        Sort.commands,
-        BitCommands.all, BitField.commands, [CommonSubsequence.command],
+        Sort.commands, BitCommands.all, BitField.commands,
+        [CommonSubsequence.command, Salvage.command],
     ].flatMap { $0 }
 
     /// The `DataCommand`s on keys and fields, except scans of all keys. Includes subcommands, such as `object|encoding`.

@@ -269,19 +269,21 @@ private struct ClusterRestore {
         // The restores run concurrently, so waiting for them in turn takes no longer.
         var ended: [JSONValue] = []
         var restored = 0
+        var damage: [String] = []
         for (table, id) in operations {
             let operation = try OperationWatch(cluster, id).run()
             ended.append(operation.json)
-            if operation.body.step == "done" {
-                restored += 1
-            } else {
+            if operation.body.step == "done" || operation.body.hasFoundDefects { restored += 1 }
+            damage += operation.body.findings.map(DataFindingsReport.lines) ?? []
+            if operation.body.step != "done" {
                 let problem = "table \(table), operation \(id): \(operation.body.outcome)"
                 plan.problems.append(BackupFindingView(name: table, problem: problem))
             }
         }
         plan.running = []
-        report(plan, ended, restored: restored, metadata)
-        return restored < ended.count ? .failure : isRefused ? .refused : exitCode(plan)
+        report(plan, ended, restored: restored, damage: damage, metadata)
+        guard restored == ended.count else { return .failure }
+        return isRefused ? .refused : damage.isEmpty ? exitCode(plan) : .unhealthy
     }
 
     private func exitCode(_ plan: ClusterRestoreView) -> ExitCode {
@@ -291,7 +293,7 @@ private struct ClusterRestore {
     }
 
     private func report(
-        _ plan: ClusterRestoreView, _ operations: [JSONValue], restored: Int,
+        _ plan: ClusterRestoreView, _ operations: [JSONValue], restored: Int, damage: [String],
         _ inherited: InheritedMetadata?
     ) {
         let (users, settings) = (inherited?.users.count ?? 0, inherited?.settings.count ?? 0)
@@ -305,7 +307,7 @@ private struct ClusterRestore {
             + "\(Quantity.of(settings, "setting")) were restored"
             + (plan.problems.isEmpty ? "" : "; the restore is incomplete")
         Command.print(JSONValue.object(fields), invocation) {
-            ClusterRestoreReport.plan(plan, $1) + [summary]
+            ClusterRestoreReport.plan(plan, $1) + damage + [summary]
         }
     }
 }

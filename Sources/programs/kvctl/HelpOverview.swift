@@ -17,6 +17,7 @@ extension HelpText {
           events, why              show the event log, or the reasons for automatic decisions
           top, heat, who, slow     find hot shards, hot keys, top clients and slow requests
           runbook, debug*          follow the runbook of an alert; collect a debug bundle
+          verify                   compare the replicas of live tables, and check their collections
           whatif                   simulate a failure, growth or a changed setting
 
         Data:

@@ -62,6 +62,7 @@ enum OperationReport {
         if !entry.outcome.isEmpty {
             lines.append((entry.finished ? "  outcome  " : "  so far   ") + entry.outcome)
         }
+        if let findings = entry.findings { lines += DataFindingsReport.lines(findings) }
         if let copy = entry.formerCopy {
             lines.append("  source   " + formerCopy(copy))
         }
@@ -95,6 +96,7 @@ enum OperationReport {
         if entry.kind == "rebalance" { return "the cluster" }
         if ["backup", "restore"].contains(entry.kind) { return "the metadata" }
         if entry.kind == "verifyBackup" { return "the backup" }
+        if let verification = entry.verification { return verification.table ?? "(all)" }
         if let tables = entry.tables { return tables.joined(separator: " and ") }
         if let restore = entry.restore {
             let at = Int(clamping: restore.at)

@@ -59,7 +59,8 @@ extension Command {
         print(operation?.json ?? .null, invocation) { _, palette in
             operation.map { OperationReport.details($0.body, palette) } ?? []
         }
-        return succeeds ? .ok : .failure
+        guard !succeeds else { return .ok }
+        return operation?.body.hasFoundDefects == true ? .unhealthy : .failure
     }
 
     /// A positive number as an argument of a request.

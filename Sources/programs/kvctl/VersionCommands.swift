@@ -16,6 +16,7 @@ extension Command {
         [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,
         auditCommands, securityCommands, certificateCommands, userCommands, loginCommands,
         tableCommands, databaseCommands, recordCommands, fileCommands, keyCommands,
+        verifyCommands,
         playgroundCommands,
         deploymentCommands, debugCommands, toolCommands, [help],
     ].flatMap { (family: [Command]) in family }

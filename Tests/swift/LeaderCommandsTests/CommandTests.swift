@@ -10,6 +10,20 @@ import Testing
 @Suite struct CommandTests {
     /// For `Client.expect`, starting at Unix second 1000.
     static let scripts = [
+        "salvage": """
+        RPUSH l a b => :2
+        SET s v => +OK
+        KV.SALVAGE l copy 0 => *2 0 :2
+        LRANGE copy 0 -1 => *2 a b
+        KV.SALVAGE l copy 0 => -ERR
+        KV.SALVAGE l l .0 => -ERR
+        KV.SALVAGE l other 1 => -ERR
+        KV.SALVAGE l other .0..1 => -ERR
+        KV.SALVAGE l other .4294967295.7 => *2 0 :0
+        KV.SALVAGE l s .0 => -WRONGTYPE
+        KV.SALVAGE s other 0 => -WRONGTYPE
+        KV.SALVAGE missing other 0 => -ERR
+        """,
         "lists": """
         LPUSHX l a => :0
         RPUSH l b c b => :3

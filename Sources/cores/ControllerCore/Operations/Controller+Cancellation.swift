@@ -76,6 +76,7 @@ extension Controller {
                 into: &effects)
         case .rebalance: save(OperationChange(record: record), now: now, into: &effects)
         case .swapTables: abortSwap(record, "stopped by the operator", now: now, into: &effects)
+        case .verifyTables: cancelVerification(record, now: now, into: &effects)
         case .restoreTable, .drill: cancelRestore(record, now: now, into: &effects)
         case .split, .move, .merge:
             cancelShards(status, record, now: now, into: &effects)

@@ -41,6 +41,8 @@ extension Controller {
             case .swapTables(let name, let other):
                 let plan = try SwapPlan(name, with: other, in: self)
                 start(plan, request: request, now: now, into: &effects)
+            case .verifyTables(let name):
+                try beginVerification(of: name, request, now: now, into: &effects)
             case .split(let split):
                 let plan = try plan(split: split, now: now)
                 start(plan, request: request, now: now, into: &effects)

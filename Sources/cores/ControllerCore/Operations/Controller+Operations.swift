@@ -57,6 +57,7 @@ extension Controller {
         case .revive: pumpQuorumRecovery(status, now: now, into: &effects)
         case .reconcile: pumpReconciliation(status, now: now, into: &effects)
         case .swapTables: pumpSwap(status, now: now, into: &effects)
+        case .verifyTables: pumpVerification(status, now: now, into: &effects)
         case .restore: break
         case .transfer: pumpTransfer(status, now: now, into: &effects)
         case .split, .move, .merge: pumpShards(status, now: now, into: &effects)
@@ -83,6 +84,9 @@ extension Controller {
     ) {
         guard let status = operations[id] else { return }
         if status.record.swap != nil { return swapOutcome(id, outcome) }
+        if status.verification != nil {
+            return operations.update(id) { $0.verification?.observe(outcome) }
+        }
         if status.record.work != nil {
             return shardsOutcome(status, outcome, now: now, into: &effects)
         }

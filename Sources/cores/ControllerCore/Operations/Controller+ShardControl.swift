@@ -217,6 +217,7 @@ extension Controller {
                 + Shell.kvctl("transfer \(record.group)", name(record.old.node))
         case .backup, .backupData: "wrote a backup: there is nothing to undo"
         case .verifyBackup, .verifyData, .drill: "read a backup: there is nothing to undo"
+        case .verifyTables: "only read tables: there is nothing to undo"
         case .restoreTable:
             "restored a table; drop that with: "
                 + Shell.kvctl(

@@ -129,10 +129,7 @@ extension Controller {
         }
         for digest in own {
             guard
-                own.contains(where: {
-                    $0.index == digest.index
-                        && ($0.digest != digest.digest || $0.records != digest.records)
-                })
+                own.contains(where: { $0.index == digest.index && !$0.hasSameRecords(as: digest) })
             else { continue }
             let told = own.filter { $0.index == digest.index }.map { digest in
                 let node = places.first { $0.replica == digest.replica }?.node ?? .none

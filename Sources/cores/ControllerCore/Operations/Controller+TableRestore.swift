@@ -125,7 +125,7 @@ extension Controller {
         let attempts = operations.elements.map(\.record).filter { $0.restore?.table == id }
         return ids.table <= id.rawValue
             || !attempts.isEmpty
-                && attempts.allSatisfy { $0.isFinished && ($0.kind == .drill || $0.step != .done) }
+                && attempts.allSatisfy { $0.isFinished && !$0.hasRestoredTable }
     }
 
     /// Adds a hidden table and its shards to the change that begins to fill it.
@@ -199,8 +199,8 @@ extension Controller {
             // Only a drill that found everything drops its table from here: the controller ended before it was noted.
             guard status.record.kind == .drill, !status.isStoring else { return }
             return finish(
-                OperationChange(record: status.record), as: .done, drillOutcome(work), now: now,
-                into: &effects)
+                OperationChange(record: status.record), as: work.lastStep, drillOutcome(work),
+                now: now, into: &effects)
         }
         if status.restore == nil {
             let own = shards.elements.filter { $0.table == table.id }
@@ -220,6 +220,11 @@ extension Controller {
             switch pump(part, shard, table, status.record, work, now: now) {
             case .goesOn: continue
             case .isWhole(let taken): whole.append(taken)
+            case .hasDamage(let damage):
+                // Stored before the shard is finished, after which no controller would check it again.
+                var change = OperationChange(record: status.record)
+                change.record.restore?.damage = damage
+                return save(change, now: now, into: &effects)
             case .isWrong(let text):
                 return giveUp(status.record, as: .failed, text, now: now, into: &effects)
             }
@@ -231,7 +236,7 @@ extension Controller {
         if status.record.kind == .drill {
             guard isDone else { return }
             return discard(
-                status.record, as: .done, drillOutcome(work), now: now, into: &effects)
+                status.record, as: work.lastStep, drillOutcome(work), now: now, into: &effects)
         }
         var change = OperationChange(record: status.record)
         change.hidden = whole
@@ -242,13 +247,14 @@ extension Controller {
                 records == 1
                 ? "1 record was restored"
                 : "\(records.map { "\($0)" } ?? "all") records were restored"
+            change.record.outcome += work.damageRemark
         }
         save(change, now: now, into: &effects)
     }
 
     private func drillOutcome(_ work: TableRestore) -> String {
         "the backup has all \(work.proofs.reduce(0) { $0 + $1.records }) records of table "
-            + "\(work.source) and matches the live table"
+            + "\(work.source) and matches the live table" + work.damageRemark
     }
 
     /// Takes up further shards, as far as there is room.
@@ -285,6 +291,8 @@ extension Controller {
         case goesOn
         case isWhole(Shard)
         case isWrong(String)
+        /// What the record must have before the shard goes on.
+        case hasDamage(RestoredDamage)
     }
 
     private mutating func pump(
@@ -318,7 +326,8 @@ extension Controller {
                 enter(.verifying, part.shard, of: id, now: now)
             }
         case (.verifying, _) where operations.isHeldBack(record): break
-        case (.verifying, false): verify(part, shard, of: id, now: now)
+        case (.verifying, false):
+            verify(part, shard, checksCollections: level >= .seventh, of: id, now: now)
         case (.verifying, true):
             return compare(
                 part, shard, work, isDrill: record.kind == .drill, of: id, now: now)
@@ -411,6 +420,14 @@ extension Controller {
     ) -> PartState {
         switch compare(shard, in: shard.group, above: part.verified?.above ?? .none) {
         case .agree(_, let digest):
+            // The hidden table of a drill is a copy of the live one, so that is where the damage is.
+            let name = isDrill ? work.source : tables[work.table]?.name ?? work.source
+            var damage = work.damage
+            if let report = digest.collections, damage.add(report, of: shard.id, in: name),
+                !isDrill || part.proof?.digest == digest.digest
+            {
+                return .hasDamage(damage)
+            }
             let bytes = shards.copies[shard.id]?.bytes ?? 0
             operations.update(id) { status in
                 status.restore?.records? += digest.records
@@ -457,7 +474,8 @@ extension Controller {
 
     /// Asks the replicas for digests of what they hold of the shard.
     mutating func verify(
-        _ part: RestoreProgress.Part, _ shard: Shard, of id: OperationID, now: Instant
+        _ part: RestoreProgress.Part, _ shard: Shard, checksCollections: Bool = false,
+        of id: OperationID, now: Instant
     ) {
         if part.verified == nil {
             let above = leaderApplied(of: shard.group)
@@ -465,7 +483,9 @@ extension Controller {
                 status.restore?.update(part.shard) { $0.verified = (shard.epoch, above) }
             }
         }
-        tell(part, shard, .shard(shard.group, .verify(shard.id, shard.epoch)), of: id, now: now)
+        let command: ShardCommand =
+            checksCollections ? .inspect(shard.id, shard.epoch) : .verify(shard.id, shard.epoch)
+        tell(part, shard, .shard(shard.group, command), of: id, now: now)
     }
 
     /// Sends the command of a part's phase when it is due. `node`: nil for the leader.
@@ -595,7 +615,7 @@ extension Controller {
         let record = status.record
         guard let table = tables[work.table], table.state == .active else {
             return finish(
-                OperationChange(record: record), as: .done, record.outcome, now: now,
+                OperationChange(record: record), as: work.lastStep, record.outcome, now: now,
                 into: &effects)
         }
         // The first reports after the table appeared may be of before.
@@ -611,7 +631,8 @@ extension Controller {
             }
         }
         finish(
-            OperationChange(record: record), as: .done, record.outcome, now: now, into: &effects)
+            OperationChange(record: record), as: work.lastStep, record.outcome, now: now,
+            into: &effects)
     }
 
     // MARK: Giving up
@@ -680,6 +701,8 @@ extension Controller {
         record.isCancelled = step == .cancelled
         record.isPaused = false
         record.step = .declining
+        // The damaged keys go with the hidden table.
+        record.restore?.damage = RestoredDamage()
         record.outcome = outcome
         decide(
             "operation \(record.id) is aborting: \(outcome)", event: .plain(.operationAborting),
@@ -732,6 +755,22 @@ extension Controller {
             beginDrop(table, shards: own, areChanged: true, [], into: &effects)
         }
         finish(OperationChange(record: record), as: step, outcome, now: now, into: &effects)
+    }
+}
+
+extension TableRestore {
+    /// How an operation ends that has restored all records. Its table stays even if it fails for damaged collections.
+    fileprivate var lastStep: OperationRecord.Step { damage.findings.isEmpty ? .done : .failed }
+
+    fileprivate var damageRemark: String {
+        damage.findings.isEmpty ? "" : ", but \(damage.findings.summary)"
+    }
+}
+
+extension OperationRecord {
+    /// Whether it has ended with a table that clients could use.
+    fileprivate var hasRestoredTable: Bool {
+        kind == .restoreTable && (step == .done || restore?.damage.findings.isEmpty == false)
     }
 }
 

@@ -35,6 +35,8 @@ public enum OperationRequest: Hashable, Sendable {
     case drill(table: String?)
     /// The two tables exchange their names.
     case swapTables(String, String)
+    /// Compares the replicas of a table and checks its collections; nil: of all tables.
+    case verifyTables(String?)
     case split(SplitRequest)
     case move(ShardID, to: MoveTarget)
     /// The shard takes in its right neighbour.
@@ -87,6 +89,8 @@ extension OperationRequest {
             "restore of table \(restore.source.name) as \(restore.name)"
         case .drill(let table): "restore drill" + (table.map { " with table \($0)" } ?? "")
         case .swapTables(let name, let other): "swap of tables \(name) and \(other)"
+        case .verifyTables(let name):
+            "verification of " + (name.map { "table \($0.prefix(140))" } ?? "all tables")
         case .split(let split): "split of table \(split.table)"
         case .move(let shard, _): "move of shard \(shard)"
         case .merge(let shard): "merge of shard \(shard)"

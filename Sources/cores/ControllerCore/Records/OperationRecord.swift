@@ -79,6 +79,8 @@ public struct OperationRecord: Hashable, Sendable {
         case reconcile = 18
         /// Two tables exchange their names: `switching`, then `naming` or `declining`. Format version 6.
         case swapTables = 19
+        /// Compares the replicas of live tables and checks their collections, in the step `verifying`. Format version 7.
+        case verifyTables = 20
 
         /// Whether it brings one new replica into a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }
@@ -172,6 +174,8 @@ public struct OperationRecord: Hashable, Sendable {
     public internal(set) var restore: TableRestore?
     /// Of `swapTables`.
     public internal(set) var swap: TableSwap?
+    /// Of `verifyTables`.
+    public internal(set) var verification: VerificationRecord?
 
     /// What operations have as origin and reason that an operator asked for.
     static let operatorOrigin = "operator"
@@ -230,6 +234,7 @@ public struct OperationRecord: Hashable, Sendable {
         end?.encode(into: &writer)
         restore?.encode(into: &writer)
         swap?.encode(into: &writer)
+        verification?.encode(into: &writer)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -259,6 +264,8 @@ public struct OperationRecord: Hashable, Sendable {
             restore = try TableRestore(from: &reader)
         } else if kind == .swapTables {
             swap = try TableSwap(from: &reader)
+        } else if kind == .verifyTables {
+            verification = try VerificationRecord(from: &reader)
         } else {
             end = try LogEnd(from: &reader)
         }

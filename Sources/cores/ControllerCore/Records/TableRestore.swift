@@ -93,6 +93,8 @@ public struct TableRestore: Hashable, Sendable {
     var location = ""
     var needsSecrets = false
     var skipsGaps = false
+    /// From format version 7.
+    public internal(set) var damage = RestoredDamage()
 
     func encode(into writer: inout ByteWriter) {
         records.encode(into: &writer)
@@ -100,10 +102,11 @@ public struct TableRestore: Hashable, Sendable {
         writer.write(table)
         writer.write(bytes)
         writer.write(list: proofs) { writer, proof in proof.encode(into: &writer) }
-        guard !location.isEmpty || skipsGaps else { return }
+        guard !location.isEmpty || skipsGaps || !damage.findings.isEmpty else { return }
         writer.write(location)
         writer.write(needsSecrets)
         writer.write(skipsGaps)
+        if !damage.findings.isEmpty { damage.encode(into: &writer) }
     }
 
     init(records: ArchivedRecords, source: String, table: TableID, bytes: UInt64) {
@@ -125,5 +128,6 @@ public struct TableRestore: Hashable, Sendable {
         location = try reader.readString()
         needsSecrets = try reader.readBool()
         skipsGaps = try reader.readBool()
+        if !reader.isAtEnd { damage = try RestoredDamage(from: &reader) }
     }
 }

@@ -50,6 +50,10 @@ public struct OperationStatus: Sendable {
     var reconciliation: ReconciliationProgress?
     /// Of a table swap; nil until the step has stored its shards.
     var swap: SwapProgress?
+    /// Of a verification of tables; nil until it is taken up.
+    var verification: Verification?
+
+    public var verifiedPercent: Int { verification?.percent ?? 0 }
 
     /// An aborted swap that only waits for a group must not prevent dropping the tables of a lost group.
     var permitsDrop: Bool { swap != nil && record.step == .declining }
@@ -254,6 +258,7 @@ struct Operations: RecordOwner, Sendable {
             status.marks = nil
             status.reconciliation = nil
             status.swap = nil
+            status.verification = nil
         }
         index(record)
         return requests

@@ -28,6 +28,7 @@ extension OperationRecord.Kind: DisplayNamed {
         case .verifyData: "verify data backup"
         case .restoreTable: "restore table"
         case .swapTables: "swap tables"
+        case .verifyTables: "verify tables"
         case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill,
             .revive:
             "\(self)"

@@ -140,9 +140,10 @@ extension Fleet {
                     $0.shard.table == shard.table && $0.shard.range.overlaps(shard.range)
                 }
             }
-        case .verify(let shard, let epoch):
+        case .verify(let shard, let epoch), .inspect(let shard, let epoch):
             guard timings != nil else { return }
-            for (node, digest) in digests(of: shard, epoch, in: id) {
+            for (node, var digest) in digests(of: shard, epoch, in: id) {
+                if case .inspect = command { digest.collections = CollectionReport() }
                 nodes[node].updateReplica(of: id) { $0.keep(digest) }
             }
         case .split, .merge, .advance, .release, .decline, .raiseEpoch, .flush: break

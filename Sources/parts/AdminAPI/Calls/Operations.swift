@@ -143,6 +143,9 @@ public struct OperationView: Codable, Sendable {
     public var restore: RestoreView?
     /// The two names of a table swap.
     public var tables: [String]?
+    public var verification: TableVerificationView?
+    /// Set if a verification, a restore or a drill has found defects in the data.
+    public var findings: DataFindingsView?
     /// The kvctl command that would undo it now.
     public var undo: String?
 

@@ -53,6 +53,9 @@ extension ClusterViews {
         case .backupData, .verifyData, .restoreTable, .drill:
             // Disks digest and upload in parallel, so the fullest one bounds the time.
             return (.working(unreportedBytes: fullestDiskBytes), [])
+        case .verifyTables:
+            // It reads at a fraction of the rate of a copy, and waits for the moves of its shards.
+            return (.working(unreportedBytes: 4 * fullestDiskBytes), [])
         case .transfer, .backup, .verifyBackup, .restore, .revive, .reconcile, .swapTables:
             return (.working(unreportedBytes: 0), [record.group])
         }

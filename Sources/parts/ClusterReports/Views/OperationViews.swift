@@ -37,10 +37,10 @@ extension ClusterViews {
     public func operations() -> [OperationView] { controller.storedOperations.map { view($0) } }
 
     public func operation(_ id: OperationID) -> OperationView? {
-        controller.storedOperation(id).map { view($0) }
+        controller.storedOperation(id).map { view($0, listsFindings: true) }
     }
 
-    private func view(_ status: OperationStatus) -> OperationView {
+    private func view(_ status: OperationStatus, listsFindings: Bool = false) -> OperationView {
         let record = status.record
         var view = OperationView(
             id: record.id.rawValue, kind: "\(record.kind)", step: "\(record.step)",
@@ -58,6 +58,7 @@ extension ClusterViews {
                     group: former.record.group.rawValue,
                     until: controller.releaseTime(of: former.record), note: former.note)
             })
+        view.findings = DataFindingsView(of: record, withLists: listsFindings)
         view.undo = controller.wayBack(of: record.id)
         view.show(controller.timeEstimate(of: status, now: now))
         if record.step == .done { view.percent = 100 }
@@ -72,6 +73,9 @@ extension ClusterViews {
         case .backupData, .verifyData: addReads(of: record, to: &view)
         case .restoreTable, .drill: addRestore(status, to: &view)
         case .swapTables: view.tables = record.swap.map { [$0.first.name, $0.second.name] }
+        case .verifyTables:
+            view.verification = record.verification.map(TableVerificationView.init)
+            if !record.isFinished { view.percent = status.verifiedPercent }
         case .transfer, .restore, .revive, .reconcile: break
         }
         // A copy that is held rests for the sake of nobody.

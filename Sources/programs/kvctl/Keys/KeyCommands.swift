@@ -8,7 +8,7 @@ import RecordFiles
 import ShardCore
 
 extension Command {
-    private static let databaseFlag = Flag.option(
+    static let databaseFlag = Flag.option(
         "database", "N", "the Redis database, from 0 (default) to 15")
 
     private static let keyLoadFlags: [Flag] = [

@@ -11,7 +11,7 @@ struct OperationMetrics: Sendable {
     static let kinds: [OperationRecord.Kind] = [
         .replaceReplica, .addReplica, .replaceNode, .drain, .transfer, .split, .move, .merge,
         .rebalance, .backup, .verifyBackup, .backupData, .verifyData, .restoreTable, .drill,
-        .swapTables,
+        .swapTables, .verifyTables,
     ]
     static let results: [OperationRecord.Step] = [.done, .cancelled, .failed]
     /// Groups and shards whose load is told.

@@ -131,9 +131,11 @@ extension GroupReplica {
         if changedState || movedCursor { continueCopies() }
         if changedState { node.controllers.reportSoon() }
         // The engine is still as the batch has left it. Without a digest the controller asks again.
-        for owned in commands.compactMap(\.effect.verified) where !store.isSuspect {
+        for applied in commands where !store.isSuspect {
+            guard let owned = applied.effect.verified else { continue }
+            let inspects = if case .shard(.inspect) = applied.command { true } else { false }
             do throws(DatabaseError) {
-                try node.digest(owned, of: self)
+                try node.digest(owned, of: self, checksCollections: inspects)
             } catch {
                 disk.report(error)
             }

@@ -19,12 +19,24 @@ final class ShardDigestScan: Sendable {
         /// The storage key to go on from; nil at the end.
         var next: Bytes?
         var failure: DatabaseError?
+        /// Nil unless the collections are checked.
+        var collections: CollectionReport?
+        /// The next slice continues these, and only then the digest.
+        var hasPendingChecks = false
+
+        var isComplete: Bool { next == nil && !hasPendingChecks }
+    }
+
+    /// Each reads one shard at a time, so that a slow verification does not delay the end of a move.
+    struct Lane: Hashable {
+        /// `Disk.index`.
+        var disk: Int
+        var ioClass: IOClass
     }
 
     let group: GroupID
     let replica: ReplicaID
-    /// `Disk.index`.
-    let disk: Int
+    let lane: Lane
     let owned: OwnedShard
     let index: LogIndex
     /// `ShardDigest.floor`.
@@ -34,15 +46,19 @@ final class ShardDigestScan: Sendable {
     private let sizesVersion: UInt64
     private let end: Bytes?
     private let progress: Mutex<Progress>
+    /// Locked throughout a slice, so the event loop must not use it.
+    private let collections: Mutex<CollectionScan?>
 
     /// Takes a view of the store as it is now.
-    init(_ owned: OwnedShard, in store: ReplicaStore, disk: Int, floor: Sequencer)
-        throws(DatabaseError)
-    {
+    init(
+        _ owned: OwnedShard, in store: ReplicaStore, lane: Lane, floor: Sequencer,
+        collections: CollectionScan?
+    ) throws(DatabaseError) {
         view = try store.engine.snapshot()
         group = store.group
         replica = store.replica
-        self.disk = disk
+        self.lane = lane
+        self.collections = Mutex(collections)
         self.owned = owned
         index = store.state.applied.index
         self.floor = floor
@@ -56,16 +72,38 @@ final class ShardDigestScan: Sendable {
 
     /// For the next slice; nil unless the sizes lack its records.
     func nextScan(for sizes: StoreSizes) -> SegmentScan? {
-        current.next.flatMap {
-            sizes.firstScan(of: KeyRange(start: $0, end: end), asOf: sizesVersion)
-        }
+        let progress = current
+        guard let start = progress.next, !progress.hasPendingChecks else { return nil }
+        return sizes.firstScan(of: KeyRange(start: start, end: end), asOf: sizesVersion)
     }
 
-    /// Takes in the next records, about `bytesMax` of them, and adds them to `scan`. Returns the bytes read.
+    /// Takes in the next records, about `bytesMax` of them, and adds them to `scan`; or continues the checks of the
+    /// collections among the previous ones. Returns the bytes read.
     func digestSlice(bytesMax: Int, counting scan: SegmentScan?) -> (bytes: Int, scan: SegmentScan?)
     {
-        var (progress, scan) = (current, scan)
-        guard let start = progress.next else { return (0, nil) }
+        var (progress, scan, bytes) = (current, scan, 0)
+        collections.withLock { collections in
+            if progress.hasPendingChecks {
+                do throws(DatabaseError) {
+                    bytes = try collections?.advance(in: view, bytesMax: bytesMax) ?? 0
+                } catch {
+                    progress.failure = error
+                }
+            } else {
+                bytes = digestRecords(bytesMax: bytesMax, &progress, &scan, &collections)
+            }
+            progress.collections = collections?.report
+            progress.hasPendingChecks = collections?.hasPendingChecks == true
+        }
+        self.progress.withLock { $0 = progress }
+        return (bytes, scan)
+    }
+
+    private func digestRecords(
+        bytesMax: Int, _ progress: inout Progress, _ scan: inout SegmentScan?,
+        _ collections: inout CollectionScan?
+    ) -> Int {
+        guard let start = progress.next else { return 0 }
         progress.next = nil
         var bytes = 0
         let prefix = StorageLayout.keyPrefixByteCount
@@ -83,37 +121,40 @@ final class ShardDigestScan: Sendable {
                 let byteCount = key.count + value.count
                 bytes += byteCount
                 scan?.add(key, record, bytes: byteCount)
+                let routedKey = UnsafeRawBufferPointer(rebasing: key[prefix...])
                 if !record.isTombstone || owned.isCompared(record.version) {
-                    progress.digest.add(
-                        UnsafeRawBufferPointer(rebasing: key[prefix...]), record.sequencer,
-                        record.body)
+                    progress.digest.add(routedKey, record.sequencer, record.body)
                 }
+                collections?.add(record, at: routedKey)
                 return true
             }
         } catch {
             progress.failure = error
         }
-        self.progress.withLock { $0 = progress }
         if progress.failure == nil { scan?.finish(before: progress.next) }
-        return (bytes, scan)
+        return bytes
     }
 }
 
-/// The digests that were asked for: those to be made, the first on each disk under way, and those made.
+/// The digests that were asked for: those to be made, the first in each lane under way, and those made.
 struct ShardDigests {
     /// Each holds a view of an engine.
     private static let digestionsMax = 16
+    /// A verification inspects every shard, and heartbeats must not carry all of them for good.
+    private static let inspectionLifetime = Nanoseconds.seconds(30)
 
     private var digestions: [ShardDigestScan] = []
     /// Those with a slice that waits for the scheduler or is being digested.
-    private var busyDisks: Set<Int> = []
-    private(set) var made: [ShardDigest] = []
+    private var busyLanes: Set<ShardDigestScan.Lane> = []
+    private var made: [(digest: ShardDigest, until: Instant)] = []
 
-    func oldest(on disk: Int) -> ShardDigestScan? { digestions.first { $0.disk == disk } }
+    func oldest(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
+        digestions.first { $0.lane == lane }
+    }
 
     /// One of the same shard that is not reported yet is given up. False when too many are under way.
     mutating func makeRoom(for shard: ShardID, of group: GroupID) -> Bool {
-        made.removeAll { $0.group == group && $0.shard == shard }
+        made.removeAll { $0.digest.group == group && $0.digest.shard == shard }
         cancel(shard, of: group)
         return digestions.count < Self.digestionsMax
     }
@@ -125,21 +166,32 @@ struct ShardDigests {
 
     mutating func add(_ digestion: ShardDigestScan) { digestions.append(digestion) }
     mutating func remove(_ digestion: ShardDigestScan) { digestions.removeAll { $0 === digestion } }
-    /// False if the disk has a slice already.
-    mutating func beginSlice(on disk: Int) -> Bool { busyDisks.insert(disk).inserted }
-    mutating func endSlice(on disk: Int) { busyDisks.remove(disk) }
+    /// False if the lane has a slice already.
+    mutating func beginSlice(in lane: ShardDigestScan.Lane) -> Bool {
+        busyLanes.insert(lane).inserted
+    }
+    mutating func endSlice(in lane: ShardDigestScan.Lane) { busyLanes.remove(lane) }
 
     /// Nothing newer was asked for.
     func isNewest(_ digestion: ShardDigestScan) -> Bool { digestions.contains { $0 === digestion } }
 
-    mutating func add(_ digest: ShardDigest) { made.append(digest) }
-    /// The others say nothing of what is here any more.
-    mutating func keep(_ digests: [ShardDigest]) { made = digests }
+    mutating func add(_ digest: ShardDigest, now: Instant) {
+        let isInspection = digest.collections != nil
+        made.append((digest, isInspection ? now + Self.inspectionLifetime : .distantFuture))
+    }
+
+    /// The digests to report. Forgets those that have expired, or whose shard is no longer here.
+    mutating func reports(now: Instant, where isPresent: (ShardDigest) -> Bool) -> [ShardDigest] {
+        made.removeAll { now >= $0.until || !isPresent($0.digest) }
+        return made.map(\.digest)
+    }
 }
 
 extension NodeServer {
     /// Called when the engine holds exactly what the entry that asked has left.
-    func digest(_ owned: OwnedShard, of replica: GroupReplica) throws(DatabaseError) {
+    func digest(_ owned: OwnedShard, of replica: GroupReplica, checksCollections: Bool)
+        throws(DatabaseError)
+    {
         guard digests.makeRoom(for: owned.shard.id, of: replica.group) else {
             log.warning(
                 "shard checksum skipped: too many are in progress",
@@ -148,18 +200,25 @@ extension NodeServer {
         }
         let store = replica.store
         if replica.isLeader { store.sizes.track(store.state, in: store.id) }
+        // Nothing waits for the inspection of a shard that is in service, unlike that of a restored one.
+        let ioClass: IOClass = checksCollections && !owned.isImporting ? .scrub : .verify
+        let lane = ShardDigestScan.Lane(disk: replica.disk.index, ioClass: ioClass)
+        let time = Timestamp(milliseconds: versionTime / 1_000_000)
+        let collections =
+            checksCollections ? CollectionScan(of: owned, in: store.id, at: time) : nil
         digests.add(
-            try ShardDigestScan(owned, in: store, disk: replica.disk.index, floor: replica.mark))
-        continueDigests(on: replica.disk)
+            try ShardDigestScan(
+                owned, in: store, lane: lane, floor: replica.mark, collections: collections))
+        continueDigests(in: lane, on: replica.disk)
     }
 
-    private func continueDigests(on disk: Disk) {
-        guard nextDigestion(on: disk) != nil, digests.beginSlice(on: disk.index) else { return }
-        disk.scheduler.request(.verify) { [unowned self] grant in
-            guard let digestion = nextDigestion(on: disk),
+    private func continueDigests(in lane: ShardDigestScan.Lane, on disk: Disk) {
+        guard nextDigestion(in: lane) != nil, digests.beginSlice(in: lane) else { return }
+        disk.scheduler.request(lane.ioClass) { [unowned self] grant in
+            guard let digestion = nextDigestion(in: lane),
                 let store = replica(for: digestion)?.store
             else {
-                return endSlice(on: disk, bytes: 0)
+                return endSlice(in: lane, on: disk, bytes: 0)
             }
             let recordsBefore = digestion.current.digest.records
             let scan = digestion.nextScan(for: store.sizes)
@@ -171,40 +230,42 @@ extension NodeServer {
                 if let failure = progress.failure {
                     digests.remove(digestion)
                     disk.report(failure)
-                } else if progress.next == nil {
-                    finish(digestion, progress.digest)
+                } else if progress.isComplete {
+                    finish(digestion, progress)
                     digests.remove(digestion)
                 }
                 endSlice(
-                    on: disk, bytes: slice.bytes,
+                    in: lane, on: disk, bytes: slice.bytes,
                     records: Int(progress.digest.records - recordsBefore))
             }
         }
     }
 
     /// The oldest one that is still wanted.
-    private func nextDigestion(on disk: Disk) -> ShardDigestScan? {
-        while let digestion = digests.oldest(on: disk.index) {
+    private func nextDigestion(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
+        while let digestion = digests.oldest(in: lane) {
             if replica(for: digestion) != nil { return digestion }
             digests.remove(digestion)
         }
         return nil
     }
 
-    private func endSlice(on disk: Disk, bytes: Int, records: Int = 0) {
-        disk.scheduler.charge(.verify, bytes: bytes, records: records)
-        digests.endSlice(on: disk.index)
-        continueDigests(on: disk)
+    private func endSlice(
+        in lane: ShardDigestScan.Lane, on disk: Disk, bytes: Int, records: Int = 0
+    ) {
+        disk.scheduler.charge(lane.ioClass, bytes: bytes, records: records)
+        digests.endSlice(in: lane)
+        continueDigests(in: lane, on: disk)
     }
 
-    private func finish(_ digestion: ShardDigestScan, _ digest: RecordDigest) {
+    private func finish(_ digestion: ShardDigestScan, _ progress: ShardDigestScan.Progress) {
         guard replica(for: digestion) != nil else { return }
-        digests.add(
-            ShardDigest(
-                group: digestion.group, replica: digestion.replica,
-                shard: digestion.owned.shard.id, epoch: digestion.owned.shard.epoch,
-                index: digestion.index, digest: digest.value, records: digest.records,
-                floor: digestion.floor))
+        var digest = ShardDigest(
+            group: digestion.group, replica: digestion.replica, shard: digestion.owned.shard.id,
+            epoch: digestion.owned.shard.epoch, index: digestion.index,
+            digest: progress.digest.value, records: progress.digest.records, floor: digestion.floor)
+        digest.collections = progress.collections
+        digests.add(digest, now: now)
         controllers.reportSoon()
     }
 
@@ -227,10 +288,8 @@ extension NodeServer {
 
     /// The digests that still say something of what is here.
     func digestReports() -> [ShardDigest] {
-        let present = digests.made.filter {
+        digests.reports(now: now) {
             replica($0.replica, of: $0.group, with: $0.shard, $0.epoch) != nil
         }
-        digests.keep(present)
-        return present
     }
 }

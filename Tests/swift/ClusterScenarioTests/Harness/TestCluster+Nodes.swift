@@ -49,6 +49,10 @@ extension TestCluster {
         try counter("kvnode_background_bytes_total", ["class": "move"], of: name)
     }
 
+    func scrubbedBytes(of name: String) throws -> Int {
+        try counter("kvnode_background_bytes_total", ["class": "scrub"], of: name)
+    }
+
     func laneReads(of name: String) throws -> Int {
         try counter("kvnode_lane_reads_total", of: name)
     }

@@ -21,6 +21,7 @@ extension AdminVerb {
             AdminVerb(API.VerifyDataBackup.self, ControllerServer.startDataVerification),
             AdminVerb(API.ShowDataVerification.self, ControllerServer.showDataVerification),
             AdminVerb(API.StartDrill.self, ControllerServer.startDrill),
+            AdminVerb(API.VerifyTables.self, ControllerServer.verifyTables),
             AdminVerb(API.KeepRecoveryPoint.self, ControllerServer.pinRecoveryPoint),
             AdminVerb(API.ShowDataBackupJob.self, ControllerServer.showDataJob),
             AdminVerb(API.PlanTableRestore.self, ControllerServer.planRestore),

@@ -1,0 +1,65 @@
+// What a replica has found when it checked the collections of a shard.
+
+import KVBase
+
+public struct CollectionReport: Hashable, Sendable {
+    public struct DamagedKey: Hashable, Sendable {
+        /// Reports travel in heartbeats and are stored in operations, so longer keys are truncated.
+        public static let keyBytesMax = 256
+
+        public let key: Bytes
+        public let isTruncated: Bool
+        /// The first defect, in words.
+        public let problem: String
+
+        public init(_ key: Bytes, problem: String) {
+            self.key = Bytes(key.prefix(Self.keyBytesMax))
+            isTruncated = key.count > Self.keyBytesMax
+            self.problem = problem
+        }
+
+        public func encode(into writer: inout ByteWriter) {
+            writer.write(key)
+            writer.write(isTruncated)
+            writer.write(problem)
+        }
+
+        public init(from reader: inout ByteReader) throws(DatabaseError) {
+            key = try reader.readBytes()
+            isTruncated = try reader.readBool()
+            problem = try reader.readString()
+        }
+    }
+
+    public static let listedKeysMax = 100
+
+    /// Includes the damaged ones.
+    public private(set) var checkedCount: UInt64 = 0
+    public private(set) var damagedCount: UInt64 = 0
+    /// The first `listedKeysMax` of them.
+    public private(set) var damagedKeys: [DamagedKey] = []
+
+    public init() {}
+
+    public mutating func addIntact() { checkedCount += 1 }
+
+    public mutating func add(_ damaged: DamagedKey) {
+        checkedCount += 1
+        damagedCount += 1
+        if damagedKeys.count < Self.listedKeysMax { damagedKeys.append(damaged) }
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(checkedCount)
+        writer.write(damagedCount)
+        writer.write(list: damagedKeys) { writer, key in key.encode(into: &writer) }
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        checkedCount = try reader.readAmount()
+        damagedCount = try reader.readAmount()
+        damagedKeys = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
+            try DamagedKey(from: &reader)
+        }
+    }
+}

@@ -1,0 +1,96 @@
+// The verification of live tables, and the defects that it, a restore or a drill has found.
+
+import SecurityCore
+
+extension API {
+    public struct VerifyTables: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "verify", .operator, .changes,
+            "Compare the replicas of live tables, and check their collections")
+
+        /// By default all tables, except quorum tables.
+        public var table: String?
+
+        public init(table: String? = nil) {
+            self.table = table
+        }
+    }
+}
+
+/// What a verification of tables has covered so far.
+public struct TableVerificationView: Codable, Sendable {
+    /// Absent for all tables.
+    public var table: String?
+    public var shards: UInt64
+    public var records: UInt64
+    public var collections: UInt64
+    /// Shards of which some replica was unavailable, and was not compared.
+    public var partialShards: UInt64
+
+    public init(
+        table: String?, shards: UInt64, records: UInt64, collections: UInt64, partialShards: UInt64
+    ) {
+        self.table = table
+        self.shards = shards
+        self.records = records
+        self.collections = collections
+        self.partialShards = partialShards
+    }
+}
+
+/// The counts are complete. The lists are bounded, and empty in `ops.list`.
+public struct DataFindingsView: Codable, Sendable {
+    public var damagedKeyCount: UInt64
+    public var damagedKeys: [DamagedKeyView]
+    public var divergentShardCount: UInt64
+    public var divergentShards: [DivergentShardView]
+
+    public init(
+        damagedKeyCount: UInt64, damagedKeys: [DamagedKeyView], divergentShardCount: UInt64,
+        divergentShards: [DivergentShardView]
+    ) {
+        self.damagedKeyCount = damagedKeyCount
+        self.damagedKeys = damagedKeys
+        self.divergentShardCount = divergentShardCount
+        self.divergentShards = divergentShards
+    }
+}
+
+public struct DamagedKeyView: Codable, Sendable {
+    public var table: String
+    /// The Redis database that the table holds.
+    public var database: Int?
+    /// With `\xNN` escapes. A key above 256 bytes is truncated, and ends with `...`.
+    public var key: String
+    public var problem: String
+
+    public init(table: String, database: Int?, key: String, problem: String) {
+        self.table = table
+        self.database = database
+        self.key = key
+        self.problem = problem
+    }
+}
+
+public struct DivergentShardView: Codable, Sendable {
+    public var table: String
+    public var shard: UInt32
+    public var group: UInt32
+    /// Those whose replicas differ from the majority. Without a majority, all that were compared.
+    public var nodes: [String]
+    public var hasMajority: Bool
+    public var advice: String
+
+    public init(
+        table: String, shard: UInt32, group: UInt32, nodes: [String], hasMajority: Bool,
+        advice: String
+    ) {
+        self.table = table
+        self.shard = shard
+        self.group = group
+        self.nodes = nodes
+        self.hasMajority = hasMajority
+        self.advice = advice
+    }
+}
