@@ -155,7 +155,7 @@ DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.
 MINUTES ?= 10
 SEED ?= $(shell echo $$RANDOM)
 .PHONY: chaos
-chaos: deps build .build/venv ## two faults at once, again and again, while clients and operators work, and upgrades amid them; MINUTES=60 SEED=7
+chaos: deps build .build/venv ## two faults at once, again and again, while clients and operators work, and upgrades and restores amid them; MINUTES=60 SEED=7
 	CHAOS_MINUTES=$(MINUTES) RANGEKEEPER_SEED=$(SEED) $(PYTEST) -s -x -m "" --timeout 0 \
 	    $(if $(filter-out 0,$(MINUTES)),Tests/integration/test_upgrade_chaos.py) Tests/integration/test_chaos.py
 

@@ -11,6 +11,8 @@ import struct
 import threading
 import time
 
+from harness.versions import HIGHEST_FORMAT
+
 HELLO, REQUESTS, RESPONSES = 1, 2, 3
 WATCH_MAP, MAP_UPDATE, UNREACHABLE, GOODBYE = 12, 13, 16, 17
 TABLE_REQUEST, TABLE_RESPONSE = 18, 19
@@ -37,7 +39,7 @@ def crc32c(data):
 
 
 #: The level that today's programs know. A cluster admits nobody who does not know its own.
-HIGHEST = 6
+HIGHEST = HIGHEST_FORMAT
 
 
 def frame(kind, body, levels=(0, 0)):

@@ -1,5 +1,5 @@
-"""Two faults at once, again and again, while clients write, read, delete and compare, and an operator has shards and
-replicas moved, leaders changed, tables backed up and restored.
+"""Two faults at once, again and again, while clients write, read, delete and compare records and change collections, and
+an operator has shards and replicas moved, leaders changed, tables and databases backed up and restored.
 
 Of each round everything is checked once the cluster is whole again. `make chaos MINUTES=60 SEED=7` has rounds for so long;
 without a time there is one short round. Each round has a seed of its own, which leads to that of the next one, so a round
@@ -23,6 +23,7 @@ from pathlib import Path
 
 import pytest
 from ballast import Ballast
+from collection_clients import DATABASES, Collections, create_sharded_database
 from conftest import Clock, Cluster, StallableCluster, fill_up, is_alive, preloadable, wait_for
 from failover import Prober
 from harness.skips import is_privileged
@@ -72,6 +73,8 @@ NO_MAJORITY = "a group without majority"
 PROBED = {"": ("probed-1", "probed-2"), "no leader: ": ("probed-3",)}
 #: After two of them, within one round, the records of a group may be gone for good.
 LOSSES = ("node wiped", "disk rots", "disk put back")
+#: The numbers under which databases are restored.
+SPARE_DATABASES = range(len(DATABASES), 16)
 
 
 class Battered(StallableCluster):
@@ -308,15 +311,21 @@ class Watch(threading.Thread):
 class Everything(Operator):
     """An operator who also empties nodes, hands leaderships over, and goes back to what was."""
 
-    def __init__(self, cluster, seed, ledgers):
+    def __init__(self, cluster, seed, ledgers, histories):
         super().__init__(cluster, seed)
+        #: The recovery point of each restored database, by its number.
+        self.restored_databases = {}
+        self.histories = histories
+        #: Database 0 cannot be restored under another number.
+        self.restorable = [history for history in histories if history.database != 0]
         #: By the name of the new table: (ledger, moment).
         self.restored = {}
         self.ledgers = ledgers
 
     def choices(self):
         return (*super().choices(), self.drain, self.transfer, self.transfer, self.restore, self.scrub,
-                *[self.move_tallies] * 2, *[self.reshape_mixed] * 6)
+                *[self.move_tallies] * 2, *[self.reshape_mixed] * 6, *[self.reshape_database] * 4,
+                *[self.restore_database] * 2)
 
     def note(self, words, result):
         if result.returncode < 0:
@@ -340,6 +349,12 @@ class Everything(Operator):
         table, verb = self.generator.choice(list(LED)), self.generator.choice(("split", "move", "merge"))
         return shard_operation(self.cluster, self.generator, table, verb)
 
+    def reshape_database(self):
+        history = self.generator.choice(self.histories)
+        shard = self.generator.choice(self.cluster.json("shards", history.table)["shards"])
+        verb = self.generator.choice(("split", "move", "merge")) if history.is_sharded else "move"
+        return ["split", history.table, "--shard", shard["id"]] if verb == "split" else [verb, shard["id"]]
+
     def drain(self):
         return ["drain", self.replace()[1]]
 
@@ -354,6 +369,18 @@ class Everything(Operator):
         name = f"restored-{len(self.restored)}"
         self.restored[name] = ledger, moment
         return ["restore-table", ledger.table, "--at", moment, "--as", name]
+
+    def restore_database(self):
+        """Leaves a number for each database at the end of the round."""
+        history = self.generator.choice(self.restorable)
+        if not history.points or len(self.restored_databases) >= len(SPARE_DATABASES) - len(self.restorable):
+            return self.reshape_database()
+        return self.restore_of(history)
+
+    def restore_of(self, history):
+        number = SPARE_DATABASES[len(self.restored_databases)]
+        point = self.restored_databases[number] = self.generator.choice(history.points)
+        return ["restore-table", history.table, "--at", point.sequencer, "--as", f"_db{number}"]
 
 
 def is_majority_met(groups, victims):
@@ -384,13 +411,13 @@ def wait_until_backed_up(cluster):
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-def check_every_replica(cluster, *tables):
+def check_every_replica(cluster, *tables, collections=None):
     """Each replica of each group leads once, and all of them have the same records."""
     found = []
     for turn in range(3):
         for group in cluster.groups():
             have_lead(cluster, group["id"], sorted(replica["node"] for replica in group["replicas"])[turn])
-        found.append({table: records(cluster, table) for table in tables})
+        found.append(({table: records(cluster, table) for table in tables}, collections and collections.check()))
     assert found[0] == found[1] == found[2], "replicas differ"
 
 
@@ -437,12 +464,15 @@ class Round:
             # One lost disk may have the only copy of a write to an eventually consistent table.
             kinds = LED | STRICT | ({} if set(LOSSES) & set(self.drawn) else EVENTUAL)
         self.mixed, self.failovers = MixedLevels(cluster, kinds, seed, threads=3, pause=0.02), []
-        self.writers.append(self.mixed)
+        # Pages and a split of `_keys` exclude each other, so a third of the rounds leave it free to be split.
+        routers, has_pages = cluster.routers(), seed % 3 and len(cluster.json("shards", "_keys")["shards"]) == 1
+        self.collections = Collections(cluster, lambda: routers, seed, 0.1, DATABASES if has_pages else DATABASES[1:])
+        self.writers += [self.mixed, self.collections]
         self.clients = (self.traffic.workload, self.traffic.inserts, *self.writers)
         # Too slow to be waited for with the others.
         self.tallies = Tallies(cluster, "tallies", seed, pause=0.2)
         self.ballast = Ballast(cluster, "tallies")
-        self.operator = Everything(cluster, seed, ledgers)
+        self.operator = Everything(cluster, seed, ledgers, self.collections.histories)
 
     def play(self):
         """Answers how long tables took no write: (fault, seconds)."""
@@ -493,7 +523,8 @@ class Round:
         passing = (*PASSING, "ConnectionError") if "router killed" in self.drawn else PASSING
         wrong = {text: count for text, count in errors.items() if not text.startswith(passing)}
         assert not wrong, wrong
-        check_every_replica(cluster, "table", "tallies", *(ledger.table for ledger in self.ledgers))
+        check_every_replica(cluster, "table", "tallies", *(ledger.table for ledger in self.ledgers),
+                            collections=self.collections)
         self.traffic.check()
         self.tallies.check()
         self.ballast.check()
@@ -506,6 +537,8 @@ class Round:
         for ledger in (*self.ledgers, self.unled_ledger):
             ledger.check(records(cluster, ledger.table))
         self.check_restored()
+        self.check_restored_collections()
+        self.collections.clear()
         self.check_disks()
 
     def check_disks(self):
@@ -529,6 +562,20 @@ class Round:
             if name in present:
                 ledger.check(records(self.cluster, name), moment)
                 assert self.cluster.kvctl("table", "drop", name, "--yes").returncode == 0
+
+    def check_restored_collections(self):
+        """The databases that were restored among faults, each one once more, and the keys of all."""
+        operator = self.operator
+        for words in map(operator.restore_of, operator.restorable):
+            result = self.cluster.kvctl(*words, "--wait")
+            assert result.returncode == 0 and words[-1] in self.cluster.tables(), result.stderr
+        present = self.cluster.tables()
+        for number, point in operator.restored_databases.items():
+            if f"_db{number}" in present:
+                self.collections.check_restored_database(point, number)
+                assert self.cluster.kvctl("database", "drop", number, "--yes").returncode == 0
+        for history in self.collections.histories:
+            self.collections.check_restore_of_keys(self.generator.choice(history.points))
 
 
 def summary(outages):
@@ -591,6 +638,7 @@ def seed_behind(seed):
 def test_two_faults_at_once(cluster, record_property):
     seed, end = seed_of(1), time.monotonic() + 60 * MINUTES
     cluster.wait_until_risen()
+    create_sharded_database(cluster)
     # Transactions span the table `tallies`, so it must stay in one group. Below `split.rate`, only the operator splits.
     for setting in (("release.after", "1s"), ("data-backup.keep", f"{KEPT}s"), ("split.rate", "1000000")):
         assert cluster.kvctl("config", "set", *setting).returncode == 0

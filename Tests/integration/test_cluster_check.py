@@ -4,6 +4,7 @@ import json
 
 import pytest
 from conftest import wait_for
+from harness.versions import VERSION
 from lab import Lab
 
 pytestmark = pytest.mark.extended
@@ -20,7 +21,7 @@ def lab(tmp_path):
         yield lab
 
 
-def describe(lab, source="version: 0.4.0", **changes):
+def describe(lab, source=f"version: {VERSION}", **changes):
     hosts = [{"name": name, "address": lab[name].ipv4} | changes.get(name, {}) for name in lab.names]
     lab.operator.write("cluster.yaml", f"name: shop\n{source}\ncontrollers: [db1, db2, db3]\nhosts: {json.dumps(hosts)}\n")
 

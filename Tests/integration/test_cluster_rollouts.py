@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from conftest import preloadable, wait_for
 from harness.releases import packages_of, require_release
+from harness.versions import VERSION
 from lab import SHARED, Lab
 from lab_load import Load
 
@@ -18,10 +19,15 @@ UNWATCHED = ("--watch", "0")
 
 
 @pytest.fixture
-def lab(tmp_path, packages):
-    """The topology names the 0.3 packages, and ~/new has the current ones."""
-    require_release("0.3")
-    with Lab(tmp_path / "lab", packages=packages_of("0.3")) as machines:
+def release():
+    return OLD.removesuffix(".0")
+
+
+@pytest.fixture
+def lab(tmp_path, packages, release):
+    """The topology names the packages of the release, and ~/new has the current ones."""
+    require_release(release)
+    with Lab(tmp_path / "lab", packages=packages_of(release)) as machines:
         machines.use_packages(packages, "new")
         machines.write_topology()
         yield machines
@@ -81,16 +87,17 @@ def extend_unit(root, unit, settings):
         file.write(f"[Service]\n{settings}\n")
 
 
-def test_upgrade_under_load(lab):
+@pytest.mark.parametrize("release", ["0.3", pytest.param("0.4", marks=pytest.mark.extended)])
+def test_upgrade_under_load(lab, release):
     lab.apply()
     with Load(lab) as load:
         result = cluster(lab, "upgrade", "--packages", "new", *WATCH)
     load.check()
-    assert result["outcome"] == "completed" and result["version"] != OLD
+    assert result["outcome"] == "completed" and result["version"] == VERSION
     assert [stage["watched"] for stage in result["stages"]] == [True, False, True]
     assert_runs(lab, result["version"])
     assert cluster(lab, "upgrade", "--packages", "new")["outcome"] == "unchanged"
-    assert cluster(lab, "rollback", "--dry-run")["version"] == OLD
+    assert cluster(lab, "rollback", "--dry-run")["version"] == f"{release}.0"
 
     lab.kvctl("upgrade", "finish", "--yes")
     before = processes(lab)

@@ -6,6 +6,7 @@ import shlex
 
 import pytest
 from conftest import BINARIES, REPOSITORY, run
+from harness.versions import FORMATS
 from test_metrics import documented
 
 DAEMONS = {"kvnode": "node-1", "kvrouter": "router", "kvcontrollerd": "controller"}
@@ -25,7 +26,9 @@ def words(text):
 
 def test_commands_and_flags(released):
     programs = released / "programs"
-    listed = run("kvctl", "--help", binaries=programs).stdout
+    # From 0.4 on, `--help` gives only an overview.
+    listing = ("help", "--all") if FORMATS[released.name] >= 6 else ("--help",)
+    listed = run("kvctl", *listing, binaries=programs).stdout
     commands = [line.split() for line in re.findall(r"^  ((?:[a-z]+ )+)", listed.split("\n\n")[2], re.MULTILINE)]
     assert len(commands) > 50
     for command in commands:

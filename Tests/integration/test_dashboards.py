@@ -342,7 +342,7 @@ def test_every_expression_names_what_exists(watched):
 
 def test_released_boards_and_alerts_find_what_they_name(watched, released):
     """They were copied to where Prometheus and Grafana are, and are not upgraded with the daemons."""
-    series = watched.prometheus.series() | of_etcd()
+    series = of_incidents(watched.prometheus.series()) | of_etcd()
     share = released / "usr/share/rangekeeper"
     boards = {path.stem: json.loads(path.read_text()) for path in share.glob("dashboards/grafana/*.json")}
     asked = [(place, expression) for place, expression, _ in expressions(boards, share / "Runbooks")]

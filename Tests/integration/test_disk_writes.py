@@ -47,7 +47,7 @@ def test_a_checkpoint_of_small_records_is_one_table_file(single):
 
 
 @pytest.mark.parametrize("goes_back", [False, True], ids=["today", "released"])
-@pytest.mark.extended_cases("0.1-today", "0.3-today")
+@pytest.mark.extended_cases("0.1-today", "0.3-today", "0.4-today")
 def test_a_start_finds_the_end_of_a_reused_segment(upgraded, released, goes_back):
     directory = Path(upgraded.daemons["node-1"]["data"][0], "log")
 

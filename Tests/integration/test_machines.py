@@ -207,6 +207,7 @@ def test_daemons_join_a_closed_cluster_by_one_command_each(site):
 
 
 @pytest.mark.parametrize("program", ["kvcontrollerd", "kvnode"])
+@pytest.mark.extended_cases("0.4-kvnode")
 def test_released_daemons_beside_todays(site, released, program):
     """During an upgrade in either order: whichever side is today's knows where the nodes are."""
     site = site("m1", "m2", "m3")

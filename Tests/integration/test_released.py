@@ -3,9 +3,12 @@
 import subprocess
 
 import pytest
+from collection_clients import Collections, create_sharded_database
 from conftest import BINARIES, Cluster
 from harness.releases import ARCHIVE, FIRST
 from harness.skips import ExpectedSkip
+from harness.versions import FORMATS
+from test_faults import wait_for_progress
 from test_storage import fill
 
 pytestmark = pytest.mark.fault
@@ -23,6 +26,7 @@ def test_every_record_that_was_stored_is_there(flags):
 
 
 @pytest.mark.parametrize("end", ["killed", "stopped"])
+@pytest.mark.extended_cases("0.4-stopped")
 def test_data_written_by_a_release_opens(released, tmp_path, end):
     """Needs only the packages, so it also runs after `make released`."""
     cluster = Cluster(tmp_path / "cluster")
@@ -36,9 +40,15 @@ def test_data_written_by_a_release_opens(released, tmp_path, end):
             client.hdel(engine, tables[engine].popitem()[0])
         if released.name != FIRST:
             cluster.wait_until_risen()
+            assert cluster.json("upgrade", "status")["level"] == FORMATS[released.name]
             client.set("plain", "value", ex=3_600)
             tables["inline:hash"] = {b"field": b"value"}
             client.hset("inline:hash", mapping=tables["inline:hash"])
+        has_collections = FORMATS[released.name] >= 6
+        if has_collections:
+            create_sharded_database(cluster)
+            with Collections(cluster, lambda: [("127.0.0.1", cluster.resp_port)], seed=1, pause=0) as collections:
+                wait_for_progress(collections, count=200)
         if end == "killed":
             cluster.kill(*cluster.daemons)
         cluster.down()
@@ -48,5 +58,7 @@ def test_data_written_by_a_release_opens(released, tmp_path, end):
         assert {table: client.hgetall(table) for table in tables} == tables
         if released.name != FIRST:
             assert client.get("plain") == b"value" and 0 < client.ttl("plain") <= 3_600
+        if has_collections:
+            collections.check()
     finally:
         cluster.kvctl("playground", "down")

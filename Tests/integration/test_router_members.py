@@ -10,6 +10,7 @@ import urllib.request
 
 import pytest
 from conftest import BINARIES, Cluster, free_port, running, wait_for
+from harness.versions import FORMATS
 from mixed_cluster import MixedCluster
 
 pytestmark = pytest.mark.fault
@@ -192,5 +193,8 @@ def test_members_do_not_prevent_a_rollback(tmp_path, released):
         cluster.wait_until_healthy()
         cluster.check_logs()
         cluster.binaries = BINARIES
-        assert list(cluster.json("routers")) == ["routers"]
+        if FORMATS[released.name] < 6:
+            assert list(cluster.json("routers")) == ["routers"]
+        else:
+            wait_for_states(cluster, "up")
         assert cluster.daemons["router-1"]["resp"] in cluster.kvctl("routers").stdout

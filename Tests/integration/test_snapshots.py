@@ -5,7 +5,7 @@ import random
 
 import pytest
 from conftest import BINARIES, Cluster, _running, wait_for
-from harness.releases import FIRST
+from harness.versions import FIRST, FORMATS
 
 SLOW_COPIES = {"KVNODE_LOG_CHECKPOINT": "4MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "8MiB"}
 
@@ -93,8 +93,11 @@ def test_doctor_advises_to_wait_for_a_snapshot(cluster):
 
 
 @pytest.mark.parametrize("older", ["sender", "receiver"])
+@pytest.mark.extended_cases("0.4-receiver")
 def test_snapshots_between_versions(tmp_path, released, older):
-    cluster = Cluster(tmp_path / "cluster", "--groups", "1", environment=SLOW_COPIES)
+    # From format version 6 on, spilled log entries would make the snapshot unnecessary.
+    no_spill = {"KVNODE_LOG_SPILL": "0"} if FORMATS[released.name] >= 6 else {}
+    cluster = Cluster(tmp_path / "cluster", "--groups", "1", environment=SLOW_COPIES | no_spill)
     cluster.binaries = released / "programs"
     try:
         cluster.up()

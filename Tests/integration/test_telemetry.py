@@ -13,6 +13,7 @@ import redis
 from admin_client import AdminClient
 from conftest import BINARIES, Clock, Cluster, preloadable, run, running, wait_for
 from fake_cluster import HELLO, HIGHEST, blob, frame, sequence
+from harness.versions import FORMATS
 from mixed_cluster import MixedCluster
 
 STEP = 10
@@ -219,7 +220,7 @@ def test_wall_clock_step_moves_the_history(tmp_path):
 
 
 @pytest.mark.extended
-def test_older_daemons_neither_send_nor_receive(tmp_path, released):
+def test_released_daemons_take_part_from_format_version_6(tmp_path, released):
     with running(MixedCluster(tmp_path / "cluster", released / "programs")) as cluster:
         cluster.exchange(BINARIES, "node-1", "router-1")
         time.sleep(3 * wire.INTERVAL)
@@ -227,4 +228,7 @@ def test_older_daemons_neither_send_nor_receive(tmp_path, released):
             assert "unknown frame" not in (cluster.directory / "logs" / f"{name}.log").read_text()
         cluster.exchange(BINARIES, "controller-1", "controller-2", "controller-3")
         wait_for(lambda: points(cluster, node="node-1") and points(cluster, node="router-1"), what="their series")
-        assert points(cluster, node="node-2") == points(cluster, node="router-2") == {}
+        if FORMATS[released.name] < 6:
+            assert points(cluster, node="node-2") == points(cluster, node="router-2") == {}
+        else:
+            wait_for(lambda: points(cluster, node="node-2") and points(cluster, node="router-2"), what="the others' series")

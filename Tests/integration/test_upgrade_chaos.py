@@ -1,6 +1,7 @@
 """A cluster of released programs is upgraded daemon by daemon, in a drawn order, and its level rises, each step amid two
-faults, while clients write, read, delete and compare, and an operator has shards and replicas moved. Then it meets a round
-of test_chaos, with logs and engines that the released programs have begun.
+faults, while clients write, read, delete and compare, and an operator has shards and replicas moved. If the release has
+collections, they are changed too, and restored afterwards. Then the cluster meets a round of test_chaos,
+with logs and engines that the released programs have begun.
 
 `make test-all` does so with one cluster of each release, `make chaos MINUTES=60 SEED=7` with several.
 """
@@ -9,12 +10,14 @@ import math
 import random
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
+from collection_clients import Collections, create_sharded_database
 from conftest import BINARIES, wait_for
 from fake_cluster import HIGHEST
-from harness.releases import FIRST
+from harness.versions import FIRST, FORMATS
 from ledger import Comparer, Ledger
 from test_chaos import (
     MINUTES,
@@ -82,26 +85,31 @@ def amid_two_faults(harm, what, step, spared=()):
         stepping.result()
 
 
-def released_level(cluster):
-    """The highest level of the released programs, once it is in force."""
-    if cluster.release == FIRST:
-        return 1
-    cluster.wait_until_risen()
-    return cluster.json("upgrade", "status")["level"]
+def start_collections(cluster, seed):
+    """None if the release has no collections."""
+    if FORMATS[cluster.release] < 6:
+        return None
+    create_sharded_database(cluster)
+    # Recovery points lie after the first full backup.
+    wait_until_backed_up(cluster)
+    return Collections(cluster, cluster.routers, seed_behind(seed), pause=0.1)
 
 
 def upgrade_amid_faults(cluster, seed):
-    level = released_level(cluster)
+    level = FORMATS[cluster.release]
+    if cluster.release != FIRST:
+        cluster.wait_until_risen()
     harm, operator = Chaos(cluster, random.Random(seed)), Operator(cluster, seed)
     assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
     assert cluster.kvctl("table", "create", "compared").returncode == 0
     traffic, comparer = light_traffic(cluster, seed), Comparer(cluster, Ledger("compared"), seed)
-    clients = (traffic.workload, traffic.inserts, comparer)
+    collections = start_collections(cluster, seed)
+    clients = (traffic.workload, traffic.inserts, comparer, *([collections] if collections else []))
 
     def finish():
         wait_for(lambda: cluster.kvctl("upgrade", "finish", "--yes").returncode == 0, 120, "the end of the upgrade")
 
-    with traffic, comparer:
+    with traffic, comparer, collections or nullcontext():
         operator.start()
         try:
             for name in harm.generator.sample(sorted(cluster.HOSTS), len(cluster.HOSTS)):
@@ -118,10 +126,19 @@ def upgrade_amid_faults(cluster, seed):
     check_recovery(cluster, operator)
     wrong = [text for one in clients for text in one.errors if not text.startswith((*PASSING, "ConnectionError"))]
     assert not wrong, wrong
-    check_every_replica(cluster, "table", "compared")
+    check_every_replica(cluster, "table", "compared", collections=collections)
     traffic.check()
     comparer.ledger.check(records(cluster, "compared"))
     cluster.redis().execute_command("KV.DROP", "table")
+    if collections:
+        wait_until_backed_up(cluster)
+        for history in collections.histories:
+            # The released programs backed up the first one, and daemons of either version the other.
+            for point in (history.points[0], harm.generator.choice(history.points)):
+                collections.check_restore_of_keys(point)
+        collections.clear()
+    else:
+        create_sharded_database(cluster)
 
 
 def meet_a_round(cluster, seed):

@@ -8,16 +8,12 @@ import pytest
 
 from harness.shared import made_once
 from harness.skips import ExpectedSkip
+from harness.versions import COMMITS, FIRST, REPOSITORY
 
-REPOSITORY = Path(__file__).resolve().parents[3]
 #: Published packages and the data that they stored, in one directory per commit. Optional.
 ARCHIVE = Path(os.environ.get("RELEASED", REPOSITORY.parent / "shared/released"))
 #: Where `make released` puts the packages that it builds from git history.
 BUILT = REPOSITORY / ".build/released"
-#: The commit of each version, oldest first.
-COMMITS = dict(line.split() for line in (REPOSITORY / "Tests/releases.txt").read_text().splitlines()
-               if line and not line.startswith("#"))
-FIRST = next(iter(COMMITS))
 
 
 def packages_of(version: str) -> list[Path]:

@@ -86,7 +86,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [FormatVersion.first, .third, .fifth])
+    @Test(arguments: [FormatVersion.first, .third, .fifth, .sixth])
     func initialFormatIsHeldUntilReleased(format: FormatVersion) throws {
         let cluster = try controllersOnly(3, format: format)
         defer { cluster.shutDown() }

@@ -636,7 +636,7 @@ private let node2 = Identity(.node, "node-2")
             let isClosed = bench.controller.level >= .third
             #expect(bench.store.durable.security.state.mode == (isClosed ? .require : .open))
         }
-        #expect(levels == [.second, .third, .fourth, .fifth, .sixth])
+        #expect(levels == Array(FormatVersion.allCases.dropFirst()))
         #expect(bench.controller.security.state.number == 3)
         bench.step(.foundSecurity(SecurityState(number: 9)))
         #expect(bench.controller.security.state.mode == .require)

@@ -70,7 +70,9 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     /// The highest format version that it is known to read. Nil before 0.3, whose packages restart
     /// daemons on installation.
     public var formatVersion: FormatVersion? {
-        let releases: [([Int], FormatVersion)] = [([0, 3], .fifth), ([0, 4], .sixth)]
+        let releases: [([Int], FormatVersion)] = [
+            ([0, 3], .fifth), ([0, 4], .sixth), ([0, 5], .seventh),
+        ]
         return releases.last { !release.lexicographicallyPrecedes($0.0) }?.1
     }
 }

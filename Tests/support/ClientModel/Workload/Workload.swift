@@ -5,7 +5,7 @@ public struct WorkloadOptions: Sendable {
     /// What the cluster has when the workload starts. Commands and tables that need more are not used.
     public var formatVersion: Int
 
-    public init(clients: Int = 4, formatVersion: Int = 6) {
+    public init(clients: Int = 4, formatVersion: Int = Int(FormatVersion.highest.rawValue)) {
         precondition((1...Client.countMax).contains(clients))
         (self.clients, self.formatVersion) = (clients, formatVersion)
     }

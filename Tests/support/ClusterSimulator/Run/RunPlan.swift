@@ -93,9 +93,8 @@ struct RunPlan {
         cluster.controllerOptions.shortDelays = true
         cluster.controllerOptions.smallLimits = random.coin()
         if random.chance(1, in: 3) {
-            cluster.controllerOptions.initialFormat = random.pick([
-                .first, .second, .third, .fourth, .fifth,
-            ])
+            cluster.controllerOptions.initialFormat = random.pick(
+                FormatVersion.allCases.filter { $0 < .highest })
         }
         return cluster
     }

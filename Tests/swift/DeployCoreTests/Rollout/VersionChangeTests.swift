@@ -49,6 +49,11 @@ struct VersionChangeTests {
         #expect(mayRollBack(to: "0.3.0", hosts("0.4.0"), format: 5))
         #expect(!mayRollBack(to: "0.3.0", hosts("0.4.0"), format: 6))
         #expect(mayRollBack(to: "0.4.0", hosts("0.4.1"), format: 6))
+        #expect(mayRollBack(to: "0.4.0", hosts("0.5.0"), format: 6))
+        #expect(!mayRollBack(to: "0.4.0", hosts("0.5.0"), format: 7))
+        #expect(mayRollBack(to: "0.5.0", hosts("0.5.1"), format: 7))
+        #expect(mayRollBack(to: "0.4.0", hosts("0.5.0", "0.4.0"), format: nil))
+        #expect(!mayRollBack(to: "0.4.0", hosts("0.5.0", "0.5.0"), format: nil))
         #expect(mayRollBack(to: "0.3.0", hosts("0.4.0", "0.3.0"), format: nil))
         #expect(!mayRollBack(to: "0.3.0", hosts("0.4.0", "0.4.0"), format: nil))
     }
