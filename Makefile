@@ -80,7 +80,7 @@ check: deps-build ## build and run one module's tests, incrementally and unoptim
 	    $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
 
 .PHONY: golden
-golden: ## regenerate Tests/golden and docs/settings.md; review the diff
+golden: ## regenerate Tests/golden and docs/reference/settings.md; review the diff
 	rm -rf Tests/golden/messages
 	RANGEKEEPER_UPDATE_GOLDEN=1 $(MAKE) test-swift ARGS=
 

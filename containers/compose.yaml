@@ -1,5 +1,5 @@
 # A cluster of three machines on one host: each has a controller and a node; clients connect to the router.
-# docs/containers.md has the commands.
+# docs/operate/containers.md has the commands.
 
 name: rangekeeper
 

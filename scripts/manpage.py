@@ -65,7 +65,7 @@ def daemon(program, name):
              *entry("65", "A disk failed, or what is on it is damaged."),
              *entry("78", "A setting is wrong or missing.")]
     return page + [".SH SEE ALSO", ".BR kvctl (1),", ".BR systemctl (1)",
-                   *paragraph("/usr/share/rangekeeper/docs/systemd.md")]
+                   *paragraph("/usr/share/rangekeeper/docs/reference/systemd.md")]
 
 
 def tool(program, name):

@@ -2,7 +2,7 @@
 and which families the network has. Some are mistakes. Whatever they are:
 
 - a mistake is named, and when the operator has mended what was named, the cluster serves;
-- a daemon answers at the addresses that its setting means (docs/network.md), and at no others;
+- a daemon answers at the addresses that its setting means (docs/reference/network.md), and at no others;
 - every address that the cluster shows leads there from another machine;
 - a socket that a daemon is handed stays as it was.
 
@@ -127,7 +127,7 @@ class Session:
         return daemon
 
     def may_come_by_ipv4(self, daemon):
-        """Else a port on 0.0.0.0 needs `announce`: docs/network.md."""
+        """Else a port on 0.0.0.0 needs `announce`: docs/reference/network.md."""
         first = next(iter(PORTS[daemon.program]))
         return 6 not in self.families or (
             daemon.machine != "m1" and self.site["m1"].ipv4 in self.controller.answers["rpc"]

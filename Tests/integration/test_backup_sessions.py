@@ -132,7 +132,7 @@ class Session:
         self.daemons.step(-error)
         self.change()
         for state in self.states:
-            # What docs/backup.md allows.
+            # What docs/operate/backup.md allows.
             state.until -= KEEP / 8
             # Nothing tells a date that was too early from a true one.
             if error < 0:

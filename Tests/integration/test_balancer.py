@@ -1,4 +1,4 @@
-"""HAProxy in front of two routers, with the settings of docs/network.md: it finds out in time which router
+"""HAProxy in front of two routers, with the settings of docs/reference/network.md: it finds out in time which router
 is of use, and clients notice nothing that they need not."""
 
 import os
@@ -18,7 +18,7 @@ from workload import Counters
 
 # It lies where other users than root do not look.
 HAPROXY = shutil.which("haproxy", path=os.environ["PATH"] + ":/usr/sbin")
-PAGE = REPOSITORY / "docs/network.md"
+PAGE = REPOSITORY / "docs/reference/network.md"
 NAMES = ["router-1", "router-2"]
 pytestmark = pytest.mark.skipif(HAPROXY is None, reason="haproxy is not installed (see: make deps)")
 

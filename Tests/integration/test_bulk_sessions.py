@@ -37,7 +37,7 @@ SIZES = {
 }
 #: Bytes of a table; of a pipeline's commands, and of its replies.
 STORED_MAX, SENT_MAX, RECEIVED_MAX = 16 << 20, 128 << 20, 512 << 20
-#: Replies that a router keeps for a client that is still sending (docs/limits.md).
+#: Replies that a router keeps for a client that is still sending (docs/reference/limits.md).
 UNREAD_MAX = 128 << 20
 #: Cursors below it are known to one router only.
 COMMON_CURSORS = 1 << 52

@@ -401,7 +401,7 @@ def have_lead(cluster, group, node):
 
 
 def wait_until_backed_up(cluster):
-    """The first copies take their time, and faults may leave a gap, which the nodes close (docs/backup.md)."""
+    """The first copies take their time, and faults may leave a gap, which the nodes close (docs/operate/backup.md)."""
     def stored():
         result = cluster.kvctl("data-backup", "now")
         if "until its full backup completes" not in result.stdout:

@@ -1,4 +1,4 @@
-"""What people write first with client libraries: objects, counters, locks, caches. See docs/clients.md; test_plain_keys.py
+"""What people write first with client libraries: objects, counters, locks, caches. See docs/develop/clients.md; test_plain_keys.py
 has more of them."""
 
 import itertools
@@ -182,8 +182,8 @@ def test_a_lock_is_given_back_by_its_holder_only(lock_class, client, prefix):
 
 
 def test_a_record_that_others_change_too(client, port, prefix):
-    """As docs/clients.md has it."""
-    snippets = re.findall(r"```python\n(.*?)```", (REPOSITORY / "docs/clients.md").read_text(), re.DOTALL)
+    """As docs/develop/clients.md has it."""
+    snippets = re.findall(r"```python\n(.*?)```", (REPOSITORY / "docs/develop/clients.md").read_text(), re.DOTALL)
     [snippet] = [text for text in snippets if "KV.PUT" in text]
     program = f"import redis; client = redis.Redis(port={port})\n" + snippet.replace("stocks", prefix) * 10
     workers = [subprocess.Popen([sys.executable, "-c", program]) for _ in range(4)]

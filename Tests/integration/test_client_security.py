@@ -479,7 +479,7 @@ def test_who_would_be_cut_off_is_told(authority, security, start):
 @pytest.mark.skipif(HAPROXY is None, reason="haproxy is not installed (see: make deps)")
 @pytest.mark.parametrize("ends_tls", [False, True], ids=["passed-through", "ended-there"])
 def test_tls_through_haproxy(authority, start, tmp_path, ends_tls):
-    """With the settings of docs/network.md."""
+    """With the settings of docs/reference/network.md."""
     router = start("--proxy-from=127.0.0.1", "--clients-tls-only", users=[ANNA])
     page = PAGE.read_text()
     [text] = re.findall(r"^```haproxy\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)

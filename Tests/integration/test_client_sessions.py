@@ -27,7 +27,7 @@ LIMITS = accepted_limits()
 WORD_MAX, WORDS_MAX = 5 << 20, 70_000
 #: First words of errors, as users find them in the manual.
 ERRORS = set(re.findall(r"`([A-Z]+)`", "".join(re.findall(
-    r"^\| (`[A-Z`, ]+) \|", (REPOSITORY / "docs/redis-protocol.md").read_text(), re.MULTILINE))))
+    r"^\| (`[A-Z`, ]+) \|", (REPOSITORY / "docs/develop/redis-protocol.md").read_text(), re.MULTILINE))))
 #: They pass by themselves; behind the last one nobody knows what was done.
 PASSING = ("TRYAGAIN", "UNAVAILABLE", "UNKNOWN")
 #: The command came, and no answer was to come.

@@ -30,7 +30,7 @@ def test_the_template_never_replaces_a_file(tmp_path):
 
 def install_by_hand(lab):
     """Uses the files of the runbook. The third host has no router."""
-    runbook = (REPOSITORY / "Runbooks/install.md").read_text().replace("10.0.1.", "10.0.0.")
+    runbook = (REPOSITORY / "docs/operate/install-by-hand.md").read_text().replace("10.0.1.", "10.0.0.")
     controller, node, directories, router, socket = re.findall(r"```ini\n(.*?)```", runbook, re.DOTALL)
     for name, host in lab.hosts.items():
         lab.operator.sh(f"tar c debs | ssh {name} sudo tar x -C /srv")

@@ -106,7 +106,7 @@ def test_units_start_todays_programs(released, program):
 
 
 def metrics(directory):
-    """(family, type, label, value) of everything that docs/metrics.md of a version lists; tests hold its daemons
+    """(family, type, label, value) of everything that docs/reference/metrics.md of a version lists; tests hold its daemons
     to that."""
     return {(name, kind, label, text)
             for families in documented(directory).values()

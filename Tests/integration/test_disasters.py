@@ -271,7 +271,7 @@ def lose_nodes(site, lost):
 
 
 def change_all_addresses(site):
-    """docs/network.md: the new ones go into the settings of all daemons, which a playground makes of its first port."""
+    """docs/reference/network.md: the new ones go into the settings of all daemons, which a playground makes of its first port."""
     site.work(site.source.choice(ABSENCES))
     site.kill(*(name for name in site.daemons if name not in site.away))
     site.away = []

@@ -353,7 +353,7 @@ def test_metrics_are_those_of_the_document(on_etcd):
     expected = (tables["Every daemon"] | tables["kvcontrollerd"]
                 | tables["kvcontrollerd with metadata in etcd"])
     families = scrape(on_etcd.daemons["controller-1"])
-    assert set(families) == set(expected), "docs/metrics.md and the daemon differ"
+    assert set(families) == set(expected), "docs/reference/metrics.md and the daemon differ"
     assert all(families[name][0] == expected[name][0] for name in expected)
     assert metric(on_etcd.daemons["controller-1"], "kvcontroller_etcd_requests_total") > 0
     assert metric(on_etcd.daemons["controller-1"], "kvcontroller_etcd_elected") == 1

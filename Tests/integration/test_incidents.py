@@ -1,4 +1,4 @@
-"""Five incidents made on purpose (docs/troubleshooting.md): from the first page of the console to the cause and its way out in at
+"""Five incidents made on purpose (docs/operate/troubleshoot.md): from the first page of the console to the cause and its way out in at
 most three clicks, and the same with at most three commands of kvctl."""
 
 import subprocess

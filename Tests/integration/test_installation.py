@@ -1,4 +1,4 @@
-"""The packages installed as the pages have it, on machines of their own: by Runbooks/install.md, and in
+"""The packages installed as the pages have it, on machines of their own: by docs/operate/install-by-hand.md, and in
 containers. test_systemd.py has the units under a real systemd."""
 
 import contextlib
@@ -13,7 +13,7 @@ from conftest import REPOSITORY, wait_for
 from harness.skips import require_privileges
 from machines import Machines
 
-PAGE = (REPOSITORY / "Runbooks/install.md").read_text()
+PAGE = (REPOSITORY / "docs/operate/install-by-hand.md").read_text()
 #: Where people have their programs, and no build of today.
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 DATA = "/var/lib/rangekeeper"

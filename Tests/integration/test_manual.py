@@ -16,12 +16,16 @@ README = REPOSITORY / "README.md"
 #: What the packages install, beside each other. README.md is not among it.
 INSTALLED = [REPOSITORY / name for name in ("docs", "Runbooks", "dashboards")]
 CONTRIBUTING = REPOSITORY / "CONTRIBUTING.md"
-PAGES = [README, CONTRIBUTING, *(page for folder in INSTALLED for page in sorted(folder.rglob("*.md")))]
+PAGES = [README, CONTRIBUTING, *(page for folder in INSTALLED for page in sorted(folder.rglob("*.md"))
+                                 if not page.is_symlink())]
 #: The others are about the code.
 FOR_USERS = [page for page in PAGES if page.parent.name != "internals"]
+#: These files may name paths that only the package provides. Changing a settings file makes dpkg prompt.
+WITH_RELEASED_PATHS = [path for pattern in ("systemd/examples/*.ini", "debian/*.conf", "debian/*.links",
+                                            "debian/changelog") for path in REPOSITORY.glob(pattern)]
 #: Names with a dot that are files, units or credentials.
 FILES = re.compile(r"kv|.*\.(cfg|conf|d|ini|json|lock|pem|service|slice|swift|target|yaml|yml)$")
-#: By the beginning of their row in docs/limits.md or docs/internals/size-limits.md.
+#: By the beginning of their row in docs/reference/limits.md or docs/internals/size-limits.md.
 LIMITS = {
     "key; value": "keyBytesMax", "table name": "tableNameBytesMax", "fields or keys per command": "commandFieldsMax",
     "requests and watched keys": "atomicOperationsMax", "`LIMIT` of `KV.LIST`": "listPageMax",
@@ -33,7 +37,7 @@ LIMITS = {
     "response to `kvctl`": "answerBytesMax", "command on [collections]": "programBytesMax",
     "records and pages that it changes": "programWriteBytesMax", "records and pages that it reads": "programReadBytesMax",
 }
-#: The others, by their words there, in docs/redis-protocol.md or in docs/collections.md.
+#: The others, by their words there, in docs/develop/redis-protocol.md or in docs/develop/collections.md.
 LIMITS_IN_WORDS = {
     "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
     "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {},",
@@ -144,8 +148,34 @@ def test_pages_that_other_files_name_exist():
              for file in (REPOSITORY / folder).rglob("*") if file.is_file() and file.suffix != ".pyc"]
     missing = {f"{name(file)}: {page}" for file in files
                for page in re.findall(r"\b(?:docs|Runbooks)/[\w/-]+\.md", file.read_text(errors="replace"))
-               if not (REPOSITORY / page).exists()}
+               if not (REPOSITORY / page).exists() and not (file in WITH_RELEASED_PATHS and page in package_links())}
     assert not missing
+
+
+def package_links():
+    """Maps each path that only the package provides to its target. Both are relative to /usr/share/rangekeeper."""
+    text = (REPOSITORY / "debian/rangekeeper-common.links").read_text().replace("usr/share/rangekeeper/", "")
+    return {link: target for target, link in (line.split() for line in text.splitlines() if not line.startswith("#"))}
+
+
+@pytest.mark.docs
+def test_the_links_of_the_package_lead_to_pages():
+    assert not [link for link, target in package_links().items()
+                if (REPOSITORY / link).exists() or not (REPOSITORY / target).is_file()]
+
+
+def test_the_pages_of_a_release_keep_their_paths(released):
+    share = released / "usr/share/rangekeeper"
+    paths = [str(page.relative_to(share)) for folder in ("docs", "Runbooks") for page in (share / folder).glob("*.md")]
+    assert len(paths) > 50
+    assert not [path for path in paths if not (REPOSITORY / package_links().get(path, path)).is_file()]
+
+
+@pytest.mark.docs
+def test_every_operating_guide_is_linked_into_the_runbooks():
+    """Controllers serve that folder, and test_runbooks.py types its commands."""
+    guides = sorted((REPOSITORY / "docs/operate").glob("*.md"))
+    assert guides and [(REPOSITORY / "Runbooks" / guide.name).resolve() for guide in guides] == guides
 
 
 @pytest.mark.docs
@@ -174,7 +204,8 @@ def help_of(*words):
 
 @pytest.mark.parametrize("page", [page for page in FOR_USERS if page.parent.name != "Runbooks"], ids=name)
 def test_commands_and_flags_exist(page):
-    text = page.read_text()
+    # test_runbooks.py runs the commands of console blocks.
+    text = re.sub(r"^```console.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
     for command in re.findall(r"(?:^|`|\$ )kvctl ((?:[a-z][a-z-]* ?)+)", text, re.MULTILINE):
         words = command.split()
         # The longest beginning that is a command; what follows are arguments.
@@ -223,7 +254,7 @@ def test_metrics_exist():
 
 
 def test_run_time_settings_are_those_of_the_page(cluster):
-    page = (REPOSITORY / "docs/automation.md").read_text().partition("\n## Settings\n")[2]
+    page = (REPOSITORY / "docs/operate/automation.md").read_text().partition("\n## Settings\n")[2]
     rows = re.findall(r"^\| `([a-z.-]+)` \| `(\S+)` \| \S", page, re.MULTILINE)
     assert rows == [(setting["name"], setting["default"]) for setting in cluster.json("config", "list")["settings"]]
 
@@ -233,7 +264,7 @@ def test_limits_are_those_of_the_sources():
     source = (REPOSITORY / "Sources/base/KVBase/Limits.swift").read_text()
     values = {limit: int(number.replace("_", "")) << int(shift or 0) for limit, number, shift in
               re.findall(r"static let (\w+) = ([\d_]+)(?: << (\d+))?$", source, re.MULTILINE)}
-    page = "".join((REPOSITORY / "docs" / path).read_text() for path in ("limits.md", "internals/size-limits.md"))
+    page = "".join((REPOSITORY / "docs" / path).read_text() for path in ("reference/limits.md", "internals/size-limits.md"))
     assert set(values) == {*LIMITS.values(), *LIMITS_IN_WORDS}
 
     def written(limit):
@@ -242,7 +273,8 @@ def test_limits_are_those_of_the_sources():
             return f"{value >> 20} MiB"
         return f"{value >> 10} KiB" if "Bytes" in limit and value > 1_024 else f"{value:,}"
 
-    pages = page + "".join((REPOSITORY / "docs" / path).read_text() for path in ("redis-protocol.md", "collections.md"))
+    pages = page + "".join((REPOSITORY / "docs/develop" / path).read_text()
+                           for path in ("redis-protocol.md", "collections.md"))
     assert not [limit for limit, words in LIMITS_IN_WORDS.items() if words.format(written(limit)) not in pages]
     for row, limit in LIMITS.items():
         shown = written(limit)

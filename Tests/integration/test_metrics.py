@@ -1,4 +1,4 @@
-"""What the daemons tell of themselves: metrics as docs/metrics.md lists them, health, the look inside,
+"""What the daemons tell of themselves: metrics as docs/reference/metrics.md lists them, health, the look inside,
 slow requests, and logs."""
 
 import gzip
@@ -71,9 +71,11 @@ def value(daemon, name, **labels):
 
 
 def documented(repository=REPOSITORY):
-    """The tables of docs/metrics.md: {section: {family: (type, {label: values or None}, meaning)}}."""
+    """The tables of docs/reference/metrics.md: {section: {family: (type, {label: values or None}, meaning)}}."""
     tables = {}
-    for line in (repository / "docs/metrics.md").read_text().splitlines():
+    page = repository / "docs/reference/metrics.md"
+    # Releases up to 0.4 have no folders in docs/.
+    for line in (page if page.exists() else repository / "docs/metrics.md").read_text().splitlines():
         if line.startswith("## "):
             families = tables.setdefault(line[3:], {})
         elif line.startswith("| `"):
@@ -122,7 +124,7 @@ def test_families_are_those_of_the_document(used, program):
     tables = documented()
     expected = tables["Every daemon"] | tables[program]
     families = scrape(programs(used)[program])
-    assert set(families) == set(expected), "docs/metrics.md and the daemon differ"
+    assert set(families) == set(expected), "docs/reference/metrics.md and the daemon differ"
     for name, (kind, labels, meaning) in expected.items():
         found_kind, series = families[name]
         assert found_kind == kind, name

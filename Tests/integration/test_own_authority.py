@@ -20,7 +20,7 @@ def address():
 
 
 class Site:
-    """Daemons and tools with their files, as docs/security.md describes them."""
+    """Daemons and tools with their files, as docs/reference/security.md describes them."""
 
     def __init__(self, directory, subject="/O=x"):
         self.subject = subject

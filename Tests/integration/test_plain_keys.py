@@ -1,5 +1,5 @@
 """Plain keys, small hashes, deadlines, counters and transactions as Redis has them: answers command by command, and programs that
-people have. See docs/redis-protocol.md."""
+people have. See docs/develop/redis-protocol.md."""
 
 import asyncio
 import itertools

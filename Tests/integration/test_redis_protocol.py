@@ -1,5 +1,5 @@
 """The Redis protocol as clients meet it: redis-py in RESP2 and RESP3, redis-cli, redis-benchmark,
-raw bytes. See docs/redis-protocol.md."""
+raw bytes. See docs/develop/redis-protocol.md."""
 
 import itertools
 import re
@@ -455,7 +455,7 @@ EVALSHA c25612b82607a58c0a27b966f5ea53f2556fcb4e 1 b:1|EVALSHA_RO c25612b82607a5
 SCRIPT EXISTS c25612b82607a58c0a27b966f5ea53f2556fcb4e|SCRIPT FLUSH|SCRIPT FLUSH ASYNC|SCRIPT HELP
 SUBSCRIBE c:1|UNSUBSCRIBE c:1|PSUBSCRIBE c*|PUNSUBSCRIBE c*|SSUBSCRIBE c:1|SUNSUBSCRIBE|PUBLISH c:1 text|SPUBLISH c:1 text
 PUBSUB CHANNELS|PUBSUB NUMSUB c:1 c:2|PUBSUB NUMPAT|PUBSUB SHARDCHANNELS c*|PUBSUB SHARDNUMSUB c:1|PUBSUB HELP"""
-#: Every command that docs/redis-protocol.md names, with each of its forms. T is a table with the
+#: Every command that docs/develop/redis-protocol.md names, with each of its forms. T is a table with the
 #: record k, S the record's sequencer, K a plain key.
 FORMS = NEWER_FORMS + """
 SET K 1|SET K 2 XX GET EX 100|SET K 3 PX 9999|SET K 4 EXAT 4000000000|SET K 5 PXAT 4000000000000|SET K 6 KEEPTTL|SETNX K 1

@@ -1,5 +1,5 @@
 """What Redis's own tools and its client libraries ask of a router unasked: redis-cli and its modes, redis-benchmark,
-redis-py. See docs/redis-protocol.md."""
+redis-py. See docs/develop/redis-protocol.md."""
 
 import asyncio
 import fcntl

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.rules
 
 PAGES = sorted(path for path in FOLDER.glob("*.md") if path.name != "README.md")
 ALERT_PAGES = [page for page in PAGES if page.name.startswith("KV")]
-PROCEDURES = [page for page in PAGES if page.stem[:2] not in ("KV", "RK")]
+PROCEDURES = [page for page in PAGES if page.stem[:2] not in ("KV", "RK") and blocks(page)]
 
 
 def codes():
@@ -37,7 +37,8 @@ def test_every_finding_has_its_page_and_every_page_its_finding():
 @pytest.mark.docs
 def test_every_page_is_listed():
     index = (FOLDER / "README.md").read_text()
-    assert [page.name for page in PAGES if f"({page.name})" not in index] == []
+    # docs/README.md lists the guides.
+    assert [page.name for page in PAGES if page.resolve().parent == FOLDER and f"({page.name})" not in index] == []
 
 
 @pytest.mark.parametrize("page", [page for page in PAGES if page.stem[:2] in ("RK", "KV")],
@@ -272,8 +273,8 @@ def test_mitigation(page, tmp_path):
 
 @pytest.mark.parametrize("page", PROCEDURES, ids=lambda page: page.stem)
 @pytest.mark.extended_cases(
-    "back-up", "capacity-planning", "drain-for-maintenance", "lose-a-quorum", "lose-a-site", "replace-a-disk",
-    "restore-a-table", "restore", "rolling-upgrade", "rotate-certificates", "undo-a-flush")
+    "back-up", "capacity", "maintenance", "lose-a-quorum", "lose-a-site", "replace-a-disk",
+    "restore-a-table", "restore", "upgrade", "credentials", "undo-a-flush")
 def test_procedure(page, tmp_path):
     """A procedure from its first command to its last, on a cluster of its own."""
     cluster = backed_up(tmp_path / "cluster", "--nodes", "5", "--spares", "2")

@@ -89,8 +89,8 @@ def test_each_role_may_what_it_may(cluster, add_user, tmp_path):
 
 
 def test_every_verb_wants_the_role_that_the_page_says(cluster, add_user, tmp_path):
-    """The table of docs/security.md, over connections of users who have none, the first and the second of its roles."""
-    rows = re.findall(r"^\| (viewer|operator|admin) \| (`.*`) \|$", (REPOSITORY / "docs/security.md").read_text(),
+    """The table of docs/reference/security.md, over connections of users who have none, the first and the second of its roles."""
+    rows = re.findall(r"^\| (viewer|operator|admin) \| (`.*`) \|$", (REPOSITORY / "docs/reference/security.md").read_text(),
                       re.MULTILINE)
     roles = [role for role, _ in rows]
     wanted = {verb: role for role, names in rows for verb in re.findall(r"`([a-z.-]+)`", names)}

@@ -73,7 +73,7 @@ def test_the_runbooks_in_sequence(tmp_path):
                   environment=store.environment) as lost:
             shutil.copy(key, lost.directory)
             shell = Shell(lost, PLACE=f"'{store.place()}'", KEYS=keys)
-            follow(shell, "install.md", ["changes"])
+            follow(shell, "install-by-hand.md", ["changes"])
             lost.redis().set("greeting", "hello", ex=3600)
             expect(0, lost, "table", "create", "orders")
             lost.redis().hset("orders", mapping=ORDERS)
@@ -95,7 +95,7 @@ def test_the_runbooks_in_sequence(tmp_path):
         with site(tmp_path / "new", *ONE_NODE, "--backup-destination", tmp_path / "new-backup") as new:
             shutil.copy(key, new.directory)
             shell, client = Shell(new, SOURCE=store.place(), KEYS=credentials(keys, store)), new.redis()
-            follow(shell, "install.md", ["changes"])
+            follow(shell, "install-by-hand.md", ["changes"])
             assert client.set("health", "ok") and client.delete("health")
             follow(shell, "lose-a-site.md", ["elsewhere"])
             assert client.hgetall("orders") == ORDERS

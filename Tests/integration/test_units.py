@@ -89,7 +89,7 @@ def test_the_example_is_right_and_names_only_what_exists(program, tmp_path):
 def test_the_unit_hands_over_every_secret():
     # As flags have it: data-backup.key is --data-backup-key.
     dotted = lambda path: path.read_text().replace("-", ".")
-    page = dotted(REPOSITORY / "docs/systemd.md")
+    page = dotted(REPOSITORY / "docs/reference/systemd.md")
     rows = dict((name, setting)
                 for files, setting in re.findall(r"^\| (`kv.*`) \| `([a-z.]+)` \|", page, re.M)
                 for name in re.findall(r"`(.*?)`", files))
@@ -260,7 +260,7 @@ def test_every_program_tells_its_revision():
 
 
 def test_the_page_names_what_follows_a_reload():
-    page = (REPOSITORY / "docs/systemd.md").read_text().partition("## Reload")[2]
+    page = (REPOSITORY / "docs/reference/systemd.md").read_text().partition("## Reload")[2]
     for program in SERVICES:
         text = " ".join(run(program, "--help").stdout.split("Settings:\n")[1].split())
         follow = {flag for flag, end in re.findall(r"--([a-z-]+) .*?(\[reload\])?(?= --[a-z]|$)", text)

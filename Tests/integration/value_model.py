@@ -11,7 +11,7 @@ ANY = object()
 #: Errors, by their first word.
 ERROR, WRONG_TYPE, TOO_LARGE = "ERR", "WRONGTYPE", "TOOLARGE"
 VALUE_MAX, FIELDS_MAX = (accepted_limits()[name] for name in ("valueBytesMax", "commandFieldsMax"))
-#: Of a set; docs/collections.md.
+#: Of a set; docs/develop/collections.md.
 MEMBER_MAX = 256 << 10
 
 

@@ -9,7 +9,7 @@ import {brief, bytes, capitalize, duration, moment, present} from './words.js';
  * @typedef {{id: number, kind: string, step: string, finished: boolean, paused: boolean, cancelled: boolean, origin: string,
  *     reason: string, percent: number, startedAt: number, endedAt?: number, note: string, undo?: string, parent?: number, group?: number,
  *     from?: string, to?: string, bytesDone?: number, bytesTotal?: number, bytesPerSecond: ?number, secondsLeft: ?number, throttled?: boolean,
- *     work?: Object, restore?: Object, formerCopy?: Object, tables?: string[]}} Operation As in docs/kvctl-json.md.
+ *     work?: Object, restore?: Object, formerCopy?: Object, tables?: string[]}} Operation As in docs/reference/kvctl-json.md.
  */
 
 const TITLES = {

@@ -148,8 +148,9 @@ const inline = (text) => text.split(/(`[^`]+`|\*\*[^*]+\*\*|\[[^\]]+\]\([^)]+\))
     const [, words, file] = /^\[([^\]]+)\]\(([^#)]*)/.exec(piece);
     const code = CODE.exec(file)?.[1];
     if (code) return h('a', {href: `#runbook?code=${code}`}, inline(words));
-    // The controller serves procedures as plain text, but not the rest of the documentation.
-    return /^[\w-]+\.md$/.test(file) ? h('a', {href: `../runbooks/${file}`, target: '_blank'}, inline(words))
+    // The controller serves procedures and operating guides as plain text, but not the rest of the documentation.
+    const served = /^(?:\.\.\/docs\/operate\/)?([\w-]+\.md)$/.exec(file)?.[1];
+    return served ? h('a', {href: `../runbooks/${served}`, target: '_blank'}, inline(words))
         : [inline(words), file ? ` (${file.replace('../', '')})` : ''];
 });
 

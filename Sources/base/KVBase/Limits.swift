@@ -1,5 +1,5 @@
 // The bounds that every part agrees on: of what is accepted, and of what carries it. Over a bound the
-// answer is a typed error, not growth. docs/limits.md says who refuses and that everything fits.
+// answer is a typed error, not growth. docs/reference/limits.md says who refuses and that everything fits.
 
 public enum Limits {
     // MARK: Accepted

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// docs/consistency.md says what each of them promises. Raw values are written: never renumber.
+/// docs/develop/consistency.md says what each of them promises. Raw values are written: never renumber.
 public enum WriteAcks: UInt8, Sendable, CaseIterable, CustomStringConvertible {
     case majority = 0
     /// The leader alone, as long as no other can exist. A majority follows; until then the write may be lost.

@@ -4,7 +4,7 @@ import KVBase
 import RESP
 
 extension ErrorCode {
-    /// The first word of an error reply, which tells programs what to do (docs/redis-protocol.md).
+    /// The first word of an error reply, which tells programs what to do (docs/develop/redis-protocol.md).
     fileprivate var replyCode: StaticString {
         switch self {
         case .tooLarge: "TOOLARGE"

@@ -92,7 +92,7 @@ final class FieldReader {
         } else if ["password", "secret", "access", "seal"].contains(where: { key.contains($0) }) {
             report(
                 .secret, field,
-                "secrets do not belong in this file; see \"Secrets\" in docs/deployment.md")
+                "secrets do not belong in this file; see \"Secrets\" in docs/reference/topology.md")
         } else {
             report(.unknown, field, "unknown key" + Self.hint(for: key, among: known))
         }

@@ -3,7 +3,7 @@
 import KVBase
 import OperatorClient
 
-/// Exit codes of kvctl; see docs/kvctl.md. Never renumber.
+/// Exit codes of kvctl; see docs/reference/kvctl.md. Never renumber.
 enum ExitCode: Int32 {
     case ok = 0
     case failure = 1

@@ -186,7 +186,7 @@ def replace(cluster):
 
 
 def rolling_restart(cluster):
-    """Follows Runbooks/rolling-upgrade.md."""
+    """Follows docs/operate/upgrade.md."""
     active, nodes = active_controller(cluster), named(cluster, "node")
     for name in [*sorted(named(cluster, "controller"), key=active.__eq__), *nodes, *named(cluster, "router")]:
         if name in nodes:

@@ -574,7 +574,7 @@ def root_does_not_take_over_an_empty_data_directory():
 
 
 def released_programs_come_back_and_are_upgraded_again():
-    """As Runbooks/rolling-upgrade.md has it: packages first, which leave alone what runs; then one daemon
+    """As docs/operate/upgrade.md has it: packages first, which leave alone what runs; then one daemon
     after the other, under load."""
     policy = Path("/usr/sbin/policy-rc.d")
 

@@ -1,5 +1,5 @@
 """The `console elsewhere` commands of Runbooks/, run as the pages have them and in their order, on the
-cluster that install.md makes of a machine without any: the addresses of the pages are all of this
+cluster that install-by-hand.md makes of a machine without any: the addresses of the pages are all of this
 machine, and the daemons of the other machines are further units here. Standard library alone."""
 
 import glob
@@ -184,7 +184,7 @@ def install_makes_a_cluster():
     DESK.mkdir()
     for file in glob.glob("/out/packages/*.deb"):
         (DESK / Path(file).name).symlink_to(file)
-    page = Page("install", SEAL=SEAL)
+    page = Page("install-by-hand", SEAL=SEAL)
     files = iter(page.files)
     page.run("apt-get install ./rangekeeper-common_*.deb")
     page.run("systemctl enable --now rangekeeper.target")
@@ -252,7 +252,7 @@ def who_proves_nothing_is_not_heard():
 
 @check
 def a_machine_without_a_controller_joins_by_a_token():
-    page = Page("add-a-node")
+    page = Page("add-nodes")
     page.run("kvctl join-token --role node")
     page.run("install -D -m 600 node-6.token")
     page.end()
@@ -317,7 +317,7 @@ def a_stopped_daemon_tells_why():
     page.end()
     systemctl("start", "kvcontrollerd")
     wait_for(lambda: members() == 3, "three controllers")
-    page = Page("change-controllers", CONTROLLER="controller-2", HOST="10.0.1.2")
+    page = Page("controllers", CONTROLLER="controller-2", HOST="10.0.1.2")
     lose_the_disk_of_the_second()
     page.run("kvctl controller remove")
     page.run("kvctl controller add")
@@ -435,7 +435,7 @@ def clients_reach_any_router():
         router.wait()
     systemctl("start", "kvrouter.socket", "kvrouter")
 
-    page = Page("rotate-certificates")
+    page = Page("credentials")
     make_certificates()
     (DESK / "NEW-KEY").write_text((PKI / "client.key").read_text())
     (DESK / "NEW-KEYS").write_text("aws_access_key_id = a\naws_secret_access_key = b\n")
@@ -450,7 +450,7 @@ def clients_reach_any_router():
     page.run("kvctl user password shop --end-old")
     page.run("install -m 600 NEW-PASSWORD ")
     page.end()
-    page = Page("own-authority")
+    page = Page("external-ca")
     shutil.copy(PKI / "ca.crt", DESK / "NEW-AUTHORITY.pem")
     shutil.copy(PKI / "client.crt", ETC / "node-1.pem")
     page.run("cat NEW-AUTHORITY.pem")
@@ -497,7 +497,7 @@ def silences_and_upgrades_are_as_the_pages_have_them():
         "--config.file=/usr/share/rangekeeper/dashboards/prometheus/alertmanager.example.yml",
         "--storage.path=/run/alertmanager")
     wait_for(lambda: answers(9093), "an alertmanager")
-    page = Page("drain-for-maintenance", NODE="node-1")
+    page = Page("maintenance", NODE="node-1")
     silence = page.run("amtool silence add").strip()
     page.end()
     told = run("amtool", "silence", "query", "--alertmanager.url=http://localhost:9093").stdout
@@ -510,7 +510,7 @@ def silences_and_upgrades_are_as_the_pages_have_them():
     former, newer = version(), "99.0.0"
     make_repository(newer)
     before = {unit: pid(unit) for unit in ("kvcontrollerd", "kvnode@node-1", "kvrouter")}
-    page = Page("rolling-upgrade", VERSION=former)
+    page = Page("upgrade", VERSION=former)
     page.run("apt-get install --only-upgrade", says="until: systemctl restart kvnode@node-1")
     assert version() == newer
     page.run("printf")
@@ -617,7 +617,7 @@ def the_metadata_moves_to_etcd_with_credentials_and_back():
         first_controller, f"[etcd]\nca = {ETC}/etcd-ca.crt\ncert = {ETC}/etcd.crt\nuser = root\n")
     restart_controllers()
     wait_for(healthy, "a healthy cluster")
-    page = Page("move-the-metadata")
+    page = Page("metadata-backend")
     page.run("kvctl metadata migrate --to etcd")
     page.run("kvctl metadata migrate --to etcd")
     page.run("kvctl metadata show", says="etcd")

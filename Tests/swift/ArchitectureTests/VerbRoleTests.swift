@@ -1,6 +1,6 @@
 import Testing
 
-/// `docs/security.md` shows which role each verb of the controllers wants.
+/// `docs/reference/security.md` shows which role each verb of the controllers wants.
 @Suite struct VerbRoleTests {
     /// The files that declare calls or register their handlers.
     private func declarations() throws -> String {
@@ -28,7 +28,7 @@ import Testing
             wanted[String(verb.2), default: []].insert(String(verb.1))
         }
         #expect(wanted.keys.sorted() == ["admin", "operator", "viewer"])
-        let page = try Repository.read("docs/security.md")
+        let page = try Repository.read("docs/reference/security.md")
         for (role, verbs) in wanted {
             let row = page.split(separator: "\n").first { $0.hasPrefix("| \(role) | `") } ?? ""
             let told = Set(row.matches(of: /`([a-z.-]+)`/).map { String($0.1) })

@@ -1,4 +1,4 @@
-// Generates docs/settings.md from the declarations that the daemons use.
+// Generates docs/reference/settings.md from the declarations that the daemons use.
 
 import TestKit
 import Testing
@@ -32,7 +32,7 @@ import Testing
         lines += section("kvcontrollerd", ControllerMain.settings.map(row))
         lines += section("kvnode", NodeMain.settings.map(row))
         lines += section("kvrouter", RouterMain.settings.map(row))
-        let difference = try Golden.difference(lines, from: "../../docs/settings.md")
+        let difference = try Golden.difference(lines, from: "../../docs/reference/settings.md")
         #expect(difference == nil)
     }
 

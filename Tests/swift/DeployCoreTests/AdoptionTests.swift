@@ -7,7 +7,7 @@ import TopologyFile
     private static let controllers = "controllers = 10.0.1.3:7300, 10.0.1.2:7300, 10.0.1.1:7300"
     private static let socket = "[Socket]\nListenStream=\nListenStream=6379\n"
 
-    /// Hosts as in Runbooks/install.md, and a fourth with two nodes. All have the same hostname.
+    /// Hosts as in docs/operate/install-by-hand.md, and a fourth with two nodes. All have the same hostname.
     private func hosts(routerLine: String = "") throws -> [InstalledHost] {
         try (1...4).map { number in
             let controller = """

@@ -1,4 +1,4 @@
-// The most of everything that a cluster accepts fits what carries it: see docs/limits.md.
+// The most of everything that a cluster accepts fits what carries it: see docs/reference/limits.md.
 
 import KVBase
 import ShardCore

@@ -2,7 +2,7 @@
 import KVBase
 
 public enum TopologyText {
-    private static let reference = "# Reference: /usr/share/rangekeeper/docs/deployment.md"
+    private static let reference = "# Reference: /usr/share/rangekeeper/docs/reference/topology.md"
 
     /// The addresses are reserved for documentation, so an unedited file names no real machine.
     public static let template = """

@@ -1,4 +1,4 @@
-// An HAProxy instance in front of the routers. docs/network.md explains the health check.
+// An HAProxy instance in front of the routers. docs/reference/network.md explains the health check.
 import KVBase
 
 /// It has its own unit and configuration, so another HAProxy on the host is not affected.

@@ -108,7 +108,7 @@ public enum VersionChange {
         guard let version = build.formatVersion else {
             throw DeployError(
                 .refused,
-                "version \(build.version) predates 0.3; follow the manual steps in Runbooks/rolling-upgrade.md"
+                "version \(build.version) predates 0.3; follow the manual steps in docs/operate/upgrade.md"
             )
         }
         return version

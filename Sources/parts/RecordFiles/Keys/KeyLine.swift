@@ -1,4 +1,4 @@
-// One line of a key file (JSON Lines); see docs/import-export.md.
+// One line of a key file (JSON Lines); see docs/develop/import-export.md.
 
 import KVBase
 

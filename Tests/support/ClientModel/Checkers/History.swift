@@ -1,4 +1,4 @@
-// Translates what clients saw into constraints, following docs/consistency.md.
+// Translates what clients saw into constraints, following docs/develop/consistency.md.
 
 import KVBase
 

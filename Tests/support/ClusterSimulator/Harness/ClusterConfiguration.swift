@@ -1,6 +1,6 @@
 // The layout and settings of a simulated cluster.
 
-/// Settings have the names and values of docs/settings.md.
+/// Settings have the names and values of docs/reference/settings.md.
 public struct ClusterConfiguration: Sendable {
     public var seed: UInt64
     public var nodes: Int

@@ -20,7 +20,7 @@ public struct DaemonEnvironment {
 /// Runs a production service in a simulated process.
 public final class DaemonHost<Service: LoopService> {
     public let process: SimulatedProcess
-    /// By the names in docs/settings.md. A change takes effect at the next start.
+    /// By the names in docs/reference/settings.md. A change takes effect at the next start.
     public var settings: [String: String]
     /// Nil while the process is not running.
     public private(set) var service: Service?
