@@ -7,7 +7,7 @@ rm -rf "$target"
 mkdir -p "$target/rangekeeper"
 target=$(realpath "$target")
 cd "$(dirname "$0")/.."
-cp -a debian systemd scripts docs Runbooks dashboards "$target/rangekeeper"
+cp -a debian systemd scripts docs Runbooks CHANGELOG.md dashboards "$target/rangekeeper"
 # The programs with the revision that they were built from, where it is known.
 mkdir "$target/programs"
 for program in kvnode kvrouter kvcontrollerd kvctl kvbench; do cp "$binaries/$program" "$target/programs"; done

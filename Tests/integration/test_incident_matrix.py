@@ -1,4 +1,4 @@
-"""The incident matrix of docs/operate/troubleshoot.md, on real daemons with Prometheus, Alertmanager and Chromium.
+"""The incident matrix of Runbooks/README.md, on real daemons with Prometheus, Alertmanager and Chromium.
 
 Add `-rP` to see the detection times.
 """
@@ -44,7 +44,7 @@ class Row:
     @property
     def markdown(self):
         def link(name):
-            return f"[{name}](../../Runbooks/{name}.md)" if name else "none"
+            return f"[{name}]({name}.md)" if name else "none"
         finding = [link(self.code), self.names, f"{self.threshold} s", f"`{self.health}`"] if self.code else ["-"] * 4
         return f"| {' | '.join([self.title, *finding, link(self.page), link(self.ticket) if self.ticket else '-'])} |"
 
@@ -202,7 +202,7 @@ def test_routine_work_pages_nobody(row, observer):
 
 @pytest.mark.docs
 def test_the_published_matrix_is_the_tested_one():
-    section = (REPOSITORY / "docs/operate/troubleshoot.md").read_text().partition("\n## Incident matrix\n")[2]
+    section = (REPOSITORY / "Runbooks/README.md").read_text().partition("\n## Incident matrix\n")[2]
     published = [line for line in section.partition("\n#")[0].splitlines() if line.startswith("|")]
     assert published[2:] == [row.markdown for row in INCIDENTS + ROUTINE]
 

@@ -15,9 +15,11 @@ pytestmark = pytest.mark.rules
 README = REPOSITORY / "README.md"
 #: What the packages install, beside each other. README.md is not among it.
 INSTALLED = [REPOSITORY / name for name in ("docs", "Runbooks", "dashboards")]
+#: The packages install it beside those.
+CHANGELOG = REPOSITORY / "CHANGELOG.md"
 CONTRIBUTING = REPOSITORY / "CONTRIBUTING.md"
-PAGES = [README, CONTRIBUTING, *(page for folder in INSTALLED for page in sorted(folder.rglob("*.md"))
-                                 if not page.is_symlink())]
+PAGES = [README, CONTRIBUTING, CHANGELOG,
+         *(page for folder in INSTALLED for page in sorted(folder.rglob("*.md")) if not page.is_symlink())]
 #: The others are about the code.
 FOR_USERS = [page for page in PAGES if page.parent.name != "internals"]
 #: These files may name paths that only the package provides. Changing a settings file makes dpkg prompt.
@@ -47,6 +49,11 @@ LIMITS_IN_WORDS = {
 
 #: What a newcomer asks, as docs/README.md words it, and words of the answer.
 QUESTIONS = {
+    "How do I split a hot table": "kvctl ops reverse",
+    "How do I replace a dead node": "kvctl replace",
+    "How do I slow down or pause a copy?": "`copy.rate`",
+    "Which client causes the load?": "`kvctl who`",
+    "Which restore do I need": "kvctl backup restore",
     "How do I try it?": "kvctl playground up",
     "How do I install it?": "apt-get install",
     "how much memory and disk?": "1 GiB",
@@ -190,8 +197,8 @@ def test_sources_that_pages_name_exist():
 
 @pytest.mark.docs
 def test_installed_pages_need_no_others():
-    outside = [f"{name(page)}: {name(target)}" for page in PAGES if page.parent != REPOSITORY
-               for target, _ in links(page) if not any(target.is_relative_to(folder) for folder in INSTALLED)]
+    outside = [f"{name(page)}: {name(target)}" for page in PAGES if page not in (README, CONTRIBUTING)
+               for target, _ in links(page) if not any(map(target.is_relative_to, [CHANGELOG, *INSTALLED]))]
     assert not outside
 
 
@@ -254,8 +261,8 @@ def test_metrics_exist():
 
 
 def test_run_time_settings_are_those_of_the_page(cluster):
-    page = (REPOSITORY / "docs/operate/automation.md").read_text().partition("\n## Settings\n")[2]
-    rows = re.findall(r"^\| `([a-z.-]+)` \| `(\S+)` \| \S", page, re.MULTILINE)
+    page = section(REPOSITORY / "docs/reference/settings.md", "runtime-settings")
+    rows = re.findall(r"^\| `([a-z.-]+)` \| [^|]+ \| `(\S+)` \| \S", page, re.MULTILINE)
     assert rows == [(setting["name"], setting["default"]) for setting in cluster.json("config", "list")["settings"]]
 
 

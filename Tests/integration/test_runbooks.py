@@ -273,7 +273,7 @@ def test_mitigation(page, tmp_path):
 
 @pytest.mark.parametrize("page", PROCEDURES, ids=lambda page: page.stem)
 @pytest.mark.extended_cases(
-    "back-up", "capacity", "maintenance", "lose-a-quorum", "lose-a-site", "replace-a-disk",
+    "backup", "capacity", "maintenance", "lose-a-quorum", "lose-a-site", "replace-a-disk",
     "restore-a-table", "restore", "upgrade", "credentials", "undo-a-flush")
 def test_procedure(page, tmp_path):
     """A procedure from its first command to its last, on a cluster of its own."""

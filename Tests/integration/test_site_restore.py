@@ -79,7 +79,7 @@ def test_the_runbooks_in_sequence(tmp_path):
             lost.redis().hset("orders", mapping=ORDERS)
             expect(0, lost, "user", "add", "anna", "--no-password", "--allow", "orders=read")
             flush(lost)
-            follow(shell, "back-up.md", ["changes"])
+            follow(shell, "backup.md", ["changes"])
             follow(shell, "lose-a-site.md")
             lost.kill(*lost.daemons)
 

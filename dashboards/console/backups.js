@@ -51,7 +51,7 @@ function render({records, metadata, doctor, operations}, view) {
 }
 
 const setupHint = () => empty(['Set ', h('code', {}, 'backup.destination'), ' on all nodes and controllers. ',
-    h('a', {href: '../runbooks/back-up.md', target: '_blank'}, 'Setup guide')]);
+    h('a', {href: '../runbooks/backup.md', target: '_blank'}, 'Setup guide')]);
 
 /**
  * @param {string} label

@@ -2,7 +2,7 @@
 
 /// A kind of event. Its id is the journal's MESSAGE_ID, so that
 /// `journalctl MESSAGE_ID=...` finds every event of the kind, whatever its words; an id is never given
-/// to another kind. They are listed in docs/operate/troubleshoot.md too.
+/// to another kind. They are listed in docs/reference/diagnostics.md too.
 public struct LogEvent: Sendable {
     /// In lower case with underscores.
     public let name: String

@@ -566,7 +566,7 @@ def the_backup_is_switched_on_and_breaks():
     for unit in CONTROLLERS:
         drop_in(unit, "ReadWritePaths=/mnt")
     write_controllers(first_controller, f"[backup]\nto = {place}\n")
-    page = Page("back-up")
+    page = Page("backup")
     page.run("kvcontrollerd --config", says=f"backup.to = {place}")
     page.run("systemctl restart kvcontrollerd")
     page.end()
