@@ -46,7 +46,10 @@ def test_every_page_is_listed():
 @pytest.mark.docs
 def test_headings(page):
     text = page.read_text()
-    assert text.startswith(f"# {page.stem}: ")
+    # The title names every page that shares this body, and the file that holds it first.
+    names = [other.stem for other in PAGES if other.resolve() == page.resolve()]
+    title = re.match(r"# ([\w, ]+): ", text)[1].split(", ")
+    assert title[0] == page.resolve().stem and sorted(title) == sorted(names)
     assert [line for line in text.splitlines() if line.startswith("## ")] == HEADINGS
 
 

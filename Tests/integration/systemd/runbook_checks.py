@@ -63,6 +63,11 @@ def is_run(text):
     return not text.startswith(tuple(NOT_RUN))
 
 
+def title(page):
+    """Identifies a runbook, which may have several file names."""
+    return page.read_text().partition("\n")[0]
+
+
 class Page:
     """The commands of a page, each named by how it begins, so that what is expected stands beside it."""
 
@@ -79,7 +84,7 @@ class Page:
     def take(self, begins):
         command = self.left.pop(0)
         assert command.text.startswith(begins), (self.name, command.text, begins)
-        DONE.add((self.name, command.text))
+        DONE.add((title(RUNBOOKS / f"{self.name}.md"), command.text))
         for word, meaning in self.words.items():
             command.text = re.sub(rf"\b{word}\b", meaning, command.text)
         return command
@@ -694,7 +699,7 @@ def logs_name_whom_daemons_do_not_take():
 
 @check
 def every_command_was_run_or_is_named():
-    wanted = {(file.stem, command.text) for file in RUNBOOKS.glob("*.md")
+    wanted = {(title(file), command.text) for file in RUNBOOKS.glob("*.md")
               for kind, commands in blocks(file) if kind == "elsewhere" for command in commands}
     missing = {(page, text) for page, text in wanted if is_run(text)} - DONE
     assert not missing, sorted(missing)
