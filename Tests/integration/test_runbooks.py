@@ -16,9 +16,11 @@ from test_disk_faults import flip_byte
 # The pages describe clusters with the default rules.
 pytestmark = pytest.mark.rules
 
-PAGES = sorted(path for path in FOLDER.glob("*.md") if path.name != "README.md")
+#: The runbooks, and the operating guides that have commands to run.
+PAGES = sorted(path for path in FOLDER.glob("*.md")
+               if path.name != "README.md" and (path.resolve().parent == FOLDER or blocks(path)))
 ALERT_PAGES = [page for page in PAGES if page.name.startswith("KV")]
-PROCEDURES = [page for page in PAGES if page.stem[:2] not in ("KV", "RK") and blocks(page)]
+PROCEDURES = [page for page in PAGES if page.stem[:2] not in ("KV", "RK")]
 
 
 def codes():
