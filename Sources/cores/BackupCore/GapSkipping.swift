@@ -25,9 +25,13 @@ extension Coverage {
         let end = strict.survey(table, shard, at: .highest).gaps.compactMap(\.known).max()
         let gaps = stops.filter { !$0.isEnd || $0.known != end }.map(\.range)
         guard !gaps.isEmpty else { return ShardBreak(gaps: [], earlier: nil) }
-        let point = strict.nearest(to: moment, table, shard).before
-        return ShardBreak(
-            gaps: gaps, earlier: point.flatMap { strict.survey(table, shard, at: $0).plan })
+        return ShardBreak(gaps: gaps, earlier: strict.lastPlan(of: table, shard, moment))
+    }
+
+    /// The last state of the whole range before a point that the backup does not cover.
+    private func lastPlan(of table: TableID, _ range: KeyRange, _ moment: Sequencer) -> RestorePlan?
+    {
+        nearest(to: moment, table, range).before.flatMap { survey(table, range, at: $0).plan }
     }
 
     /// Applies every readable change to the newest readable pages. A key whose last change is missing
@@ -45,11 +49,16 @@ extension Coverage {
             let partitioning = intervals.lazy.flatMap(\.bases).first?.partitioning
                 ?? archive.tables.first(where: { $0.table.id == table })?.table.partitioning
         else { return nil }
+        // A split `_keys` is restored in the parts that it had before the gap.
+        let earlier =
+            partitioning == .range && !table.isStream
+            ? strict.lastPlan(of: table, range, moment) : nil
         let pieces = intervals.map { interval, bases in
             let base = bases.first { $0.isUsable && $0.start.floor <= moment }
             let floor = base?.start.floor ?? .zero
             return RestorePlan.Piece(
-                range: interval, page: base?.page, floor: floor, moment: moment, owner: .none
+                range: interval, page: base?.page, floor: floor, moment: moment,
+                owner: earlier?.pieces(in: interval).first?.owner ?? .none
             )
             .starting(at: lastFlush(of: table, interval, after: floor, until: moment))
         }

@@ -13,7 +13,7 @@ public struct RestorePlan: Hashable, Sendable {
         public var floor: Sequencer
         /// The state is the one of this moment.
         public var moment: Sequencer
-        /// The group that owned the keys then; `.none` if a gap hides it.
+        /// The group that owned the keys then, or last before a gap that is skipped; `.none` if that is unknown.
         public var owner: GroupID
 
         /// Without the page and the changes that precede a flush.

@@ -75,7 +75,8 @@ struct HeldSegments {
     /// `lost`: places in `held`.
     private mutating func replace(_ lost: [Int]) throws(DatabaseError) {
         let bytes = lost.reduce(0) { $0 + held[$1].end }
-        guard !FileSystemSize.lacks(2 * bytes, at: directory.path) else {
+        // Writes wait for the copies, so a larger margin could stop the log although they would fit.
+        guard !FileSystemSize.lacks(bytes + min(bytes, 64 << 20), at: directory.path) else {
             throw storageError("copy into", directory.path, errno: ENOSPC)
         }
         let operations = directory.operations

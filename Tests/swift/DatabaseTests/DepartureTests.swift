@@ -60,7 +60,7 @@ import Testing
         try cluster.expect("SELECT 1, DBSIZE", "OK 201")
     }
 
-    @Test(arguments: ["FLUSHDB", "KV.DROP t", "DEL t"], [false, true])
+    @Test(arguments: ["FLUSHDB", "FLUSHALL", "KV.DROP t", "DEL t"], [false, true])
     func aDeletionDoesNotWaitForAControllerAlone(command: String, hasLeft: Bool) throws {
         let cluster = try SimulatedCluster.start(Self.patient)
         defer { cluster.shutDown() }

@@ -144,7 +144,9 @@ struct StoreSizesTests {
         try world.run(.advance(shard.id, shard.epoch, from: [], to: nil))
         #expect(world.survey() == 0)
         let owned = try #require(world.shards.first)
-        let digestion = try ShardDigestScan(owned, in: world.store, disk: 0, floor: .zero)
+        let digestion = try ShardDigestScan(
+            owned, in: world.store, lane: .init(disk: 0, ioClass: .verify), floor: .zero,
+            collections: nil)
         for step in 0...10 {
             if step == deletesAt { try world.write([deleted], bytes: nil) }
             // Other changes of the group's state must not discard the counts.

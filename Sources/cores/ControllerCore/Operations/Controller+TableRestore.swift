@@ -423,7 +423,9 @@ extension Controller {
             // The hidden table of a drill is a copy of the live one, so that is where the damage is.
             let name = isDrill ? work.source : tables[work.table]?.name ?? work.source
             var damage = work.damage
-            if let report = digest.collections, damage.add(report, of: shard.id, in: name),
+            // Any other table may be a partial copy, whose records no command reads as collections.
+            if DatabaseID(tableName: name) != nil, let report = digest.collections,
+                damage.add(report, of: shard.id, in: name),
                 !isDrill || part.proof?.digest == digest.digest
             {
                 return .hasDamage(damage)

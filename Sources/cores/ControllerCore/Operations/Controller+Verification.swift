@@ -25,7 +25,8 @@ extension Controller: VerifiedCluster {
                 $0.group == shard.group && $0.epoch == shard.epoch
             },
             // Pages are read twice, and a busy node reads at a quarter of `scrub.rate`.
-            competitor: competitor(for: shard), patience: digestPatience(for: shard) * 4)
+            competitor: competitor(for: shard), patience: digestPatience(for: shard) * 4,
+            isOfDatabase: table.database != nil)
     }
 
     private func isVerifiable(_ table: TableID) -> Bool {

@@ -32,6 +32,8 @@ struct VerifiedShard {
     var competitor: OperationID?
     /// How long to wait for the digests of the first request.
     var patience: Nanoseconds
+    /// Other tables may be partial copies of a database, whose records no command reads as collections.
+    var isOfDatabase = true
 }
 
 protocol VerifiedCluster {
@@ -274,7 +276,8 @@ struct Verification: Sendable {
             nodes: differing.map(\.node).sorted(), hasMajority: hasMajority)
         return VerificationRecord.ShardResult(
             shard: current.shard, tableName: current.tableName, records: common.records,
-            collections: collections, divergence: differing.isEmpty ? nil : divergence,
+            collections: current.isOfDatabase ? collections : CollectionReport(),
+            divergence: differing.isEmpty ? nil : divergence,
             lacksReplicas: compared.count < current.replicaCount)
     }
 }

@@ -39,9 +39,10 @@ public struct DataFindings: Hashable, Sendable {
     var summary: String {
         var parts: [String] = []
         if divergentCount > 0 {
-            let nodes = Set(divergences.flatMap(\.nodes)).sorted().abbreviated(to: 5)
+            let nodes = Set(divergences.flatMap(\.nodes)).sorted()
+            let names = nodes.prefix(5).joined(separator: ", ") + (nodes.count > 5 ? ", ..." : "")
             parts.append(
-                "the replicas of \(plural(Int(clamping: divergentCount), "shard")) differ (\(nodes))"
+                "the replicas of \(plural(Int(clamping: divergentCount), "shard")) differ (\(names))"
             )
         }
         if damagedCount > 0 {

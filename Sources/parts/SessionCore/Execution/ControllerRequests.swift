@@ -11,12 +11,29 @@ struct ControllerRequests: SessionComponent {
     struct State {
         /// That of the last command that sent a request. Such commands run alone.
         fileprivate var slot: UInt32?
+        /// A flush waits for a controller to confirm which databases exist.
+        fileprivate var isConfirmingFlush = false
     }
 
     let session: ClientSession
 
     /// Includes the pauses between the requests of one command.
-    var isWaiting: Bool { session.controllerRequestState.slot.map(replies.ring.isOpen) ?? false }
+    var isWaiting: Bool {
+        let state = session.controllerRequestState
+        return state.isConfirmingFlush || state.slot.map(replies.ring.isOpen) ?? false
+    }
+
+    /// Confirms the cluster map for a command that deletes data afterwards.
+    func confirmMapForFlush(_ completion: @escaping (DatabaseError?) -> Void) {
+        session.controllerRequestState.isConfirmingFlush = true
+        let objection: () -> DatabaseError? = { [weak session] in
+            session?.hasInputEnded == false ? nil : .inputEnded
+        }
+        router.host.request(.confirmMap, for: nil, unless: objection) { [weak session] error in
+            session?.controllerRequestState.isConfirmingFlush = false
+            completion(error)
+        }
+    }
 
     /// `wanted`: on the table, or on all keys for a flush. `completion` runs in a later event, unless the destination's slot
     /// is gone by then.

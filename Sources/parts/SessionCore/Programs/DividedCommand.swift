@@ -137,7 +137,9 @@ struct DividedCommand {
             kind = .fields(list, format, isRead: isRead)
             switch format {
             case .each:
-                try append(reply.elements ?? [])
+                append(reply.elements ?? [])
+                // A write has taken effect, and HGETDEL has the only copy of these values.
+                if isRead, contentBytes > ReplyLimits.bytesMax { throw .valuesTooLarge }
                 if list.isEmpty { finish { [count] in $0.array(count: count) } }
             case .count:
                 if case .integer(let number) = reply { count += Int(number) }
@@ -176,7 +178,7 @@ struct DividedCommand {
     }
 
     /// Writes the elements again, because parts are answered in RESP2.
-    private mutating func append(_ elements: [RESPReply]) throws(DatabaseError) {
+    private mutating func append(_ elements: [RESPReply]) {
         for element in elements {
             switch element {
             case .integer(let number): body.integer(number)
@@ -187,7 +189,6 @@ struct DividedCommand {
             }
         }
         count += elements.count
-        guard contentBytes <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
     }
 
     /// `start` applies while there is no cursor.

@@ -254,7 +254,8 @@ extension ClientSession {
 
     fileprivate func describe(_ command: ParsedCommand) {
         if let named = clientTable(named: command[1]) { return reply { $0.describe(named) } }
-        let mayBeHash = pagedHashTables.mayExist(command[1])
+        // kvctl 0.4 takes whatever this command describes for a table.
+        let mayBeHash = router.level >= .seventh && pagedHashTables.mayExist(command[1])
         if mayBeHash, !replies.ring.isEmpty { return postpone(command, .waitingForEarlier) }
         guard isMapConfirmed else { return confirmMap(command) }
         guard mayBeHash, let keys = router.core.map.table(of: .zero) else {

@@ -139,7 +139,7 @@ struct DatabaseCommands: SessionComponent {
         }
         let existing = wanted.filter { router.core.map.table(of: $0) != nil }
         guard existing.count == wanted.count || session.isMapConfirmed else {
-            return session.confirmMap(command)
+            return session.confirmMap(command, deletesData: true)
         }
         guard !existing.isEmpty else { return session.reply { $0.ok() } }
         if let late = session.lateForControllers { return session.reply(late) }

@@ -112,7 +112,7 @@ extension ClientSession {
     }
 
     /// Executes the command again when the map is at least as new as now.
-    func confirmMap(_ command: ParsedCommand) {
+    func confirmMap(_ command: ParsedCommand, deletesData: Bool = false) {
         // Where there is a table of names, a name that is too long is refused when it is sent.
         do throws(DatabaseError) {
             if command.count > 1 { try command.checkRecordSize(at: 1) }
@@ -122,11 +122,11 @@ extension ClientSession {
         if let late = lateForControllers { return failWithoutWaiting(late) }
         router.statistics.unknownTables += 1
         postpone(command, .waitingForTable)
-        confirmMap()
+        confirmMap(deletesData: deletesData)
     }
 
     /// `claimant`: the table that has the name, if that is known.
-    private func confirmMap(claimant: TableID = .none) {
+    private func confirmMap(claimant: TableID = .none, deletesData: Bool = false) {
         let confirmed: (DatabaseError?) -> Void = { [weak self] error in
             guard let self, mode == .waitingForTable else { return }
             if let error {
@@ -143,6 +143,7 @@ extension ClientSession {
             }
         }
         guard claimant == .none else { return router.ask(about: claimant, confirmed) }
+        guard !deletesData else { return controllerRequests.confirmMapForFlush(confirmed) }
         router.host.request(.confirmMap, for: nil, unless: nil, confirmed)
     }
 

@@ -334,7 +334,7 @@ public final class ClientSession {
         guard !isClosed else { return }
         heldInput.isCollecting =
             mode != .open && mode != .closing && !lifecycle.isDraining
-            && (programs.hasBlocked || controllerRequests.isWaiting || mode == .waitingForTable)
+            && (programs.hasBlocked || controllerRequests.isWaiting)
         if lifecycle.wantsInput || heldInput.wantsInput {
             transport.resumeReading()
         } else {

@@ -42,7 +42,9 @@ final class KeyReads {
             )
         }
         let worker = Worker(query, archive)
-        reads[connection] = Read(moment: query.moment, worker: worker)
+        // Only the worker finds out how long ago a flush or drop was.
+        reads[connection] = Read(
+            moment: query.deletion == nil ? query.moment : .zero, worker: worker)
         readAhead(worker, for: connection, mayRead)
     }
 

@@ -252,6 +252,12 @@ final class SiteRestores {
             problems: plan.problems.map { BackupFindingView(name: $0.table, problem: $0.problem) })
         (view.source, view.notes) = (plan.source.location, plan.notes)
         view.incompleteKeys = listedKeys(of: plan)
+        if controller.level < .seventh, !plan.incompleteCollections.isEmpty {
+            view.notes.append(
+                "below format version 7, nodes of release 0.4 may restore these collections damaged, "
+                    + "and nothing checks them: finalize the upgrade first, or run kvctl verify after it"
+            )
+        }
         var requests = plan.requests
         if arguments.replaceKeys == true,
             let index = requests.firstIndex(where: { $0.name == Table.ofNames })

@@ -275,14 +275,15 @@ final class Disk {
         _ engines: [any StorageEngine], completion: @escaping () -> Void
     ) {
         guard let checkpointGate else {
-            let whole = engines.map { engine -> PreparedCheckpoint in
-                { () throws(DatabaseError) in try engine.checkpoint() }
+            let all: PreparedCheckpoint = { () throws(DatabaseError) in
+                for engine in engines { try engine.checkpoint() }
             }
-            return write(whole, completion: completion)
+            return write([all], completion: completion)
         }
         // The gate does not cover what is applied before the worker gets to the job.
-        let prepared = engines.map { $0.prepareCheckpoint() }
-        checkpointGate.pass { [unowned self] in write(prepared, completion: completion) }
+        var prepared: [PreparedCheckpoint] = []
+        for engine in engines { prepared.append(engine.prepareCheckpoint()) }
+        checkpointGate.pass { [unowned self, prepared] in write(prepared, completion: completion) }
     }
 
     private func write(_ checkpoints: [PreparedCheckpoint], completion: @escaping () -> Void) {
