@@ -74,6 +74,9 @@ enum EveryMoment {
 }
 
 extension ClusterSimulation {
+    /// How long a cluster takes to reach the highest format version: each version takes a second.
+    static let upgradeTime = Nanoseconds.seconds(UInt64(FormatVersion.allCases.count))
+
     /// Why the operation asked for with `number` was refused.
     func refusal(_ number: UInt64) -> String {
         guard case .failure(let error) = operationAnswers[RequestID(number)] else {

@@ -108,7 +108,7 @@ import Testing
         options.raisesLevels = true
         options.settings.groupsInitial = 2
         let simulation = ClusterSimulation(seed: 7, options)
-        simulation.run(for: .seconds(6))
+        simulation.run(for: ClusterSimulation.upgradeTime)
         let table = Table(
             id: TableID(7), name: Table.ofNames, partitioning: .range, engine: .lsm, replicas: 3,
             state: .active)

@@ -328,11 +328,11 @@ import Testing
             return ClusterSimulation(seed: 7, options)
         }
         EveryMoment.crashController(storesMin: 6, in: founded) { simulation in
-            simulation.run(for: .seconds(6))
+            simulation.run(for: ClusterSimulation.upgradeTime)
         } checkModel: {
             #expect(Self.levels($0) == [.highest, .highest, .highest])
         } check: { simulation, comment in
-            simulation.run(for: .seconds(12))
+            simulation.run(for: ClusterSimulation.upgradeTime + .seconds(6))
             #expect(simulation.controller?.level == .highest, comment)
             #expect(Self.levels(simulation) == [.highest, .highest, .highest], comment)
         }
@@ -369,12 +369,12 @@ import Testing
     @Test func controllersMayDieAtEachStep() {
         EveryMoment.crashController(storesMin: 5, in: Self.cluster) { simulation in
             Self.begin(simulation)
-            simulation.run(for: .seconds(6))
+            simulation.run(for: ClusterSimulation.upgradeTime)
         } checkModel: {
             #expect(Self.levels($0) == [.highest, .highest, .highest])
         } check: { simulation, comment in
             Self.begin(simulation)
-            simulation.run(for: .seconds(8))
+            simulation.run(for: ClusterSimulation.upgradeTime + .seconds(2))
             #expect(simulation.controller?.level == .highest, comment)
             #expect(Self.levels(simulation) == [.highest, .highest, .highest], comment)
         }
@@ -406,7 +406,7 @@ import Testing
             simulation.crash(node: index)
             simulation.shells[index].highest = .highest
             simulation.start(node: index)
-            simulation.run(for: .seconds(6))
+            simulation.run(for: ClusterSimulation.upgradeTime)
             #expect(simulation.controller?.level == .highest, comment)
             #expect(Set(Self.levels(simulation)) == [.highest], comment)
             ControllerSimulationTests.expectConverged(simulation, comment)

@@ -13,7 +13,7 @@ import Testing
         var options = ClusterSimulation.Options()
         options.raisesLevels = true
         let simulation = ClusterSimulation(seed: seed, options)
-        simulation.run(for: .seconds(6))
+        simulation.run(for: ClusterSimulation.upgradeTime)
         return simulation
     }
 

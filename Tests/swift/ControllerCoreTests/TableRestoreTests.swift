@@ -21,7 +21,7 @@ import ValueCore
         options.raisesLevels = true
         options.backsUpData = backsUpData
         let simulation = ClusterSimulation(seed: seed, options)
-        simulation.run(for: .seconds(6))
+        simulation.run(for: ClusterSimulation.upgradeTime)
         simulation.request(1_000, ControllerSimulationTests.create("t", splits: ["m"]))
         if names { simulation.request(1_001, ControllerSimulationTests.create(Table.ofNames)) }
         simulation.run(for: .seconds(1))
