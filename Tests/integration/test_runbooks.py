@@ -336,7 +336,13 @@ def test_commands_of_the_released_pages(calm_cluster, released):
     run_here = {command.text for page in PAGES for _, commands in blocks(page) for command in commands}
     # Console blocks of today's pages have these no more.
     looks = {"kvctl version"}
-    run_here |= looks
+    # These name a database and a time that no test cluster has, so they are only checked to exist.
+    by_time = {"kvctl keys restore '*' --database 3 --at 2026-03-01T11:59:59Z --dry-run",
+               "kvctl keys restore '*' --database 3 --at 2026-03-01T11:59:59Z",
+               "kvctl restore-table _db3 --at 2026-03-01T11:59:59Z --as _db4 --wait"}
+    for command in by_time:
+        check_existence(command)
+    run_here |= looks | by_time
     for page in (released / "usr/share/rangekeeper/Runbooks").glob("*.md"):
         gone = {command.text for _, commands in blocks(page) for command in commands} - run_here
         assert not gone, f"{page.name}: no page of today has these any more, so run them here: {gone}"
