@@ -7,7 +7,7 @@ extension Command {
     static let inspectionCommands: [Command] = [
         Command(
             path: ["health"], summary: "show cluster health in one line",
-            details: "Exits 5 unless the cluster is healthy. For remedies, run: kvctl doctor",
+            details: "Exits 5 when a rolling restart should wait. For remedies, run: kvctl doctor",
             examples: ["health --dir /tmp/rk", "health --dir /tmp/rk -o json"], run: showHealth),
         Command(
             path: ["node", "describe"],

@@ -9,7 +9,7 @@ extension Command {
             path: ["status"],
             summary: "show cluster health, controllers, routers, nodes and groups",
             details: """
-                Exits 5 when the cluster is not healthy; the first line says why.
+                Exits 5 when a rolling restart should wait; the first line says why.
                 If no controller is active, or only nodes are specified, kvctl queries the nodes
                 directly: those in --nodes, KVCTL_NODES or the playground, and their peers.
                 """,

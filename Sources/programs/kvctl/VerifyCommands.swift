@@ -1,6 +1,7 @@
 // `verify` and `keys salvage`: finding defects in live data, and saving what is left of a damaged key.
 
 import AdminAPI
+import ControllerCore
 import KVBase
 import OperatorClient
 import RESP

@@ -4,6 +4,7 @@ import AdminAPI
 import ClusterSimulator
 import KVBase
 import RESP
+import ShardCore
 import SimulatedHosts
 import Testing
 

@@ -3,6 +3,7 @@
 import KVBase
 import NodeCore
 import ShardCore
+import SimulatedHosts
 import StorageAPI
 
 @testable import NodeRuntime
