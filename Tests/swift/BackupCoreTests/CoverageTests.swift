@@ -217,7 +217,8 @@ private func event(
         #expect(stored.gap(23)?.reason == .ends(GroupID(2), LogIndex(4)))
         stored.run(2, 4, 28, change: [6])
         let plan = try stored.plan(28)
-        #expect(plan.pieces.count == 1, "both halves began without a record")
+        #expect(plan.pieces.map(\.page) == [nil, nil], "both halves began without a record")
+        #expect(plan.pieces.map(\.owner) == [GroupID(1), GroupID(2)])
         #expect(plan.changes.map(\.name) == ["c3"])
     }
 

@@ -10,7 +10,7 @@ import Testing
 
 /// One collection of each type, with a few dozen pages each, in one Redis database.
 private struct Collections {
-    static let keys = ["hash", "list", "set", "stream", "zset"]
+    static let keys = ["hash:1", "list", "set", "stream", "zset"]
     static let count = 100
 
     let cluster: TestCluster
@@ -24,7 +24,7 @@ private struct Collections {
         }
         try cluster.redis("SELECT", "\(database)")
         let elements = (0..<Self.count).map { String(repeating: "x", count: 400) + "\($0)" }
-        try cluster.reply(["HSET", "hash"] + elements.flatMap { [$0, "v"] })
+        try cluster.reply(["HSET", "hash:1"] + elements.flatMap { [$0, "v"] })
         try cluster.reply(["RPUSH", "list"] + elements)
         try cluster.reply(["SADD", "set"] + elements)
         try cluster.reply(["ZADD", "zset"] + elements.flatMap { ["1", $0] })
@@ -58,7 +58,7 @@ private struct Collections {
     /// Salvages every key, reads the copy, and puts it in place of the key.
     func salvageAll() throws {
         let reads = [
-            "hash": ["HKEYS"], "list": ["LRANGE", "0", "-1"], "set": ["SMEMBERS"],
+            "hash:1": ["HKEYS"], "list": ["LRANGE", "0", "-1"], "set": ["SMEMBERS"],
             "stream": ["XRANGE", "-", "+"], "zset": ["ZRANGE", "0", "-1"],
         ]
         for key in Self.keys {
@@ -122,7 +122,7 @@ extension TestCluster {
         let cluster = try TestCluster()
         let collections = try Collections(cluster, database: 1)
         try collections.damage()
-        try cluster.redis("DEL", "hash", "list", "set")
+        try cluster.redis("DEL", "hash:1", "list", "set")
         try cluster.redis("PEXPIRE", "stream", "1")
         try cluster.run(for: .milliseconds(10))
         #expect(try cluster.verify(expecting: .failed).findings?.damagedKeys.map(\.key) == ["zset"])
@@ -136,6 +136,8 @@ extension TestCluster {
         try cluster.waitUntilReplicated()
         let members = try cluster.members()
         let node = isLeader ? members.leader : members.followers[0]
+        // The simulator's own comparison of the replicas would find the loss first.
+        cluster.simulation.replicaInvariants.isPastLost = true
         try cluster.simulation.node(named: node)?.loseFirstRecord(of: cluster.tableID("t"))
 
         let findings = try #require(cluster.verify("t", expecting: .failed).findings)
@@ -209,7 +211,7 @@ extension TestCluster {
 
     @Test func quorumTablesAreSkippedOrRefused() throws {
         let cluster = try TestCluster()
-        try cluster.redis("KV.CREATE", "q", "PARTITION", "HASH", "WRITE", "2", "READ", "2")
+        try cluster.redis("KV.CREATE", "q", "PARTITION", "HASH", "CONSISTENCY", "QUORUM")
         try cluster.redis("HSET", "q", "k", "v")
         try ModelTable(cluster).fill(10, valueBytes: 10)
         let all = try #require(cluster.verify().verification)

@@ -55,7 +55,8 @@ import Testing
         let cluster = try start(smallLimits: true)
         defer { cluster.shutDown() }
         let (admin, journal) = (BackupOperator(cluster), try startJournal(database, on: cluster))
-        try cluster.run(for: .seconds(6))
+        // The uploader counts changes only once it knows the first pages.
+        try cluster.run(for: .seconds(25))
         try admin.backUp()
         let (changes, pages) = (admin.objects(ofKind: "c"), admin.objects(ofKind: "p"))
         try journal.write(6, on: cluster)

@@ -35,6 +35,11 @@ import Testing
         copy.members[0].heartbeat.backup = BackupReport()
         copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
             neededBytes: 2, availableBytes: 1)
+        var digest = ShardDigest(
+            group: GroupID(1), replica: ReplicaID(1), shard: ShardID(1), epoch: Epoch(1),
+            index: LogIndex(1), digest: 1, records: 1)
+        digest.collections = CollectionReport()
+        copy.members[0].heartbeat.digests = [digest]
         func bytes(more: Bytes) -> Bytes {
             var (heartbeat, whole) = (ByteWriter(), ByteWriter())
             copy.members[0].heartbeat.encode(into: &heartbeat)

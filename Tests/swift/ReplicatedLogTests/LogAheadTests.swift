@@ -107,7 +107,9 @@ import Testing
 
     @Test func aLargeBatchGoesAlone() throws {
         let writes = Writes()
-        let harness = try LogHarness(TemporaryDirectory(), writes.options(segmentBytes: 4 << 20))
+        let directory = TemporaryDirectory()
+        defer { withExtendedLifetime(directory) {} }
+        let harness = try LogHarness(directory, writes.options(segmentBytes: 4 << 20))
         harness.create(1)
         harness.append(1, 1...1, bytes: 200 << 10)
         try harness.sync()

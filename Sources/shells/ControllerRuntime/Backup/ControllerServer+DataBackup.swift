@@ -187,7 +187,9 @@ extension ControllerServer {
         let live = MetadataTables(Array(controller.tables.elements), nextID: .none, asOf: .highest)
         runPlanning(until: loop.now + Self.planPatience) {
             () throws(DatabaseError) -> RestoreRequest in
-            let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
+            let request = try Self.plan(
+                inquiry, live, isTime: isTime, isBeforeDeletion: deletion != nil, in: archive,
+                progress)
             guard isDry else { return request }
             // In a real run the nodes find damaged objects, as they read them.
             let assessed =
@@ -255,13 +257,14 @@ extension ControllerServer {
 
     /// `isTime`: the recovery point was given as a wall-clock time.
     private static func plan(
-        _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, in archive: DataArchive,
-        _ progress: JobProgress
+        _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, isBeforeDeletion: Bool,
+        in archive: DataArchive, _ progress: JobProgress
     ) throws(DatabaseError) -> RestoreRequest {
         var inquiry = inquiry
         inquiry.estimateSize = { RestoreSize(of: $0).bytes(in: archive) }
         var known = try archive.load { progress.set(done: $0, total: $1) }
         known.adopt(live, at: inquiry.moment)
+        if isBeforeDeletion { try known.expectTable(named: inquiry.table, among: live.tables) }
         // Clocks of nodes differ a little, and nothing that was found is of later than now.
         if isTime { inquiry.clock = EventLoop.wallClockNanoseconds() + clockDifferenceMax }
         return try inquiry.plan(in: known)
@@ -358,5 +361,16 @@ extension ControllerServer {
             throw DatabaseError(.invalidRequest, "key \(text): a backslash must be followed by xNN")
         }
         return key
+    }
+}
+
+extension Archive {
+    /// Throws `.unavailable` if the live table of that name is newer than the catalog. Its last flush could otherwise
+    /// be missed, or be mistaken for that of an earlier table.
+    func expectTable(named name: String, among live: [Table]) throws(DatabaseError) {
+        guard let table = live.first(where: { $0.name == name && $0.state == .active }),
+            !tables.contains(where: { $0.table.id == table.id })
+        else { return }
+        throw DatabaseError(.unavailable, "table \(name) is not in the backup yet")
     }
 }
