@@ -50,7 +50,9 @@ import ValueCore
         #expect(
             versions.compactMap(rollback.select) == RecordChange.ordered(expected),
             sourceLocation: sourceLocation)
-        let reported = rollback.incomplete.map { "\($0.state) \(String(decoding: $0.key, as: UTF8.self))" }
+        let reported = rollback.incomplete.map {
+            "\($0.state) \(String(decoding: $0.key, as: UTF8.self))"
+        }
         #expect(reported == reports, sourceLocation: sourceLocation)
     }
 

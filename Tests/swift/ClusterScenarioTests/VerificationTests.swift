@@ -213,6 +213,7 @@ extension TestCluster {
         let cluster = try TestCluster()
         try cluster.redis("KV.CREATE", "q", "PARTITION", "HASH", "CONSISTENCY", "QUORUM")
         try cluster.redis("HSET", "q", "k", "v")
+        try cluster.redis("SET", "plain", "v")
         try ModelTable(cluster).fill(10, valueBytes: 10)
         let all = try #require(cluster.verify().verification)
         let others = try cluster.shards().count + cluster.shards(of: "_keys").count
