@@ -153,6 +153,17 @@ import Testing
         try expect(try #require(listed.last).point, as: 11, step: Journal.window + 3, value: 3)
     }
 
+    @Test func theLastFlushOfAnIdleDatabaseIsFoundWhileItsLeadersClockIsBehind() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        let journal = try startJournal(1, on: cluster)
+        try cluster.expect("SELECT 1, FLUSHDB", "OK OK")
+        try cluster.run(for: .seconds(5))
+        for node in cluster.nodes { node.process.clock.wallOffset = -1_000_000_000 }
+        try BackupOperator(cluster).restore(journal.table, at: "before-flush", as: "_db9")
+        #expect(try Journal.read(database: 9, on: cluster) == Journal.window)
+    }
+
     @Test(arguments: ["flush", "move", "create"])
     func aCrashJustAfterAShardCommandLeavesNoGap(command: String) throws {
         let cluster = try start(smallLimits: true)

@@ -178,7 +178,7 @@ extension ControllerServer {
             name: arguments.name, keys: keys, cluster: controller.cluster,
             groups: controller.groups.count)
         // What was written a moment ago is on its way to the backup.
-        step(.markLogs)
+        requestWatermarks(untilClocksCatchUp: deletion != nil)
         let archive = keeper.place.archive(of: controller.cluster)
         let (id, progress) = try keeper.jobs.add(call.context.verb)
         let isDry = call.context.isDry
@@ -219,6 +219,18 @@ extension ControllerServer {
             }
         }
         call.succeed(startedJob: id)
+    }
+
+    /// Makes idle groups log a watermark. A leader whose clock is behind this one dates it before the present, so a
+    /// request that needs the present asks again while it waits.
+    func requestWatermarks(untilClocksCatchUp: Bool) {
+        step(.markLogs)
+        guard untilClocksCatchUp else { return }
+        for delay in [500, 2_000, 4_000, 7_000] as [UInt64] {
+            loop.schedule(after: .milliseconds(delay)) { [unowned self] in
+                if controller?.isActing == true { step(.markLogs) }
+            }
+        }
     }
 
     private func planned(

@@ -31,7 +31,7 @@ extension ControllerServer {
             query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id
         ) { permissions?.cover(.read, on: $0) ?? true }
         // Makes idle groups upload a watermark beyond the recovery point.
-        step(.markLogs)
+        requestWatermarks(untilClocksCatchUp: deletion != nil)
         let point = deletion.map { "before the last \($0.kind.rawValue) up to" } ?? "as of"
         auditAnswer(nil, call.token, of: call.caller.id, done: "keys \(point) \(moment.utc)")
         call.succeed(
