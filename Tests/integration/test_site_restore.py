@@ -113,7 +113,9 @@ def backup(tmp_path_factory):
     """Of three nodes. Its only catalog is older than all tables but `orders` and `votes`."""
     top = tmp_path_factory.mktemp("lost")
     data = top / "backup/data"
-    with site(top / "cluster", "--nodes", "3", "--spares", "0", "--backup-destination", top / "backup") as lost:
+    (top / "kvrouter.ini").write_text("hashes.convert = true\n")
+    with site(top / "cluster", "--nodes", "3", "--spares", "0", "--backup-destination", top / "backup",
+              environment={"KVROUTER_CONFIG": str(top / "kvrouter.ini")}) as lost:
         client = lost.redis()
         expect(0, lost, "config", "set", "split.rate", "4321")
         client.execute_command("KV.CREATE", "orders")
