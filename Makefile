@@ -80,9 +80,11 @@ check: deps-build ## build and run one module's tests, incrementally and unoptim
 	    $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
 
 .PHONY: golden
-golden: ## regenerate Tests/golden and docs/reference/settings.md; review the diff
+golden: ## regenerate Tests/golden and the generated pages of docs/reference; review the diff
 	rm -rf Tests/golden/messages
 	RANGEKEEPER_UPDATE_GOLDEN=1 $(MAKE) test-swift ARGS=
+	$(MAKE) build
+	$(PYTHON) scripts/reference.py .build/release
 
 .PHONY: check-docs
 check-docs: .build/venv ## check links, tables, metrics and limits in the docs, without a build
@@ -169,7 +171,8 @@ lint: .build/venv ## check the format of all Swift sources, newer Python, and th
 	/usr/bin/tsc --project dashboards/console
 	$(SWIFT) format lint --strict --parallel --recursive $(LINTED)
 	.build/venv/bin/ruff check .
-	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py scripts/bench.py scripts/mutations.py
+	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py scripts/bench.py scripts/mutations.py \
+	    scripts/reference.py
 	MYPYPATH=scripts .build/venv/bin/mypy --cache-dir .build/mypy-movement --strict --allow-untyped-calls \
 	    --follow-imports silent Tests/integration/movement
 

@@ -1,0 +1,24 @@
+"""The pages that scripts/reference.py generates are current and complete."""
+
+import json
+import re
+
+import reference
+from conftest import BINARIES, REPOSITORY, run
+
+
+def test_no_generated_page_is_stale():
+    stale = [path.name for path, text in reference.pages(BINARIES).items() if path.read_text() != text]
+    assert not stale, "run `make golden` and review the diff"
+
+
+def test_every_command_has_one_row_with_all_its_flags():
+    rows = [line.split(" | ") for line in (REPOSITORY / "docs/reference/commands.md").read_text().splitlines()
+            if line.startswith("| `")]
+    commands = json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]
+    assert len(commands) > 50
+    for command in commands:
+        # Only arguments may follow the name, so that `certs` does not match the row of `certs rotate`.
+        found = [row for row in rows if re.search(rf"`{command['name']}(`| (?![a-z-]+[ `]))", row[0])]
+        assert len(found) == 1, command["name"]
+        assert re.findall(r"--([\w-]+)", found[0][2]) == [flag["name"] for flag in command["flags"]], command["name"]
