@@ -36,13 +36,13 @@ LIMITS = {
     "boundary keys per group": "groupStateBytesMax", "node or controller name": "daemonNameBytesMax",
     "node zone or address": "nodeTextBytesMax", "data directories per node": "dataDirectoriesMax",
     "frame between daemons": "frameBytesMax", "metadata transaction": "transactionBytesMax",
-    "response to `kvctl`": "answerBytesMax", "command on [collections]": "programBytesMax",
+    "response to `kvctl`": "answerBytesMax", "command, transaction or script": "programBytesMax",
     "records and pages that it changes": "programWriteBytesMax", "records and pages that it reads": "programReadBytesMax",
 }
-#: The others, by their words there, in docs/develop/redis-protocol.md or in docs/develop/collections.md.
+#: The others, by their words there or in docs/develop/redis-protocol.md.
 LIMITS_IN_WORDS = {
     "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
-    "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {},",
+    "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {})",
     "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "record in etcd | {}",
 }
 
@@ -280,8 +280,7 @@ def test_limits_are_those_of_the_sources():
             return f"{value >> 20} MiB"
         return f"{value >> 10} KiB" if "Bytes" in limit and value > 1_024 else f"{value:,}"
 
-    pages = page + "".join((REPOSITORY / "docs/develop" / path).read_text()
-                           for path in ("redis-protocol.md", "collections.md"))
+    pages = page + (REPOSITORY / "docs/develop/redis-protocol.md").read_text()
     assert not [limit for limit, words in LIMITS_IN_WORDS.items() if words.format(written(limit)) not in pages]
     for row, limit in LIMITS.items():
         shown = written(limit)
