@@ -135,20 +135,28 @@ public struct Coverage {
     }
 
     /// From when on, and up to when, all of a table can be had without a break; nil when nothing of it can. `moment`: nothing later
-    /// is looked at.
+    /// is looked at. `awaitsLog`: a new page that the stored log has not reached yet is left out, instead of starting a span.
     public func span(
-        of table: TableID, in range: KeyRange = .all, until moment: Sequencer = .highest
+        of table: TableID, in range: KeyRange = .all, until moment: Sequencer = .highest,
+        awaitsLog: Bool = false
     ) -> ClosedRange<Sequencer>? {
         var (oldest, newest) = (Sequencer.zero, Sequencer.highest)
         for (interval, bases) in basesByInterval(of: table, in: range) {
             let usable = bases.filter { $0.isUsable && $0.start.floor <= moment }
-            guard let last = usable.first else { return nil }
+            guard var last = usable.first else { return nil }
             var trail = Trail()
             func end(from base: Base) -> Walk {
                 logs.walk(
                     interval.start, of: table, from: base.start, until: moment, along: &trail)
             }
-            let way = end(from: last)
+            var way = end(from: last)
+            for older in usable.dropFirst() {
+                guard awaitsLog, way.obstacle?.mayClose == true, way.known == last.start.floor
+                else { break }
+                let olderWay = end(from: older)
+                guard olderWay.obstacle?.mayClose == true else { break }
+                (last, way) = (older, olderWay)
+            }
             // The oldest one whose way leads as far.
             let first = usable.last { end(from: $0).known == way.known } ?? last
             oldest = max(oldest, first.start.floor)

@@ -31,6 +31,13 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case tooFewReplicas
         /// A restore or drill was still filling the table.
         case unfinished
+
+        var mayClose: Bool {
+            switch self {
+            case .ends, .handover: true
+            default: false
+            }
+        }
     }
 
     public var table: TableID
@@ -54,12 +61,7 @@ public struct CoverageGap: Error, Hashable, Sendable {
 
     var isEnd: Bool { if case .ends = reason { true } else { false } }
     /// The chain stops where the stored log does, so later objects may continue it.
-    public var mayClose: Bool {
-        switch reason {
-        case .ends, .handover: true
-        default: false
-        }
-    }
+    public var mayClose: Bool { reason.mayClose }
     var isDrop: Bool { if case .dropped = reason { true } else { false } }
     var objects: [String] { if case .unusable(let names) = reason { names } else { [] } }
 

@@ -90,11 +90,17 @@ public struct DeletionQuery: Hashable, Sendable {
     public var until: Sequencer
     /// The present time. The backup must reach it or `until`, or the wanted deletion may still be on its way there.
     public var now: Sequencer
+    /// The table that has the name in the live cluster. The backup may not know it yet.
+    public var liveTable: TableID?
 
-    public init(_ kind: Deletion.Kind, until: Sequencer = .highest, now: Sequencer) {
+    public init(
+        _ kind: Deletion.Kind, until: Sequencer = .highest, now: Sequencer,
+        liveTable: TableID? = nil
+    ) {
         self.kind = kind
         self.until = until
         self.now = now
+        self.liveTable = liveTable
     }
 }
 
@@ -110,17 +116,15 @@ extension Coverage {
     public func deletion(of name: String, _ query: DeletionQuery) throws(DatabaseError) -> Deletion
     {
         let tables = latestNames.filter { $0.name == name }
-        for table in tables where table.quorum == nil {
-            let gaps = survey(table.id, .all, at: min(query.until, query.now)).gaps
-            guard let gap = gaps.first(where: \.mayClose) else { continue }
-            throw DatabaseError(
-                .unavailable,
-                "the last \(query.kind.rawValue) of table \(name) is unknown: \(gap.message); "
-                    + "choose one from kvctl data-backup list")
-        }
         let candidates = tables.flatMap { deletions(query.kind, of: $0) }
             .filter { $0.sequencer <= query.until }
         let found = candidates.max { $0.sequencer < $1.sequencer }
+        if let lag = lag(of: tables, query, isListed: found?.sequencer == query.until) {
+            throw DatabaseError(
+                .unavailable,
+                "the last \(query.kind.rawValue) of table \(name) is unknown: \(lag); "
+                    + "choose one from kvctl data-backup list")
+        }
         // An earlier table of the same name must not stand in for a quorum table.
         if tables.contains(where: { $0.quorum != nil && $0.id > found?.table.id ?? .none }),
             found == nil || query.until == .highest
@@ -138,6 +142,29 @@ extension Coverage {
                     + "; see: kvctl data-backup list")
         }
         return found
+    }
+
+    /// Why the wanted deletion may still be on its way to the backup; nil if it cannot be. `tables`: those of one name, in
+    /// order of ID. `isListed`: the query names a stored deletion exactly, so newer tables do not matter.
+    private func lag(of tables: [Table], _ query: DeletionQuery, isListed: Bool) -> String? {
+        let absent = "the table is not in the backup yet"
+        if !isListed, let live = query.liveTable,
+            !archive.tables.contains(where: { $0.table.id == live })
+        {
+            return absent
+        }
+        let newest = tables.last { query.kind == .flush || $0.id != query.liveTable }
+        for table in tables where table.quorum == nil {
+            let gaps = survey(table.id, .all, at: min(query.until, query.now)).gaps
+            if let gap = gaps.first(where: \.mayClose) { return gap.message }
+            // The catalog can name a table before the first of its changes is stored.
+            if !isListed, table.id == newest?.id,
+                gaps.contains(where: { $0.reason == .noPage && $0.next == nil })
+            {
+                return absent
+            }
+        }
+        return nil
     }
 
     private var latestNames: [Table] {

@@ -41,17 +41,10 @@ public struct NewestChanges {
 
     /// Whether it is newer than the page below it, and no newer than the state.
     private func counts(_ change: RecordChange) -> Bool {
-        var (low, high) = (0, pieces.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if compareBytes(pieces[middle].range.start, change.key) <= 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        guard low > 0, pieces[low - 1].range.contains(change.key) else { return false }
-        let piece = pieces[low - 1]
+        guard let index = pieces.lastIndex(startingUpTo: change.key),
+            pieces[index].range.contains(change.key)
+        else { return false }
+        let piece = pieces[index]
         return change.sequencer > piece.floor && change.sequencer <= piece.moment
     }
 

@@ -52,22 +52,30 @@ public struct RestorePlan: Hashable, Sendable {
 
     /// The pieces that have keys of the range. There may be many thousands.
     public func pieces(in range: KeyRange) -> ArraySlice<Piece> {
-        // Finds the first piece that begins after the start of the range.
-        var (low, high) = (0, pieces.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if compareBytes(pieces[middle].range.start, range.start) <= 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
+        pieces[(pieces.lastIndex(startingUpTo: range.start) ?? 0)...].prefix {
+            $0.range.overlaps(range)
         }
-        return pieces[max(0, low - 1)...].prefix { $0.range.overlaps(range) }
     }
 
     /// The lowest moment of all pieces, and the highest: they differ unless one point was asked for.
     public var moments: ClosedRange<Sequencer> {
         let moments = pieces.map(\.moment)
         return (moments.min() ?? .zero)...(moments.max() ?? .zero)
+    }
+}
+
+extension [RestorePlan.Piece] {
+    /// The last piece that begins at or before `key`, by binary search. Precondition: the pieces are in order of keys.
+    func lastIndex(startingUpTo key: Bytes) -> Int? {
+        var (low, high) = (0, count)
+        while low < high {
+            let middle = (low + high) / 2
+            if compareBytes(self[middle].range.start, key) <= 0 {
+                low = middle + 1
+            } else {
+                high = middle
+            }
+        }
+        return low > 0 ? low - 1 : nil
     }
 }

@@ -81,7 +81,7 @@ extension Coverage {
 
     /// As `span(of:in:)`, of all of any table.
     public func span(of table: Table) -> ClosedRange<Sequencer>? {
-        guard table.quorum != nil else { return span(of: table.id) }
+        guard table.quorum != nil else { return span(of: table.id, awaitsLog: true) }
         let ranges = table.partitioning.virtualRanges.map { StreamKey.range(table.id, $0) }
         let ends = ranges.compactMap { newest($0) }
         guard ends.count == ranges.count, let end = ends.min() else { return nil }

@@ -133,6 +133,43 @@ import Testing
         #expect(error?.code == .refused)
     }
 
+    /// The catalog and the first changes of a new table reach the backup in either order.
+    @Test(arguments: [false, true])
+    mutating func theLastFlushOfANewTableIsUnknown(isInCatalog: Bool) {
+        if isInCatalog { archive.tables = [TableEntry(table: table(), since: .zero)] }
+        let coverage = Coverage(archive)
+        let query = DeletionQuery(.flush, now: at(50), liveTable: TableID(7))
+        let error = #expect(throws: DatabaseError.self) {
+            try coverage.deletion(of: "_keys", query)
+        }
+        #expect(error?.code == .unavailable)
+    }
+
+    @Test mutating func aNewTableHidesOnlyTheLastFlushOfItsPredecessor() throws {
+        page(.all, at: 10)
+        run(10...40, [event(.flushed, at: at(20)), event(.dropped, at: at(30))])
+        var successor = table()
+        successor.id = TableID(8)
+        archive.tables = [table(), successor].map { TableEntry(table: $0, since: .zero) }
+        let coverage = Coverage(archive)
+        func find(_ kind: Deletion.Kind, until: Sequencer = .highest) -> Sequencer? {
+            let query = DeletionQuery(kind, until: until, now: at(40), liveTable: successor.id)
+            return try? coverage.deletion(of: "_keys", query).sequencer
+        }
+        #expect(find(.flush) == nil)
+        #expect(find(.flush, until: at(20)) == at(20))
+        #expect(find(.drop) == at(30))
+    }
+
+    @Test mutating func aPageAheadOfTheStoredLogLeavesTheRecoveryWindowOpen() {
+        page(.all, at: 10)
+        run(10...40, [])
+        page(Self.low, at: 45)
+        #expect(Coverage(archive).span(of: table()) == at(10)...at(40))
+        run(40...50, [])
+        #expect(Coverage(archive).span(of: table()) == at(10)...at(50))
+    }
+
     @Test mutating func theLastFlushIsUnknownWhileTheBackupLags() {
         page(.all, at: 10)
         run(10...40, [event(.flushed, at: at(20))])

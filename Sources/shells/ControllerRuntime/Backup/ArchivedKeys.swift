@@ -133,8 +133,6 @@ struct ArchivedKeys {
         let loaded = try loadedCatalog()
         var table = loaded.tables.first { $0.database == query.database }
         if let wanted = query.deletion {
-            try loaded.coverage.archive.expectTable(
-                named: query.database.tableName, among: query.liveTables)
             let found = try loaded.coverage.deletion(of: query.database.tableName, wanted)
             (deletion, table, points) = (found, found.table, found.precedingPoints)
         } else if let table {

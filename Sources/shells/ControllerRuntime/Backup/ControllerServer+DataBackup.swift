@@ -112,10 +112,12 @@ extension ControllerServer {
 
     /// Pins or unpins a recovery point. A pinned one is exempt from retention.
     func pinRecoveryPoint(_ call: APICall<API.KeepRecoveryPoint>) throws(DatabaseError) {
-        let moment = try moment(call.request.at)
         let note = call.request.value ?? ""
         let ends = call.request.enabled == false
-        if !ends { try checkHasCome(moment) }
+        let moment =
+            ends
+            ? try recoveryPoints.sequencer(call.request.at)
+            : try recoveryPoints.pastSequencer(call.request.at)
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let archive = keeper.place.archive(of: controller.cluster)
@@ -144,19 +146,15 @@ extension ControllerServer {
         call.succeed(startedJob: id)
     }
 
-    func checkHasCome(_ moment: Sequencer) throws(DatabaseError) {
-        // Clocks differ a little.
-        guard moment.time <= EventLoop.wallClockNanoseconds() + 1_000_000_000 else {
-            throw DatabaseError(.invalidRequest, "\(moment.utc) is in the future")
-        }
-    }
-
     /// Reads what a restore would take; `restoreTable` then starts it by the job's number.
     func planRestore(_ call: APICall<API.PlanTableRestore>) throws(DatabaseError) {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let arguments = call.request
-        let (moment, deletion) = try recoveryPoint(arguments.at)
+        let named = controller.tables.elements.first {
+            $0.name == arguments.table && $0.state == .active
+        }
+        let (moment, deletion) = try recoveryPoints.recoveryPoint(arguments.at, live: named?.id)
         var keys = KeyRange.all
         if let from = arguments.from { keys.start = try key(from) }
         if let to = arguments.to { keys.end = try key(to) }
@@ -187,9 +185,7 @@ extension ControllerServer {
         let live = MetadataTables(Array(controller.tables.elements), nextID: .none, asOf: .highest)
         runPlanning(until: loop.now + Self.planPatience) {
             () throws(DatabaseError) -> RestoreRequest in
-            let request = try Self.plan(
-                inquiry, live, isTime: isTime, isBeforeDeletion: deletion != nil, in: archive,
-                progress)
+            let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
             guard isDry else { return request }
             // In a real run the nodes find damaged objects, as they read them.
             let assessed =
@@ -269,14 +265,13 @@ extension ControllerServer {
 
     /// `isTime`: the recovery point was given as a wall-clock time.
     private static func plan(
-        _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, isBeforeDeletion: Bool,
-        in archive: DataArchive, _ progress: JobProgress
+        _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, in archive: DataArchive,
+        _ progress: JobProgress
     ) throws(DatabaseError) -> RestoreRequest {
         var inquiry = inquiry
         inquiry.estimateSize = { RestoreSize(of: $0).bytes(in: archive) }
         var known = try archive.load { progress.set(done: $0, total: $1) }
         known.adopt(live, at: inquiry.moment)
-        if isBeforeDeletion { try known.expectTable(named: inquiry.table, among: live.tables) }
         // Clocks of nodes differ a little, and nothing that was found is of later than now.
         if isTime { inquiry.clock = EventLoop.wallClockNanoseconds() + clockDifferenceMax }
         return try inquiry.plan(in: known)
@@ -334,38 +329,8 @@ extension ControllerServer {
         call.succeed(startedJob: id)
     }
 
-    /// As `moment`, but also accepts `before-flush` and `before-drop`, alone or followed by a colon and an upper bound.
-    /// For those, `moment` is the present or that bound.
-    func recoveryPoint(
-        _ text: String
-    ) throws(DatabaseError) -> (moment: Sequencer, deletion: DeletionQuery?) {
-        let words = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-        guard let kind = Deletion.Kind.allCases.first(where: { $0.pointName == words[0] }) else {
-            let moment = try moment(text)
-            try checkHasCome(moment)
-            return (moment, nil)
-        }
-        let now = Sequencer(endOf: EventLoop.wallClockNanoseconds())
-        let until = words.count == 1 ? .highest : try moment(String(words[1]))
-        return (min(now, until), DeletionQuery(kind, until: until, now: now))
-    }
-
-    /// `time:MILLISECONDS`, with all that happened in it, `ago:MILLISECONDS` by the clock here, or a sequencer.
-    func moment(_ text: String) throws(DatabaseError) -> Sequencer {
-        if text.hasPrefix("time:"), let millis = UInt64(text.dropFirst(5)), millis < 1 << 43 {
-            return Sequencer(endOf: millis * 1_000_000 + 999_999)
-        }
-        if text.hasPrefix("ago:"), let millis = UInt64(text.dropFirst(4)) {
-            let now = EventLoop.wallClockNanoseconds() / 1_000_000
-            return Sequencer(endOf: (now - min(now, millis)) * 1_000_000 + 999_999)
-        }
-        guard let moment = Sequencer(text) else {
-            throw DatabaseError(
-                .invalidRequest,
-                "the argument 'at' must be time:MILLISECONDS, ago:MILLISECONDS or a "
-                    + "sequencer, not '\(text)'")
-        }
-        return moment
+    var recoveryPoints: RecoveryPointParser {
+        RecoveryPointParser(now: EventLoop.wallClockNanoseconds())
     }
 
     private func key(_ text: String) throws(DatabaseError) -> Bytes {
@@ -373,16 +338,5 @@ extension ControllerServer {
             throw DatabaseError(.invalidRequest, "key \(text): a backslash must be followed by xNN")
         }
         return key
-    }
-}
-
-extension Archive {
-    /// Throws `.unavailable` if the live table of that name is newer than the catalog. Its last flush could otherwise
-    /// be missed, or be mistaken for that of an earlier table.
-    func expectTable(named name: String, among live: [Table]) throws(DatabaseError) {
-        guard let table = live.first(where: { $0.name == name && $0.state == .active }),
-            !tables.contains(where: { $0.table.id == table.id })
-        else { return }
-        throw DatabaseError(.unavailable, "table \(name) is not in the backup yet")
     }
 }

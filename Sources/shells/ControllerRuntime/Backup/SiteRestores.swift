@@ -162,7 +162,7 @@ final class SiteRestores {
     ) throws(DatabaseError) -> SitePlan.Options {
         var options = SitePlan.Options(
             ownCluster: controller.cluster, groups: controller.groups.count)
-        if let text = arguments.at { options.moment = try server.moment(text) }
+        if let text = arguments.at { options.moment = try server.recoveryPoints.sequencer(text) }
         if let text = arguments.cluster {
             guard let cluster = UInt64(hex: text) else {
                 throw DatabaseError(

@@ -15,17 +15,19 @@ extension ControllerServer {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let permissions = try keyPermissions(of: call.caller)
-        let (moment, deletion) = try recoveryPoint(call.request.at)
         guard let database = DatabaseID(call.request.database ?? 0) else {
             throw DatabaseError(
                 .invalidRequest, "database must be from 0 to \(DatabaseID.count - 1)")
         }
+        let liveTables = controller.tables.elements.filter { $0.state == .active }
+        let (moment, deletion) = try recoveryPoints.recoveryPoint(
+            call.request.at, live: liveTables.first { $0.database == database }?.id)
         let query = ArchivedKeys.Query(
             database: database,
             pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)), moment: moment,
             deletion: deletion, isTime: deletion == nil && Sequencer(call.request.at) == nil,
             cluster: controller.cluster,
-            liveTables: controller.tables.elements.filter { $0.state == .active },
+            liveTables: liveTables,
             includesStreamCounters: call.request.streamCounters == true)
         try keeper.keyReads.open(
             query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id

@@ -109,19 +109,15 @@ final class BackupCheck {
 
     private func expectNoGap() throws {
         let quorumTables = cluster.core?.tables.elements.filter { $0.quorum != nil }.map(\.name)
-        // A window also looks short while a new page is ahead of the stored log, but a gap never closes.
-        let deadline = cluster.world.now + .seconds(30)
-        while let table = try admin.list().tables.first(where: {
-            $0.until == 0 && $0.since <= baseline && quorumTables?.contains($0.name) != true
-                && ($0.oldest == 0 || $0.oldest > baseline)
-        }) {
-            guard cluster.world.now < deadline else {
-                try cluster.fail(
-                    .backup,
-                    "all disks are intact, but the backup of \(table.name) goes back to "
-                        + "\(table.oldest), not \(baseline)")
-            }
-            try cluster.run(for: .seconds(2))
+        for table in try admin.list().tables
+        where table.until == 0 && table.since <= baseline
+            && quorumTables?.contains(table.name) != true
+            && (table.oldest == 0 || table.oldest > baseline)
+        {
+            try cluster.fail(
+                .backup,
+                "all disks are intact, but the backup of \(table.name) has a gap that ends "
+                    + "\(Int64(table.oldest) - Int64(baseline)) ms after the first backup")
         }
         cluster.recorder.count("restore.gapChecks")
     }

@@ -1,0 +1,56 @@
+// Recovery points as the admin API writes them.
+
+import BackupCore
+import KVBase
+import ShardCore
+
+struct RecoveryPointParser {
+    /// In nanoseconds. A client's clock may be this far ahead of the controller's.
+    private static let clockToleranceMax: UInt64 = 1_000_000_000
+
+    /// The controller's wall clock, in nanoseconds since 1970.
+    let now: UInt64
+
+    /// `time:MILLISECONDS`, with all that happened in that millisecond, `ago:MILLISECONDS`, or a sequencer.
+    func sequencer(_ text: String) throws(DatabaseError) -> Sequencer {
+        if text.hasPrefix("time:"), let millis = UInt64(text.dropFirst(5)), millis < 1 << 43 {
+            return Sequencer(endOf: millis * 1_000_000 + 999_999)
+        }
+        if text.hasPrefix("ago:"), let millis = UInt64(text.dropFirst(4)) {
+            let present = now / 1_000_000
+            return Sequencer(endOf: (present - min(present, millis)) * 1_000_000 + 999_999)
+        }
+        guard let sequencer = Sequencer(text) else {
+            throw DatabaseError(
+                .invalidRequest,
+                "the argument 'at' must be time:MILLISECONDS, ago:MILLISECONDS or a "
+                    + "sequencer, not '\(text)'")
+        }
+        return sequencer
+    }
+
+    /// As `sequencer`, but refuses the future.
+    func pastSequencer(_ text: String) throws(DatabaseError) -> Sequencer {
+        let sequencer = try sequencer(text)
+        guard sequencer.time <= now + Self.clockToleranceMax else {
+            throw DatabaseError(.invalidRequest, "\(sequencer.utc) is in the future")
+        }
+        return sequencer
+    }
+
+    /// As `pastSequencer`, but also accepts `before-flush` and `before-drop`, alone or followed by a colon and an upper
+    /// bound. For those, `point` is the present or that bound. `live`: the table that has the wanted name now.
+    func recoveryPoint(
+        _ text: String, live: TableID?
+    ) throws(DatabaseError) -> (point: Sequencer, deletion: DeletionQuery?) {
+        let words = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
+        guard let kind = Deletion.Kind.allCases.first(where: { $0.pointName == words[0] }) else {
+            return (try pastSequencer(text), nil)
+        }
+        let present = Sequencer(endOf: now)
+        let until = words.count == 1 ? .highest : try sequencer(String(words[1]))
+        return (
+            min(present, until), DeletionQuery(kind, until: until, now: present, liveTable: live)
+        )
+    }
+}
