@@ -43,8 +43,9 @@ import Testing
         try cluster.expect("LLEN log", hasLeft ? "1" : "0")
     }
 
-    @Test(arguments: ["FLUSHDB", "FLUSHALL", "FLUSHDB, PING"])
-    func aFlushStopsWaitingForAMove(script: String) throws {
+    /// A cancelled move ends while the controller still holds the first attempt.
+    @Test(arguments: ["FLUSHDB", "FLUSHALL", "FLUSHDB, PING"], [false, true])
+    func aFlushStopsWaitingForAMove(script: String, isCancelled: Bool) throws {
         let cluster = try SimulatedCluster.start(ClusterConfiguration(smallLimits: true))
         defer { cluster.shutDown() }
         let move = try cluster.pauseInMove(of: 1)
@@ -54,7 +55,11 @@ import Testing
         flush.client.close()
         try cluster.run(for: .milliseconds(10))
         try cluster.expect("SELECT 1, SET new 1", "OK OK")
-        try cluster.admin(API.ResumeOperation(operation: move))
+        if isCancelled {
+            try cluster.admin(API.CancelOperation(operation: move))
+        } else {
+            try cluster.admin(API.ResumeOperation(operation: move))
+        }
         try cluster.waitUntilSettled()
         try cluster.run(for: .seconds(2))
         try cluster.expect("SELECT 1, DBSIZE", "OK 201")

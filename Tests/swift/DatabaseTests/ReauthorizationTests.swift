@@ -48,9 +48,8 @@ extension SimulatedCluster {
         let move = try cluster.pauseInMove(of: 1)
         let flush = try PendingPipeline("SELECT 1, FLUSHDB", cluster)
         try cluster.allow("read,write")
-        // The controller holds an attempt for up to 4 s, and the router cannot withdraw that one.
-        try cluster.run(for: .seconds(5))
-        try cluster.admin(API.ResumeOperation(operation: move))
+        // Cancelling ends the move while the controller still holds the first attempt.
+        try cluster.admin(API.CancelOperation(operation: move))
         try cluster.wait("the reply") { flush.replies != nil }
         #expect(flush.replies == "OK NOPERM")
         try cluster.expect("SELECT 1, DBSIZE", "OK 200")

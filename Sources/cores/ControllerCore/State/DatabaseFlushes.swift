@@ -23,6 +23,7 @@ struct DatabaseFlushes: Sendable {
         /// By command. The order does not matter.
         var sent: [UInt64: Shard] = [:]
         var hasDeleted = false
+        var hasWaitedForMove = false
         /// The response if the flush ends without any effect.
         var obstacle = DatabaseFlushes.unavailable
 
@@ -81,6 +82,10 @@ struct DatabaseFlushes: Sendable {
                 return end(index, flushes[index].failure, &outbox)
             }
         }
+        // Only the router knows whether the client still waits and still has the permission, so it must ask again.
+        if flushes[index].hasWaitedForMove, !flushes[index].mayHaveDeleted {
+            return end(index, Self.moving, &outbox)
+        }
         for (shard, command) in zip(exchange(&flushes[index].unsent, with: []), commands) {
             flushes[index].sent[outbox.command(command.leader, command.action, .flush)] = shard
         }
@@ -117,6 +122,7 @@ struct DatabaseFlushes: Sendable {
     private mutating func note(_ obstacle: DatabaseError, of table: TableID) {
         for index in flushes.indices where flushes[index].table == table {
             flushes[index].obstacle = obstacle
+            if obstacle == Self.moving { flushes[index].hasWaitedForMove = true }
         }
     }
 
