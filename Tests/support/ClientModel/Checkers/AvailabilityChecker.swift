@@ -6,12 +6,12 @@ enum AvailabilityChecker {
             if code != nil, code == command.refusal { continue }
             let excuse: ClusterCondition = command.level == .needsEveryReplica ? .failover : .faulty
             if faults.worst(from: exchange.start, to: exchange.end) >= excuse { continue }
-            // Neither a router nor a leader transfer waits for a snapshot indefinitely.
-            if code == "UNKNOWN", command.level == .needsEveryReplica,
-                command.words.contains("ACKS"),
-                faults.hasSnapshotWait(from: exchange.start, to: exchange.end)
-            {
-                continue
+            if command.level == .needsEveryReplica, command.words.contains("ACKS") {
+                let (start, end) = (exchange.start, exchange.end)
+                // Neither a router nor a leader transfer waits for a snapshot indefinitely.
+                if code == "UNKNOWN", faults.hasSnapshotWait(from: start, to: end) { continue }
+                // With a tiny `log.retain`, a healthy voter can fall behind the log. The leader then refuses these writes.
+                if code == "TRYAGAIN", faults.hasVoterSnapshot(from: start, to: end) { continue }
             }
             if code == "UNAVAILABLE",
                 pipeline[(index + 1)...].contains(where: { mayOvertake($0, exchange) })

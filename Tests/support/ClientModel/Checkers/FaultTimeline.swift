@@ -15,6 +15,10 @@ struct FaultTimeline {
 
     /// When an `ACKS ALL` write was waiting for a replica that needed a snapshot, in order.
     private var snapshotWaits: [Instant] = []
+    /// When a leader saw that a voter needed a snapshot, in order.
+    private var voterSnapshots: [Instant] = []
+
+    private static let leaderStepIntervalMax = Nanoseconds.milliseconds(200)
 
     var current: ClusterCondition { changes[changes.count - 1].condition }
 
@@ -22,8 +26,14 @@ struct FaultTimeline {
         if condition != current { changes.append((time, condition)) }
     }
 
-    mutating func noteSnapshotWait(at time: Instant) {
-        if snapshotWaits.last != time { snapshotWaits.append(time) }
+    mutating func noteVoterSnapshot(at time: Instant, isAwaited: Bool) {
+        if voterSnapshots.last != time { voterSnapshots.append(time) }
+        if isAwaited, snapshotWaits.last != time { snapshotWaits.append(time) }
+    }
+
+    /// A refusal is no step of the leader, so the last step before the request counts too.
+    func hasVoterSnapshot(from start: Instant, to end: Instant) -> Bool {
+        voterSnapshots.last { $0 <= end }.map { $0 + Self.leaderStepIntervalMax >= start } ?? false
     }
 
     func hasSnapshotWait(from start: Instant, to end: Instant) -> Bool {

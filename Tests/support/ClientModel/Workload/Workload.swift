@@ -79,8 +79,10 @@ public final class Workload {
         set { history.faults.set(newValue, at: host.now) }
     }
 
-    /// An `ACKS ALL` write is waiting for a replica that needs a snapshot, so its outcome may remain unknown.
-    public func noteSnapshotWait() { history.faults.noteSnapshotWait(at: host.now) }
+    /// A voter needs a snapshot, so `ACKS ALL` writes may be refused. `isAwaited`: one waits, and its outcome may remain unknown.
+    public func noteVoterSnapshot(isAwaited: Bool) {
+        history.faults.noteVoterSnapshot(at: host.now, isAwaited: isAwaited)
+    }
 
     /// The version that all daemons have reached.
     public var formatVersion: Int {

@@ -113,8 +113,8 @@ public final class SeededRun {
         plan.environment.prepare(cluster, &random)
         workload.clockError = plan.environment.hasClockJumps ? nil : plan.environment.wallSkewMax
         workload.acknowledgesEarly = options.canary == .hastyAnswers
-        cluster.replicaInvariants.didWaitForSnapshot = { [weak workload] in
-            workload?.noteSnapshotWait()
+        cluster.replicaInvariants.didSeeVoterSnapshot = { [weak workload] isAwaited in
+            workload?.noteVoterSnapshot(isAwaited: isAwaited)
         }
         try cluster.start()
         recorder.trace("node ids: \(cluster.nodes.map { "\($0.name) is \($0.id)" })")

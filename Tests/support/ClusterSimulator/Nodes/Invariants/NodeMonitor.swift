@@ -53,12 +53,10 @@ final class NodeMonitor: NodeObserver {
             recorder.trace("\(replica.name) leads in term \(term)")
         }
         invariants.didStep(replica, isNewLeader: isNewLeader)
-        if !replica.answersForAll.isEmpty,
-            replica.core.progress.contains(where: {
-                $0.state == .snapshot && replica.core.membership.isVoter($0.member.replica)
-            })
-        {
-            invariants.didWaitForSnapshot?()
+        if replica.core.progress.contains(where: {
+            $0.state == .snapshot && replica.core.membership.isVoter($0.member.replica)
+        }) {
+            invariants.didSeeVoterSnapshot?(!replica.answersForAll.isEmpty)
         }
         // Equivalent to a loss in the network, which cannot tell the replicas of one connection apart.
         if invariants.starved != .none {

@@ -18,8 +18,8 @@ public final class ReplicaInvariants {
     public var isPastLost = false
     /// No replication message reaches this replica.
     public var starved = ReplicaID.none
-    /// Called while an `ACKS ALL` write waits for a voter that is receiving a snapshot.
-    var didWaitForSnapshot: (() -> Void)?
+    /// Called while a voter is receiving a snapshot. `isAwaited`: an `ACKS ALL` write waits for it.
+    var didSeeVoterSnapshot: ((_ isAwaited: Bool) -> Void)?
 
     private let recorder: Recorder
     private var registered: [() -> SimulatedNode?] = []
