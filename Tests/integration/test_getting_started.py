@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+from collections import Counter
 
 import pytest
 from conftest import BINARIES, REPOSITORY, Cluster, wait_for
@@ -40,8 +41,9 @@ class Terminal:
         assert result.returncode == 0, transcript
         if exports:
             self.environment = dict(entry.split("=", 1) for entry in result.stdout.split("\0") if entry)
-        printed = {gist(line) for line in result.stdout.splitlines()}
-        assert not [line for line in command.shown if line != "..." and gist(line) not in printed], transcript
+        # Lines that differ only in their numbers must be printed as often as the page shows them.
+        shown = Counter(gist(line) for line in command.shown if line != "...")
+        assert not shown - Counter(map(gist, result.stdout.splitlines())), transcript
         return True
 
 
