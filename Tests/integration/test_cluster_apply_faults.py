@@ -137,7 +137,7 @@ def test_a_lost_site_is_restored_with_the_operators_files(lab):
     lab.kvctl("backup", "now")
     for host in THREE:
         lab.cut_off(host)
-    lab.write_topology(["db4"], controllers=["db4"])
+    lab.write_topology(["db4"], "settings:\n  controller: {replicas.default: 1}\n", controllers=["db4"])
     lab.apply()
     lab.kvctl("backup", "restore", "--from", lab.bucket.place(), "--credentials", "s3.credentials", "--key", "backup.key",
               "--replicas", "1")

@@ -7,7 +7,7 @@ import OperatorClient
 /// `kvctl data-backup` beside these commands, and a second operation of one kind is refused.
 struct BackupScope {
     static let flag = Flag.option(
-        "scope", "all|metadata",
+        "scope", "all|metadata", choices: ["all", "metadata"],
         "the backups to cover; default: all with backup.destination, metadata with backup.to")
 
     /// The result of a command for one of the backups.
@@ -28,7 +28,7 @@ struct BackupScope {
 
     /// `includesData` overrides the flag.
     init(_ invocation: Invocation, _ cluster: Cluster, includesData: Bool? = nil) throws(Failure) {
-        let requested = try Self.requestsData(invocation)
+        let requested = Self.requestsData(invocation)
         var status: APIReply<BackupStatusView>?
         do throws(Failure) {
             status = try cluster.callOutlastingElection(API.BackupStatus())
@@ -39,17 +39,13 @@ struct BackupScope {
         self.includesData = includesData ?? requested ?? (status?.body.sharedDestination != nil)
     }
 
-    init(_ invocation: Invocation, _ source: BackupSource) throws(Failure) {
+    init(_ invocation: Invocation, _ source: BackupSource) {
         metadata = nil
-        includesData = try Self.requestsData(invocation) ?? (source.dataLocation != nil)
+        includesData = Self.requestsData(invocation) ?? (source.dataLocation != nil)
     }
 
-    private static func requestsData(_ invocation: Invocation) throws(Failure) -> Bool? {
-        guard let scope = invocation.string("scope") else { return nil }
-        guard ["all", "metadata"].contains(scope) else {
-            throw invocation.usage("--scope must be all or metadata, not '\(scope)'")
-        }
-        return scope == "all"
+    private static func requestsData(_ invocation: Invocation) -> Bool? {
+        invocation.string("scope").map { $0 == "all" }
     }
 
     /// The metadata's document with one more key.
