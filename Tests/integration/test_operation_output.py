@@ -33,7 +33,7 @@ def operation(step="copying", **changes):
 
 
 def test_every_command_has_its_row_in_the_manual():
-    page = (REPOSITORY / "docs/reference/kvctl.md").read_text()
+    page = (REPOSITORY / "docs/reference/commands.md").read_text()
     rows = " ".join(re.findall(r"^\| (`.*?) \| ", page, re.M))
     commands = [one["name"] for one in json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]]
     missing = [one for one in commands if f"`{one}" not in rows and not one.startswith("playground")]

@@ -108,7 +108,7 @@ extension API {
     }
 }
 
-/// What happened, for programs. docs/reference/kvctl-json.md lists the types and their fields.
+/// What happened, for programs. docs/reference/events.md lists the types and their fields.
 public struct EventView: Codable, Sendable {
     public var type: String
     /// An object.
