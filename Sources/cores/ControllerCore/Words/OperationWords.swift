@@ -1,21 +1,50 @@
-// Display names of operation kinds and steps. Machine-readable output uses the case names.
+// The names of operation kinds and steps, for programs and for people.
 
 import KVBase
 import ShardCore
 
 /// An enum whose cases have a display name as well as a machine-readable one.
-public protocol DisplayNamed: CaseIterable {
+public protocol DisplayNamed: CaseIterable, CustomStringConvertible {
+    /// The name in JSON and in metric labels. It never changes, even if the case is renamed.
+    var wireName: String { get }
     var words: String { get }
 }
 
 extension DisplayNamed {
+    public var description: String { wireName }
+
     /// Of a case as programs get it; one of a later version stays as it is.
     public static func words(for name: String) -> String {
-        allCases.first { "\($0)" == name }?.words ?? name
+        allCases.first { $0.wireName == name }?.words ?? name
     }
 }
 
 extension OperationRecord.Kind: DisplayNamed {
+    public var wireName: String {
+        switch self {
+        case .replaceReplica: "replaceReplica"
+        case .replaceNode: "replaceNode"
+        case .drain: "drain"
+        case .transfer: "transfer"
+        case .split: "split"
+        case .move: "move"
+        case .merge: "merge"
+        case .addReplica: "addReplica"
+        case .rebalance: "rebalance"
+        case .backup: "backup"
+        case .verifyBackup: "verifyBackup"
+        case .restore: "restore"
+        case .revive: "revive"
+        case .backupData: "backupData"
+        case .verifyData: "verifyData"
+        case .restoreTable: "restoreTable"
+        case .drill: "drill"
+        case .reconcile: "reconcile"
+        case .swapTables: "swapTables"
+        case .verifyTables: "verifyTables"
+        }
+    }
+
     /// `replace replica`, `move`.
     public var words: String {
         switch self {
@@ -31,12 +60,38 @@ extension OperationRecord.Kind: DisplayNamed {
         case .verifyTables: "verify tables"
         case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill,
             .revive:
-            "\(self)"
+            wireName
         }
     }
 }
 
 extension OperationRecord.Step: DisplayNamed {
+    public var wireName: String {
+        switch self {
+        case .creating: "creating"
+        case .adding: "adding"
+        case .catchingUp: "catchingUp"
+        case .swapping: "swapping"
+        case .retracting: "retracting"
+        case .moving: "moving"
+        case .done: "done"
+        case .cancelled: "cancelled"
+        case .failed: "failed"
+        case .proposed: "proposed"
+        case .forming: "forming"
+        case .splitting: "splitting"
+        case .switching: "switching"
+        case .declining: "declining"
+        case .copying: "copying"
+        case .verifying: "verifying"
+        case .finishing: "finishing"
+        case .merging: "merging"
+        case .writing: "writing"
+        case .reading: "reading"
+        case .naming: "naming"
+        }
+    }
+
     /// `catching up`, `handing over`.
     public var words: String {
         switch self {
@@ -53,7 +108,7 @@ extension OperationRecord.Step: DisplayNamed {
         case .naming: "claiming the table name"
         case .splitting, .merging, .moving, .done, .cancelled, .failed, .proposed, .copying,
             .writing, .reading:
-            "\(self)"
+            wireName
         }
     }
 
