@@ -83,29 +83,3 @@ public struct ShardPlan: Hashable, Sendable {
     /// Some shard changes its group.
     public var moves: Bool { movesUpper || work.moving != .none }
 }
-
-/// What is known of the step of an operation on a shard; lost with the controller.
-struct ShardProgress: Sendable {
-    /// Commands of this part of the step, the newest last.
-    var sent: [UInt64] = []
-    /// The part of a step that has several.
-    var part = ShardStepPart.first
-    /// That the fence was answered with: the floor for the next owner.
-    var floor: Sequencer = .zero
-    var holdAgainAt: Instant = .origin
-    /// Digests count that were made above this place of the log.
-    var verifiedAbove: LogIndex?
-    var verifyAgainAt: Instant = .origin
-    /// How often digests were asked for.
-    var verifications: UInt64 = 0
-    /// The verification was paused at some time.
-    var wasPaused = false
-}
-
-/// Parts of `switching` (fence, activate; finish where the fence came too late) and of `declining`
-/// (decline, fence, take back).
-enum ShardStepPart: Sendable {
-    case first
-    case second
-    case third
-}

@@ -83,8 +83,16 @@ extension Controller {
         var record = record
         record.step = step
         if !outcome.isEmpty { record.outcome = outcome }
-        effects.append(.decided("operation \(record.id) continues: \(step.words)"))
-        save(OperationChange(record: record), now: now, into: &effects)
+        advance(OperationChange(record: record), now: now, into: &effects)
+    }
+
+    /// Stores a change whose record is at the next step.
+    mutating func advance(
+        _ change: OperationChange, now: Instant, into effects: inout ControllerEffects
+    ) {
+        let record = change.record
+        effects.append(.decided("operation \(record.id) continues: \(record.step.words)"))
+        save(change, now: now, into: &effects)
     }
 
     mutating func operationStored(

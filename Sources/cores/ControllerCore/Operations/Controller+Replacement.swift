@@ -135,13 +135,13 @@ extension Controller {
         operations.rest(record.id, now: now)
         operations.update(record.id) { $0.newReplica = NewReplicaWatch() }
         guard level >= .sixth, record.step != .creating, !drivers.isEmpty,
-            now >= status.progress.holdAgainAt
+            now >= status.holdAgainAt
         else { return }
         for node in drivers {
             _ = outbox.command(node, .holdFill(record.group, record.new.replica), .hold)
         }
         let again = now + settings.commandTimeout
-        operations.update(record.id) { $0.progress.holdAgainAt = again }
+        operations.update(record.id) { $0.holdAgainAt = again }
     }
 
     /// Whether the new replica's node is down, and worth waiting for. Copies resume from level 6 on.

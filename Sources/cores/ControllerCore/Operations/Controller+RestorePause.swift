@@ -13,9 +13,9 @@ extension Controller {
         var ended: [UInt64] = []
         operations.update(id) { ended = $0.restore?.restartVerifications(now: now) ?? [] }
         for command in ended { outbox.forget(command) }
-        guard now >= status.progress.holdAgainAt || !ended.isEmpty else { return }
+        guard now >= status.holdAgainAt || !ended.isEmpty else { return }
         let again = now + settings.commandTimeout
-        operations.update(id) { $0.progress.holdAgainAt = again }
+        operations.update(id) { $0.holdAgainAt = again }
         for part in verifying + progress.waiting.filter({ shards.copies[$0.shard] != nil }) {
             // A drill must not pause the move of a live shard.
             guard let shard = shards[part.shard], owners[shard.id] == nil,

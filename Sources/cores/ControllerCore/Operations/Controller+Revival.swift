@@ -230,7 +230,8 @@ extension Controller {
         for status in operations.open where !status.isStoring {
             let id = status.record.id
             if let work = status.record.work, work.source == group || work.target == group {
-                enter(.first, of: id)
+                discardCommands(of: id)
+                operations.update(id) { $0.move?.forgetConfirmations() }
             } else if status.record.restore != nil, status.record.step == .copying {
                 for command in status.restore?.commands ?? [] { outbox.forget(command) }
                 operations.update(id) { $0.restore = nil }

@@ -26,7 +26,7 @@ extension Controller {
             + (group.record.isLed ? "no serving leader" : "too few live replicas")
     }
 
-    /// Sends the command of a step, or of a part of it, when it is due. `isUrgent`: clients wait.
+    /// Sends the command of a step when it is due. `isUrgent`: clients wait.
     mutating func tell(
         _ status: OperationStatus, _ group: GroupID, _ shardCommand: ShardCommand,
         isUrgent: Bool = false, now: Instant
@@ -46,20 +46,19 @@ extension Controller {
             status.command = sent
             status.sendAgainAt = again
             status.mayHaveSent = true
-            status.progress.sent.append(sent)
+            status.shardCommands.append(sent)
             // A few of the same kind may be under way; any success counts.
-            if status.progress.sent.count > 8 {
-                outbox.forget(status.progress.sent.removeFirst())
+            if status.shardCommands.count > 8 {
+                outbox.forget(status.shardCommands.removeFirst())
             }
         }
     }
 
-    /// The next part of the step begins at once.
-    mutating func enter(_ part: ShardStepPart, of id: OperationID) {
+    /// Ignores the outcomes of the shard commands sent so far, and allows the next one at once.
+    mutating func discardCommands(of id: OperationID) {
         operations.update(id) { status in
-            for command in status.progress.sent { outbox.forget(command) }
-            status.progress.sent = []
-            status.progress.part = part
+            for command in status.shardCommands { outbox.forget(command) }
+            status.shardCommands = []
             status.command = 0
             status.sendAgainAt = .origin
             status.isConfirmed = false
@@ -72,11 +71,11 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         let id = status.record.id
-        guard status.progress.sent.contains(outcome.id) else { return }
+        guard status.shardCommands.contains(outcome.id) else { return }
         guard let error = outcome.error else {
             operations.update(id) { status in
-                status.isConfirmed = true
-                if status.progress.part == .first { status.progress.floor = outcome.floor }
+                if status.move == nil { status.isConfirmed = true }
+                status.move?.commandSucceeded(outcome)
                 status.note = ""
             }
             return pump(id, now: now, into: &effects)
@@ -118,7 +117,7 @@ extension Controller {
     mutating func touchMoves(of group: GroupID) {
         for status in operations.open {
             // A new leader knows of no pause.
-            operations.update(status.record.id) { $0.progress.holdAgainAt = .origin }
+            operations.update(status.record.id) { $0.holdAgainAt = .origin }
             guard let work = status.record.work,
                 work.source == group || work.target == group
                     || shards[work.shard]?.group == group

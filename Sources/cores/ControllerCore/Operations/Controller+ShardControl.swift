@@ -52,45 +52,20 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         guard let work = record.work else { return }
-        var record = record
-        let mayHaveSent = status.mayHaveSent
         switch record.step {
         case .proposed:
             finish(
                 OperationChange(record: record), as: .cancelled, "the proposal was withdrawn",
                 now: now, into: &effects)
-        case .forming: end(record, work, now: now, into: &effects)
-        case .splitting where !mayHaveSent, .switching where !mayHaveSent && !work.isTurned:
-            end(record, work, now: now, into: &effects)
+        case .forming,
+            .splitting where !status.mayHaveSent:
+            let actions = ShardMoveRollback(record, work).cancelUnstarted(in: self)
+            perform(actions, of: record.id, now: now, into: &effects)
         case .splitting:
             // The cut may be in the log: it is seen through, then the operation ends.
             save(OperationChange(record: record), now: now, into: &effects)
-        case .switching:
-            record.step = .declining
-            record.outcome = ""
-            decide(
-                "operation \(record.id) is being cancelled: aborting the shard move on the "
-                    + "target group \(work.target)",
-                event: .plain(.operationAborting),
-                group: work.source, operation: record.id, shard: work.moving, now: now,
-                into: &effects)
-            save(OperationChange(record: record), now: now, into: &effects)
-        case .copying, .verifying, .finishing: turn(record, work, now: now, into: &effects)
-        default: break
+        default: cancelMove(status, record, now: now, into: &effects)
         }
-    }
-
-    /// Ends an operation of which no command is under way.
-    private mutating func end(
-        _ record: OperationRecord, _ work: ShardWork, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        var outcome = "stopped by the operator before anything moved" + standingCut(work)
-        if work.moving != .none, groups[work.target] != nil, shards.count(in: work.target) == 0 {
-            outcome += "; group \(work.target) has no shards and stays"
-        }
-        finish(
-            OperationChange(record: record), as: .cancelled, outcome, now: now, into: &effects)
     }
 
     // MARK: Pause

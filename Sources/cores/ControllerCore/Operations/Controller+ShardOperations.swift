@@ -1,5 +1,5 @@
 // Operations on shards: how they begin, and the steps that concern one group: the cut, the merge.
-// The move between two groups is in Controller+ShardMoves.swift.
+// The move between two groups is a `ShardMove`.
 //
 // The stored step and the shards' records say where an operation stands; every command can be
 // repeated (docs/internals/migration.md), so a controller that takes over repeats the step's.
@@ -223,7 +223,7 @@ extension Controller {
         case .splitting: pumpSplitting(status, work, now: now, into: &effects)
         case .merging: pumpMerging(status, work, now: now, into: &effects)
         case .switching, .declining, .copying, .verifying, .finishing:
-            pumpMove(status, work, now: now, into: &effects)
+            pumpMove(status, now: now, into: &effects)
         default: break
         }
     }
@@ -268,10 +268,7 @@ extension Controller {
         if let obstacle = obstacle(to: record, work) {
             return operations.note(obstacle, of: record.id)
         }
-        var next = record
-        next.step = step
-        effects.append(.decided("operation \(record.id) continues: \(step.words)"))
-        save(OperationChange(record: next), now: now, into: &effects)
+        advance(record, to: step, now: now, into: &effects)
     }
 
     private mutating func pumpSplitting(

@@ -96,6 +96,10 @@ public struct CopyProgress: Sendable {
         reach(self.bytes + more, now: now)
     }
 
+    mutating func count(_ report: CopyReport, now: Instant) {
+        count(bytes: report.storedBytes, records: report.records, now: now)
+    }
+
     /// The time until the next arrival says nothing about the rate.
     mutating func interrupt() { (advancedAt, began) = (nil, nil) }
 

@@ -90,6 +90,13 @@ public struct ShardWork: Hashable, Sendable {
         id != .none && (id == shard || id == upper || id == neighbour || id == moving)
     }
 
+    /// Returns the same work in the opposite direction.
+    func exchangingGroups(isReversal: Bool) -> ShardWork {
+        var exchanged = self
+        (exchanged.source, exchanged.target, exchanged.isTurned) = (target, source, isReversal)
+        return exchanged
+    }
+
     func encode(into writer: inout ByteWriter) {
         writer.write(table)
         writer.write(shard)

@@ -40,8 +40,12 @@ public struct OperationStatus: Sendable {
     var cancellations: [RequestID] = []
     /// Wishes to pause (true) or resume, likewise.
     var pauses: [(request: RequestID, isPaused: Bool)] = []
-    /// What is known of the step of an operation on a shard.
-    var progress = ShardProgress()
+    /// The shard commands whose success counts, the newest last. They are repetitions of one command.
+    var shardCommands: [UInt64] = []
+    /// When a paused operation next tells nodes to hold its copy.
+    var holdAgainAt: Instant = .origin
+    /// This is nil until a step of a shard move is taken up.
+    var move: ShardMove?
     /// Of the shards of a table that is being restored; nil until this step is taken up.
     var restore: RestoreProgress?
     /// Of a backup of the data: how far it must reach, by group; nil until it is taken up.
@@ -205,7 +209,7 @@ struct Operations: RecordOwner, Sendable {
             // The outcome of a command of the same step still counts.
             if status.record.step != record.step {
                 ended =
-                    [status.command] + status.progress.sent + (status.restore?.commands ?? [])
+                    [status.command] + status.shardCommands + (status.restore?.commands ?? [])
                 ended += status.swap?.commands ?? []
             }
         }
@@ -253,7 +257,9 @@ struct Operations: RecordOwner, Sendable {
             status.reachedAt = now
             status.copied = CopyProgress(record.kind, began: now)
             status.newReplica = NewReplicaWatch()
-            status.progress = ShardProgress()
+            status.shardCommands = []
+            status.holdAgainAt = .origin
+            status.move = nil
             status.restore = nil
             status.marks = nil
             status.reconciliation = nil

@@ -1,0 +1,66 @@
+// Gives an operation its snapshot, and carries out the actions that its step returns.
+
+import KVBase
+import ShardCore
+
+extension Controller {
+    func snapshot(of status: OperationStatus, now: Instant) -> OperationSnapshot {
+        OperationSnapshot(
+            record: status.record, isPaused: operations.isHeldBack(status.record),
+            mayHaveSent: status.mayHaveSent, isHoldDue: now >= status.holdAgainAt,
+            reportedBytes: status.reached, progressedAt: status.reachedAt, copied: status.copied)
+    }
+
+    mutating func perform(
+        _ actions: [OperationAction], of id: OperationID, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        for action in actions {
+            switch action {
+            case .send(let command, let group, let isUrgent):
+                guard let status = operations[id] else { continue }
+                tell(status, group, command, isUrgent: isUrgent, now: now)
+            case .discardCommands: discardCommands(of: id)
+            case .backOff:
+                let again = now + settings.commandRetryDelay * 4
+                operations.update(id) { $0.sendAgainAt = again }
+            case .holdCopy(let shard, let group, let leader):
+                _ = outbox.command(leader, .holdCopy(group, shard), .hold)
+                scheduleHold(of: id, now: now)
+            case .holdAllReplicas(let shard, let group):
+                holdOnAllReplicas(shard, of: group)
+                scheduleHold(of: id, now: now)
+            case .runAgain: pump(id, now: now, into: &effects)
+            case .store(let change): save(change, now: now, into: &effects)
+            case .advance(let change): advance(change, now: now, into: &effects)
+            case .finish(let change, let step, let outcome):
+                finish(change, as: step, outcome, now: now, into: &effects)
+            case .log(let text, let event, let group, let shard):
+                decide(
+                    text, event: event, group: group, operation: id, shard: shard, now: now,
+                    into: &effects)
+            case .note(let text): operations.note(text, of: id)
+            case .measure(let measurement): record(measurement, of: id, now: now)
+            }
+        }
+    }
+
+    private mutating func scheduleHold(of id: OperationID, now: Instant) {
+        let again = now + settings.commandTimeout
+        operations.update(id) { $0.holdAgainAt = again }
+    }
+
+    private mutating func record(
+        _ measurement: OperationAction.Measurement, of id: OperationID, now: Instant
+    ) {
+        switch measurement {
+        case .idle: operations.rest(id, now: now)
+        case .copyInterrupted: operations.copy(id, now: now) { $0.interrupt() }
+        case .copyThrottled: operations.copy(id, now: now) { $0.noteThrottled(now: now) }
+        case .copyAdvanced(let report):
+            operations.update(id) { ($0.reached, $0.reachedAt) = (report.bytes, now) }
+            operations.copy(id, now: now) { $0.count(report, now: now) }
+        case .verified(let bytes, let duration): operations.didVerify(bytes, of: id, in: duration)
+        }
+    }
+}

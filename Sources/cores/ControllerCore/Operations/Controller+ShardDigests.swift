@@ -1,0 +1,73 @@
+// Compares the digests that the replicas of a group compute of a shard.
+
+import KVBase
+import ShardCore
+
+enum DigestComparison {
+    case agree(replicas: Int, ShardDigest)
+    case differ(String)
+    case waits(String)
+}
+
+extension Controller {
+    /// The leader holds the copy, and every replica cancels its digest.
+    mutating func holdOnAllReplicas(_ shard: ShardID, of group: GroupID) {
+        for place in groups[group]?.record.placements ?? [] where nodes[place.node]?.isLive == true
+        {
+            _ = outbox.command(place.node, .holdCopy(group, shard), .hold)
+        }
+    }
+
+    /// The first wait for digests. To ask again ends those under way, so it grows with the shard.
+    func digestPatience(for shard: Shard) -> Nanoseconds {
+        let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
+        return settings.digestPatience + .seconds(min(14_400, bytes / (8 << 20)))
+    }
+
+    /// What is known of the digests that replicas of the group made of the shard, in its present
+    /// epoch, above a place of the group's log.
+    func compare(_ shard: Shard, in id: GroupID, above: LogIndex) -> DigestComparison {
+        guard let group = groups[id] else { return .waits("there is no group \(id)") }
+        let places = group.record.placements
+        let own = (shards.digests[shard.id] ?? []).filter { digest in
+            digest.group == id && digest.epoch == shard.epoch && digest.index > above
+                && places.contains { $0.replica == digest.replica }
+        }
+        for digest in own {
+            guard
+                own.contains(where: { $0.index == digest.index && !$0.hasSameRecords(as: digest) })
+            else { continue }
+            let told = own.filter { $0.index == digest.index }.map { digest in
+                let node = places.first { $0.replica == digest.replica }?.node ?? .none
+                return "replica \(digest.replica) on \(name(node)): \(digest.records) records, "
+                    + "digest \(hex(digest.digest))"
+            }
+            return .differ(
+                "replicas of group \(id) hold different records of shard \(shard.id) at "
+                    + "entry \(digest.index): " + told.joined(separator: "; "))
+        }
+        let live = places.enumerated().filter { index, place in
+            nodes[place.node]?.isLive == true && group.reports[index]?.state == .active
+        }.map(\.element)
+        guard let newest = own.map(\.index).max() else { return .waits("no digest received yet") }
+        let agreeing = own.filter { $0.index == newest }
+        let missing = live.filter { place in
+            !agreeing.contains { $0.replica == place.replica }
+        }
+        guard missing.isEmpty else {
+            let names = missing.map { name($0.node) }.joined(separator: ", ")
+            return .waits("no digest received from \(names) yet")
+        }
+        guard agreeing.count > places.count / 2, let first = agreeing.first else {
+            return .waits("only \(agreeing.count) of \(places.count) replicas are live")
+        }
+        return .agree(replicas: agreeing.count, first)
+    }
+
+    /// How far the leader of a group had applied when it reported last.
+    func leaderApplied(of id: GroupID) -> LogIndex {
+        guard let group = groups[id], let index = group.placementIndex(node: group.leader.node)
+        else { return .none }
+        return group.reports[index]?.applied ?? .none
+    }
+}

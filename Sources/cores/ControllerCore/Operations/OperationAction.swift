@@ -1,0 +1,70 @@
+// The interface between an operation that is a type of its own, such as `ShardMove`, and the controller.
+
+import KVBase
+import ShardCore
+
+/// What the controller knows about an operation when it runs one of its steps.
+struct OperationSnapshot {
+    var record: OperationRecord
+    /// Whether the operation or its parent is paused.
+    var isPaused: Bool
+    /// Whether this controller or an earlier one may have sent a command of the stored step.
+    var mayHaveSent: Bool
+    /// Nodes hold a copy only for a short time, so a paused operation renews the hold when it is due.
+    var isHoldDue: Bool
+    /// The last byte count that the copying leader reported in this step.
+    var reportedBytes: UInt64
+    /// When the stored step began, last made progress, or last had a reason to make none.
+    var progressedAt: Instant
+    var copied: CopyProgress
+}
+
+/// What a step asks the controller to do. The actions of a step are carried out in order, and at
+/// most one of them changes the metadata.
+enum OperationAction {
+    /// Input for progress reports and time estimates.
+    enum Measurement: Hashable {
+        /// The operation cannot work now, so the time until now does not count as a stall.
+        case idle
+        /// The time until the next report says nothing about the copy's rate.
+        case copyInterrupted
+        case copyThrottled
+        case copyAdvanced(CopyReport)
+        case verified(bytes: UInt64, in: Nanoseconds)
+    }
+
+    // MARK: Commands
+
+    /// Sends the command to the group's leader, unless it was sent recently. A step returns this until
+    /// the command succeeds. An urgent command is repeated sooner, because clients are waiting.
+    case send(ShardCommand, to: GroupID, isUrgent: Bool)
+    /// Ignores the outcomes of the commands sent so far, and allows the next one at once.
+    case discardCommands
+    /// Delays the next command, so that steps which are refused in turn do not form a busy loop.
+    case backOff
+    /// Pauses the leader's copy of the shard.
+    case holdCopy(ShardID, in: GroupID, leader: NodeID)
+    /// Pauses the copy, and cancels the digests of all live replicas.
+    case holdAllReplicas(ShardID, in: GroupID)
+    /// Runs the operation again at once. Pending pauses and cancellations take precedence.
+    case runAgain
+
+    // MARK: Metadata
+
+    case store(OperationChange)
+    /// Stores the change, and logs that the operation continues with the step of its record.
+    case advance(OperationChange)
+    case finish(OperationChange, as: OperationRecord.Step, outcome: String)
+
+    // MARK: Reports
+
+    /// Adds an entry to the event log, which is stored with the next metadata change.
+    case log(String, ClusterEvent, group: GroupID, shard: ShardID)
+    /// Tells operators what the operation is waiting for. An empty text clears the note.
+    case note(String)
+    case measure(Measurement)
+
+    static func noLeader(of group: GroupID) -> OperationAction {
+        .note("group \(group) has no serving leader")
+    }
+}

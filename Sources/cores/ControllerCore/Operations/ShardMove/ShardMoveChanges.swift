@@ -1,0 +1,114 @@
+import KVBase
+import ShardCore
+
+/// Builds the metadata changes by which a `ShardMove` goes forward from one stored step to the next,
+/// together with their entries in the event log.
+struct ShardMoveChanges {
+    private(set) var record: OperationRecord
+    private(set) var work: ShardWork
+    /// The moving shard, as it is stored now.
+    let shard: Shard
+
+    /// Fails if the operation moves no shard, or if that shard no longer exists.
+    init?(_ record: OperationRecord, in cluster: some ShardMoveCluster) {
+        guard let work = record.work, let shard = cluster.shard(work.moving) else { return nil }
+        (self.record, self.work, self.shard) = (record, work, shard)
+    }
+
+    var rollback: ShardMoveRollback { ShardMoveRollback(record, work) }
+
+    var shardInTarget: Shard { shard(in: work.target, at: shard.epoch.next()) }
+
+    /// This skips the epoch that the target has declined.
+    var shardBackInSource: Shard { shard(in: work.source, at: shard.epoch.next().next()) }
+
+    /// The original move, for a reversal that came too late.
+    var withoutReversal: ShardMoveChanges {
+        var original = self
+        original.work = work.exchangingGroups(isReversal: false)
+        original.record.work = original.work
+        return original
+    }
+
+    /// Publishes the target as the group that serves the shard.
+    func handOver(at formatVersion: FormatVersion) -> [OperationAction] {
+        var change = OperationChange(record: record, shards: [shardInTarget])
+        change.record.step = .copying
+        let event = ClusterEvent.shardHandedOver(
+            shard: shard.id, from: work.source, to: work.target, epoch: shard.epoch.next(),
+            isRollback: work.isTurned)
+        let text = "operation \(record.id): \(event.text(at: formatVersion))"
+        return [.log(text, event, group: work.target, shard: shard.id), .store(change)]
+    }
+
+    /// An empty `outcome` keeps that of the previous step.
+    func advance(to step: OperationRecord.Step, _ outcome: String = "", copiedBytes: UInt64? = nil)
+        -> OperationAction
+    {
+        var next = record
+        next.step = step
+        if !outcome.isEmpty { next.outcome = outcome }
+        if let copiedBytes { next.work?.bytes = copiedBytes }
+        return .advance(OperationChange(record: next))
+    }
+
+    /// The move stays paused until an operator decides, and the source keeps its records.
+    func pause(mismatch: String) -> [OperationAction] {
+        var next = record
+        next.isPaused = true
+        next.outcome = mismatch
+        let text =
+            "operation \(record.id) is paused: \(mismatch); continue with: kvctl ops resume "
+            + "\(record.id), roll back with: kvctl ops cancel \(record.id)"
+        return [
+            .log(text, .plain(.operationPaused), group: work.target, shard: shard.id),
+            .store(OperationChange(record: next)),
+        ]
+    }
+
+    /// Makes the target the sole owner. The operation does not wait for the source's former copy, which
+    /// is released later (Controller+FormerShards.swift).
+    func complete(isPaused: Bool, in cluster: some ShardMoveCluster, now: Instant)
+        -> [OperationAction]
+    {
+        let owned = shardInTarget
+        var change = OperationChange(record: record, shards: [owned])
+        change.former = FormerShard(
+            operation: record.id, shard: owned.id, table: owned.table, range: owned.range,
+            group: work.source, epoch: owned.epoch, since: max(1, cluster.wallClock(now)),
+            bytes: cluster.size(of: shard.id) ?? work.bytes)
+        let remark = record.isCancelled && !work.isTurned ? "; the cancellation came too late" : ""
+        let log = OperationAction.log(
+            "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
+                + "\(owned.epoch), \(record.outcome)" + remark,
+            .plain(.operationProgress), group: work.target, shard: shard.id)
+        if work.isTurned {
+            let outcome =
+                "rolled back: shard \(shard.id) is in group \(work.target) again, including all "
+                + "writes made during the move" + rollback.remainingSplit(in: cluster)
+            return [log, .finish(change, as: .cancelled, outcome: outcome)]
+        }
+        let moved =
+            "shard \(shard.id) moved from group \(work.source) to group \(work.target)"
+            + (work.bytes > 0 ? " (\(quantity(work.bytes)))" : "")
+        if work.neighbour != .none, !record.isCancelled {
+            // A merge cannot be paused once it has begun, so a paused one waits in `forming`.
+            change.record.step = isPaused ? .forming : .merging
+            change.record.outcome = moved
+            return [log, .advance(change)]
+        }
+        let retention = cluster.formerCopyRetention.count
+        let kept =
+            retention == 0
+            ? ""
+            : "; group \(work.source) keeps its copy for "
+                + RuntimeSetting.releaseAfter.write(retention)
+        return [log, .finish(change, as: .done, outcome: moved + remark + kept)]
+    }
+
+    private func shard(in group: GroupID, at epoch: Epoch) -> Shard {
+        var moved = shard
+        (moved.group, moved.epoch) = (group, epoch)
+        return moved
+    }
+}

@@ -1,0 +1,36 @@
+// What a shard move can read of the cluster.
+
+import KVBase
+import ShardCore
+
+/// A move receives this view as an argument, and never keeps it.
+protocol ShardMoveCluster {
+    var settings: ControllerSettings { get }
+    var level: FormatVersion { get }
+    /// How long the source keeps its records after a move.
+    var formerCopyRetention: Nanoseconds { get }
+    /// Returns milliseconds since 1970, or 0 if the time is unknown.
+    func wallClock(_ now: Instant) -> UInt64
+
+    // MARK: Groups
+
+    /// Returns the group's leader if it is live and serving.
+    func serving(_ group: GroupID) -> NodeID?
+    /// Returns the last applied index that the group's leader reported.
+    func leaderApplied(of group: GroupID) -> LogIndex
+    /// Returns whether the group exists and has no shards.
+    func isEmpty(_ group: GroupID) -> Bool
+
+    // MARK: Shards
+
+    func shard(_ id: ShardID) -> Shard?
+    func partitioning(of table: TableID) -> Partitioning?
+    /// Returns the shard's last counted or estimated size in bytes.
+    func size(of shard: ShardID) -> UInt64?
+    /// Returns the latest report of the leader that copies the shard.
+    func copyReport(of shard: ShardID) -> CopyReport?
+    /// Compares the digests that the group's replicas computed above a log index.
+    func compare(_ shard: Shard, in group: GroupID, above: LogIndex) -> DigestComparison
+    /// Returns how long to wait for the digests of the first request.
+    func digestPatience(for shard: Shard) -> Nanoseconds
+}

@@ -1,0 +1,81 @@
+import KVBase
+import ShardCore
+
+/// Builds the metadata changes that stop a `ShardMove` or turn it round, together with their entries in
+/// the event log. They depend only on the operation's record, so a move can always be cancelled.
+struct ShardMoveRollback {
+    private let record: OperationRecord
+    private let work: ShardWork
+
+    init(_ record: OperationRecord, _ work: ShardWork) { (self.record, self.work) = (record, work) }
+
+    // MARK: Before the handover
+
+    /// Ends an operation that has no command in flight.
+    func cancelUnstarted(in cluster: some ShardMoveCluster) -> [OperationAction] {
+        var outcome = "stopped by the operator before anything moved" + remainingSplit(in: cluster)
+        if work.moving != .none, cluster.isEmpty(work.target) {
+            outcome += "; group \(work.target) has no shards and stays"
+        }
+        return [.finish(OperationChange(record: record), as: .cancelled, outcome: outcome)]
+    }
+
+    func abortOnRequest() -> [OperationAction] {
+        let text = "is being cancelled: aborting the shard move on the target group \(work.target)"
+        return [log(text, about: work.source), .store(declining(outcome: ""))]
+    }
+
+    func abort(refusal: DatabaseError) -> [OperationAction] {
+        let reason = "group \(work.target) refused the shard: \(refusal.message)"
+        return [
+            log("is aborting: \(reason)", about: work.target), .store(declining(outcome: reason)),
+        ]
+    }
+
+    /// Ends an aborted move, once the source serves `shard` again.
+    func endAbort(storing shard: Shard, in cluster: some ShardMoveCluster) -> [OperationAction] {
+        let reason = record.outcome.isEmpty ? "stopped by the operator" : record.outcome
+        let outcome =
+            "\(reason); shard \(shard.id) stays in group \(work.source)"
+            + remainingSplit(in: cluster)
+        let change = OperationChange(record: record, shards: [shard])
+        return [.finish(change, as: .cancelled, outcome: outcome)]
+    }
+
+    private func declining(outcome: String) -> OperationChange {
+        var next = record
+        next.step = .declining
+        next.isCancelled = true
+        next.outcome = outcome
+        return OperationChange(record: next)
+    }
+
+    // MARK: After the handover
+
+    /// Starts the same move in the other direction. `shards` is stored in the same transaction.
+    func reverse(storing shards: [Shard] = []) -> [OperationAction] {
+        var change = OperationChange(record: record, shards: shards)
+        change.record.isCancelled = true
+        change.record.isPaused = false
+        change.record.step = .switching
+        change.record.work = work.exchangingGroups(isReversal: true)
+        let text =
+            "is rolling back: shard \(work.moving) goes from group \(work.target) back to group "
+            + "\(work.source)"
+        return [log(text, about: work.source), .store(change)]
+    }
+
+    // MARK: Texts
+
+    /// A cancellation does not undo the split that preceded the move, and its outcome says so.
+    func remainingSplit(in cluster: some ShardMoveCluster) -> String {
+        work.cut != nil && cluster.shard(work.upper) != nil
+            ? "; the split remains: shard \(work.upper) has the upper keys" : ""
+    }
+
+    private func log(_ text: String, about group: GroupID) -> OperationAction {
+        .log(
+            "operation \(record.id) \(text)", .plain(.operationAborting), group: group,
+            shard: work.moving)
+    }
+}
