@@ -41,6 +41,7 @@ struct CommandDispatcher: SessionComponent {
     }
 
     func run(_ command: ParsedCommand, _ id: CommandID) {
+        session.profile.tableProbe.observe(id)
         guard !id.definition.spec.isOfSecondLevel || router.hasPlainKeys else {
             return refuseLevel(command)
         }

@@ -255,7 +255,9 @@ extension ClientSession {
     fileprivate func describe(_ command: ParsedCommand) {
         if let named = clientTable(named: command[1]) { return reply { $0.describe(named) } }
         // kvctl 0.4 takes whatever this command describes for a table.
-        let mayBeHash = router.level >= .seventh && pagedHashTables.mayExist(command[1])
+        let mayBeHash =
+            router.level >= .seventh && !profile.tableProbe.isProbing
+            && pagedHashTables.mayExist(command[1])
         if mayBeHash, !replies.ring.isEmpty { return postpone(command, .waitingForEarlier) }
         guard isMapConfirmed else { return confirmMap(command) }
         guard mayBeHash, let keys = router.core.map.table(of: .zero) else {

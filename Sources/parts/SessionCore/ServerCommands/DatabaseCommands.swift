@@ -67,6 +67,7 @@ struct DatabaseCommands: SessionComponent {
                 if router.knowsLevel, try !areAvailable(for: command) { return }
                 session.database = database
             }
+            if database == .zero { session.profile.tableProbe.didSelectDatabaseZero() }
             session.reply { $0.ok() }
         } catch {
             session.reply(error)
