@@ -20,7 +20,8 @@ import Testing
 
     private func file(_ entries: [KeyEntry]) -> Bytes {
         var file: Bytes = []
-        for entry in entries { KeyLine.append(entry, to: &file) }
+        var writer = KeyFileWriter()
+        for entry in entries { writer.append(entry, to: &file) }
         return file
     }
 
@@ -68,6 +69,23 @@ import Testing
         #expect(
             line(StreamHistory(lastID: .zero, greatestDeletedID: .zero, entriesAdded: 0))
                 == line(StreamHistory(lastID: .zero)))
+    }
+
+    @Test func theEntriesOfAllLinesOfAStreamCount() throws {
+        func stream(added: UInt64?) -> [KeyEntry] {
+            let fields = [KeyEntry.Field(name: Self.key, value: [])]
+            let history = StreamHistory(lastID: .init(2, 0), entriesAdded: added)
+            return [
+                KeyEntry(
+                    key: Self.key, .stream([StreamItem(id: .init(1, 0), fields: fields)]),
+                    hasMore: true),
+                KeyEntry(
+                    key: Self.key,
+                    .stream([StreamItem(id: .init(2, 0), fields: fields)], history: history)),
+            ]
+        }
+        let written = file(stream(added: 2) + stream(added: 3) + stream(added: 2))
+        #expect(try read(written) == stream(added: nil) + stream(added: 3) + stream(added: nil))
     }
 
     @Test func anEditedFileIsRead() throws {

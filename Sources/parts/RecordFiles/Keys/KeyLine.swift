@@ -3,7 +3,8 @@
 import KVBase
 
 public enum KeyLine {
-    public static func append(_ entry: KeyEntry, to file: inout Bytes) {
+    /// `earlierElements`: those in the preceding lines of the same key.
+    public static func append(_ entry: KeyEntry, earlierElements: Int = 0, to file: inout Bytes) {
         append(#"{"key":"#, entry.key, to: &file)
         switch entry.content {
         case .string(let value): append(#","type":"string","value":"#, value, to: &file)
@@ -29,7 +30,7 @@ public enum KeyLine {
                 append(#"{"id":"\#(item.id)","fields":"#, fields: item.fields, to: &file)
                 file.append(UInt8(ascii: "}"))
             }
-            if let history { append(history, entryCount: items.count, to: &file) }
+            if let history { append(history, entryCount: earlierElements + items.count, to: &file) }
         }
         if entry.hasMore { file += #","more":true"#.utf8 }
         endObject(expires: entry.expires, in: &file)

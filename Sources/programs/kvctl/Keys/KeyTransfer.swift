@@ -29,6 +29,7 @@ struct KeyTransfer {
         var buffer: Bytes = []
         var isReaderGone = false
         var partial = KeyFindings()
+        var writer = KeyFileWriter()
         func flush() throws(Failure) {
             isReaderGone = !(try file.write(exchange(&buffer, with: [])))
             if isReaderGone { throw Failure(.interrupted, "the output was closed") }
@@ -46,7 +47,7 @@ struct KeyTransfer {
                 if case .stream(_, nil) = entry.content, !entry.hasMore {
                     partial.add(entry.key, "stream-history", "the last ID and counters of a stream")
                 }
-                KeyLine.append(entry, to: &buffer)
+                writer.append(entry, to: &buffer)
                 if buffer.count >= Self.bufferBytes { try flush() }
             }
             try flush()
