@@ -26,4 +26,16 @@ import Testing
             #expect(try cluster.say("\(start), KV.DESCRIBE h:1").hasSuffix("stored-in _keys]"))
         }
     }
+
+    @Test(arguments: [false, true]) func xinfoIsListedOnceEveryLeaderHasIt(isFinalized: Bool) throws
+    {
+        var configuration = ClusterConfiguration()
+        if !isFinalized { configuration.controllerOptions.initialFormat = .sixth }
+        let cluster = try SimulatedCluster.start(configuration)
+        defer { cluster.shutDown() }
+        try cluster.expect("XADD s 1-0 f v", "1-0")
+        let names = try #require(try cluster.redis("COMMAND", "LIST").elements).map(\.brief)
+        #expect(names.contains("xadd") && names.contains("xinfo") == isFinalized)
+        #expect(try cluster.say("XINFO STREAM s").hasPrefix("[length 1 "))
+    }
 }

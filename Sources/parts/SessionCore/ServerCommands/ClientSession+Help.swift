@@ -120,7 +120,11 @@ extension ClientSession {
     }
 
     fileprivate func listCommands(_ command: ParsedCommand) {
-        guard let specs = filteredCommands(command) else { return }
+        guard var specs = filteredCommands(command) else { return }
+        // kvctl 0.4 relies on XINFO if it is listed, but before format version 7 a leader may lack it.
+        if router.knowsLevel, router.level < .seventh {
+            specs.removeAll { $0.name.hasPrefix("xinfo") }
+        }
         reply { writer in
             writer.array(count: specs.count)
             for spec in specs { writer.bulk(spec.name) }

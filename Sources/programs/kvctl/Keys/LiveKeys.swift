@@ -150,8 +150,6 @@ final class LiveKeys: KeySource {
                 $0.cursor.type == .stream ? (index: index, key: $0.cursor.key) : nil
             }
         }
-        // Without XINFO, the history is unknown. Such a router has no consumer groups to overlook.
-        if !streams.isEmpty, let router, try !router.commandNames().contains("xinfo") { return }
         let replies = try connection.replies(
             to: streams.map { redis("XINFO", "STREAM") + [$0.key] })
         for ((index, key), reply) in zip(streams, replies) {
@@ -159,7 +157,7 @@ final class LiveKeys: KeySource {
             {
                 beginnings[index] = nil
             } else if case .error(let message) = reply {
-                // Behind a router that has XINFO, the leader may be of a release that lacks it.
+                // The router or the leader may lack XINFO. The history is then unknown, and there are no consumer groups.
                 guard router != nil else { throw Failure(key: key, message) }
             } else {
                 beginnings[index]?.history = try Self.history(in: reply)
