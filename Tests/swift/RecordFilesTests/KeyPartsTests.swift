@@ -94,6 +94,18 @@ import Testing
         #expect(assembler.finish(history: earlier)?.content == stream(deleted: 0, added: 1))
     }
 
+    @Test func theLimitOfAFieldDependsOnTheFormatVersion() {
+        func fits(_ valueBytes: Int, allowsLargeFields: Bool) -> Bool {
+            let field = KeyEntry.Field(name: Self.a, value: Bytes(repeating: 0, count: valueBytes))
+            return ElementLimits.excess(in: .hash([field]), allowsLargeFields: allowsLargeFields)
+                == nil
+        }
+        #expect(fits(ElementLimits.elementBytesMax - 1, allowsLargeFields: false))
+        #expect(!fits(ElementLimits.elementBytesMax, allowsLargeFields: false))
+        #expect(fits(Limits.valueBytesMax, allowsLargeFields: true))
+        #expect(!fits(Limits.valueBytesMax + 1, allowsLargeFields: true))
+    }
+
     @Test func onlyASmallCollectionIsOneTransaction() {
         let most = CollectionWrites.chunkElementsMax
         #expect(words(.set(numbers(0..<most))).count == 1)

@@ -7,7 +7,7 @@ public enum ElementLimits {
     public static let memberBytesMax = 256 << 10
     /// Of a list element, and of a stream entry as stored.
     public static let elementBytesMax = 1_000_000
-    /// Of a hash field with its value.
+    /// Of a hash field with its value. Before format version 7, `elementBytesMax` applies instead.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
 
     /// Whether `entry` is a hash that does not fit one record as stored; see docs/internals/values.md.
@@ -22,7 +22,10 @@ public enum ElementLimits {
     }
 
     /// The limit that `content` exceeds, as a noun phrase. Tables and inline hashes have the wider limits of records.
-    public static func excess(in content: KeyEntry.Content) -> String? {
+    /// `allowsLargeFields`: the cluster has format version 7.
+    public static func excess(in content: KeyEntry.Content, allowsLargeFields: Bool = true)
+        -> String?
+    {
         func check(_ sizes: some Sequence<Int>, _ noun: String, _ limit: Int) -> String? {
             sizes.contains { $0 > limit } ? "\(noun) of more than \(limit) bytes" : nil
         }
@@ -32,7 +35,8 @@ public enum ElementLimits {
         case .hash(let fields):
             check(fields.lazy.map(\.name.count), "a field name", memberBytesMax)
                 ?? check(
-                    fields.lazy.map { $0.name.count + $0.value.count }, "a field", fieldBytesMax)
+                    fields.lazy.map { $0.name.count + $0.value.count }, "a field",
+                    allowsLargeFields ? fieldBytesMax : elementBytesMax)
                 ?? check(fields.lazy.map(\.value.count), "a field's value", Limits.valueBytesMax)
         case .list(let elements): check(elements.lazy.map(\.count), "an element", elementBytesMax)
         case .set(let members): check(members.lazy.map(\.count), "a member", memberBytesMax)

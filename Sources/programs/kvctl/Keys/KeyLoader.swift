@@ -145,6 +145,14 @@ final class KeyLoader {
                 key: key,
                 "the routers limit such a hash to \(Limits.valueBytesMax) bytes; upgrade them")
         }
+        if case .hash = write.entry.content,
+            let excess = try connection.pageLimit(exceededBy: write.entry.content)
+        {
+            throw Failure(
+                key: key,
+                "it has \(excess), the limit at the cluster's format version; see kvctl upgrade status"
+            )
+        }
         guard !write.isTable || connection.database.hasTables else {
             throw Failure(
                 key: key,

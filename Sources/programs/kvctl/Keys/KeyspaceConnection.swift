@@ -170,6 +170,23 @@ final class KeyspaceConnection: KeyServer {
     /// Hashes beyond one record came with the other collections.
     func hasLargeHashes() throws(Failure) -> Bool { try supports(.list) }
 
+    /// Whether the cluster has format version 7, from which routers list XINFO.
+    func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
+
+    /// The limit of pages that a field of `hash` exceeds, as a noun phrase; nil if the hash may be stored otherwise.
+    func pageLimit(exceededBy hash: KeyEntry.Content) throws(Failure) -> String? {
+        guard ElementLimits.excess(in: hash, allowsLargeFields: false) != nil else { return nil }
+        let allowsLargeFields = try hasLargeFields()
+        if database.hasTables {
+            // From format version 7, pages hold every value. The names of fields may be longer in a table.
+            guard !allowsLargeFields else { return nil }
+            // Pages came with the other databases.
+            let databases = try replies(to: [redis("CONFIG", "GET", "databases")])[0]
+            guard databases.member("databases")?.text ?? "1" != "1" else { return nil }
+        }
+        return ElementLimits.excess(in: hash, allowsLargeFields: allowsLargeFields)
+    }
+
     func isSharded() throws(Failure) -> Bool {
         guard database != .zero else { return false }
         let lines = try replies(to: [redis("INFO", "keyspace")])[0].text?.split(

@@ -85,7 +85,11 @@ final class RedisKeys: KeySource {
         {
             return ("reserved", "a reserved key or field name")
         }
-        if let excess = ElementLimits.excess(in: entry.content) { return ("size", excess) }
+        if let excess = ElementLimits.excess(
+            in: entry.content, allowsLargeFields: try target.hasLargeFields())
+        {
+            return ("size", excess)
+        }
         guard ElementLimits.exceedsRecord(entry), !canBecomeTable(entry),
             try !target.hasLargeHashes()
         else { return nil }
