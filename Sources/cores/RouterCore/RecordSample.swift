@@ -49,6 +49,15 @@ public struct RecordSample: Sendable {
         return start
     }
 
+    /// Call if `query` stopped before the end of the table. True if large records made it find fewer than were asked
+    /// for. It then lists just enough records, or more than `replyBytesMax` if they do not fit into a reply.
+    public mutating func extendQuery(found: Int, replyBytesMax: Int) -> Bool {
+        guard found < min(count, query.limit), query.bytesMax <= replyBytesMax else { return false }
+        query.limit = min(count, query.limit)
+        query.bytesMax = replyBytesMax + 1
+        return true
+    }
+
     /// Takes what `query` found. Nil: look again, from the first record on.
     public mutating func receive(
         _ records: [ListedRecord], _ generator: inout SeededRandom

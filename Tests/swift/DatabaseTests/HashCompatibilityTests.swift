@@ -43,9 +43,8 @@ import Testing
         try cluster.expect("HLEN h:1", "0")
     }
 
-    /// A table is no reference here: it draws from a single page of records, which has fewer fields of this size.
-    @Test func largeSamplesRunInParts() throws {
-        let cluster = try start()
+    @Test(arguments: [false, true]) func largeSamplesRunInParts(converts: Bool) throws {
+        let cluster = try start(converts: converts)
         defer { cluster.shutDown() }
         for (count, expected) in [(50, 50), (900, 60), (-70, 70)] {
             let reply = try cluster.redis("HRANDFIELD", "h:1", "\(count)", "WITHVALUES")

@@ -335,6 +335,10 @@ struct ScanExecutor: SessionComponent {
                 (next.from, next.isFromExclusive) = (last, true)
                 return proceed(next, then: .sample(sample))
             }
+        } else if hasMore,
+            sample.extendQuery(found: records.count, replyBytesMax: ReplyLimits.bytesMax)
+        {
+            return proceed(sample.query, then: .sample(sample))
         }
         guard let chosen = sample.receive(records, &router.generator) else {
             return proceed(sample.query, then: .sample(sample))
