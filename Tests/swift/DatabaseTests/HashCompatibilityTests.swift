@@ -56,6 +56,40 @@ import Testing
         try cluster.expect("HRANDFIELD h:1 -400 WITHVALUES", "TOOLARGE")
     }
 
+    @Test func aFailedPartOfHGETDELKeepsTheEarlierValues() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        let (client, observer) = (cluster.connect(), cluster.connect())
+        var replies: [RESPReply]?
+        client.send([["HGETDEL", "h:1", "FIELDS", "60"] + Self.names]) { replies = $0 }
+        var length = 60
+        while length > 50, replies == nil {
+            length = try #require(Int(try cluster.say("HLEN h:1", on: observer)))
+        }
+        for node in cluster.nodes { node.crash() }
+        try cluster.wait("the reply", timeout: .seconds(60)) { replies != nil }
+
+        let elements = try #require(replies?.first?.elements)
+        let values = elements.prefix { !$0.isError }.map(\.brief)
+        #expect(elements.count == 60 && (1..<60).contains(values.count))
+        #expect(values == Self.names.prefix(values.count).map { $0 + Self.value })
+        #expect(elements.count { $0.isError } == 60 - values.count)
+    }
+
+    @Test func hgetdelDeletesOnlyWhatItReturns() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let (names, value) = ((0..<76).map { "f\($0)" }, String(repeating: "v", count: 1_000_000))
+        for name in names { #expect(try cluster.redis("HSET", "h:1", name, value) == .integer(1)) }
+        let command = ["HGETDEL", "h:1", "FIELDS", "\(names.count)"] + names
+        let elements = try #require(
+            try cluster.pipeline([command], on: cluster.connect())[0].elements)
+        let returned = elements.prefix { $0.bytes?.count == 1_000_000 }.count
+        try #require(elements.count == names.count && returned < names.count)
+        #expect(returned * 1_000_000 >= 64 << 20 && elements[returned].brief == "TOOLARGE")
+        try cluster.expect("HLEN h:1", "\(names.count - returned)")
+    }
+
     @Test func aFieldOfTheLargestSizeSurvivesAMoveAndACopy() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }

@@ -26,7 +26,11 @@ struct DividedCommand {
     private static let wasReplaced = DatabaseError(
         .overloaded, "the hash was deleted or replaced while it was read in parts; try again")
 
+    private static let notDeleted = DatabaseError(.overloaded, "not deleted")
+
     private var kind: Kind
+    /// HGETDEL, whose reply has the only copy of the values that it has deleted.
+    private var takesValues = false
     private let key: Bytes
     /// Where KV.LIST continues, and how many records it is asked for.
     private var cursor: Bytes?
@@ -60,7 +64,8 @@ struct DividedCommand {
             let positions = try parse(command).positions
             guard positions.count > 1 else { return nil }
             list = FieldList(positions, of: command)
-        case .update(_, let parse):
+        case .update(let update, let parse):
+            takesValues = update == .getAndDelete
             let request = try parse(command)
             // A condition on all fields holds only within one evaluation. Tables refuse it too.
             guard request.count > 1, request.condition.isEmpty else { return nil }
@@ -97,6 +102,20 @@ struct DividedCommand {
         return true
     }
 
+    /// The reply of an HGETDEL that cannot continue: the values so far, the encoded `error` for each field of the current
+    /// part, and TRYAGAIN for the others. Nil if there are no such values, so that the error alone is the reply.
+    func interruptedReply(error: Bytes) -> Bytes? {
+        guard takesValues, count > 0, case .fields(let list, _, _) = kind else { return nil }
+        if let finalReply { return finalReply }
+        var writer = RESPWriter(version: body.version)
+        writer.array(count: count + list.fieldCount)
+        body.bytes.withUnsafeBytes { writer.append(encoded: $0) }
+        let failedCount = list.partFieldCount
+        for _ in 0..<failedCount { error.withUnsafeBytes { writer.append(encoded: $0) } }
+        for _ in failedCount..<list.fieldCount { writer.error(Self.notDeleted) }
+        return writer.take()
+    }
+
     mutating func next(_ cursors: inout CursorTable) -> Step {
         if let finalReply { return .reply(finalReply) }
         let identify = [Bytes(LeaderCommands.hashIdentity.utf8), key]
@@ -128,7 +147,9 @@ struct DividedCommand {
             identity = found
         }
         if case .error = reply {
-            if !reply.isError(.tooLarge) || !shrinkParts() { finalReply = replies[0] }
+            if !reply.isError(.tooLarge) || !shrinkParts() {
+                finalReply = interruptedReply(error: replies[0]) ?? replies[0]
+            }
             return
         }
         switch kind {
@@ -138,8 +159,8 @@ struct DividedCommand {
             switch format {
             case .each:
                 append(reply.elements ?? [])
-                // A write has taken effect, and HGETDEL has the only copy of these values.
-                if isRead, contentBytes > ReplyLimits.bytesMax { throw .valuesTooLarge }
+                // HGETDEL still returns the values of this part, but deletes no others.
+                if contentBytes > ReplyLimits.bytesMax { throw .valuesTooLarge }
                 if list.isEmpty { finish { [count] in $0.array(count: count) } }
             case .count:
                 if case .integer(let number) = reply { count += Int(number) }

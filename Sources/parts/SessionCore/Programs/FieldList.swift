@@ -27,6 +27,11 @@ struct FieldList {
 
     var isEmpty: Bool { unsent.isEmpty }
 
+    /// Those that have not been applied.
+    var fieldCount: Int { unsent.count / stride }
+
+    var partFieldCount: Int { partCount / stride }
+
     var nextPart: [Bytes] {
         let count = partCount
         return head + (isCounted ? [Bytes("\(count / stride)".utf8)] : []) + unsent.prefix(count)

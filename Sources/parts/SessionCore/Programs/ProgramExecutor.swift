@@ -34,6 +34,9 @@ struct ProgramExecutor: SessionComponent {
         "lists, sets, sorted sets, streams and scripts require cluster format version 6: see"
             + " kvctl upgrade status")
 
+    private static let becameTable = DatabaseError(
+        .overloaded, "the hash became a table while its fields were deleted in parts; try again")
+
     let session: ClientSession
 
     var isEmpty: Bool { session.programState.queue.isEmpty }
@@ -162,8 +165,13 @@ struct ProgramExecutor: SessionComponent {
             if session.programState.blocked?.slot == slot, endsBlocking() { continue }
             let destination = Destination(session.client, slot, ProgramSender.part)
             if let denial = session.programState.queue.first!.denial {
+                if returnsDeletedValues(before: { denial.write(user: session.userName, into: &$0) })
+                {
+                    continue
+                }
                 session.refuse(denial, in: removeFirst().slot)
             } else if namesTable {
+                if returnsDeletedValues(before: { $0.error(Self.becameTable) }) { continue }
                 runOnTables()
             } else if session.programState.divided != nil {
                 sendPart(destination)
@@ -240,9 +248,12 @@ struct ProgramExecutor: SessionComponent {
     /// The first command has had no effect. It fails with `error` unless it has parts.
     private func divideFirst(after error: DatabaseError) {
         let first = session.programState.queue.first!
-        if session.programState.divided?.shrinkParts() == true { return }
+        if let didShrink = session.programState.divided?.shrinkParts() {
+            if !didShrink { failFirst(error) }
+            return
+        }
         var error = error
-        if session.programState.divided.take() == nil, mayDivide(commandID(first.slot)) {
+        if mayDivide(commandID(first.slot)) {
             CommandReader.read(first.encoded) { command in
                 do throws(DatabaseError) {
                     session.programState.divided = try DividedCommand(
@@ -253,6 +264,17 @@ struct ProgramExecutor: SessionComponent {
             }
         }
         if session.programState.divided == nil { programSender.finish(removeFirst(), error) }
+    }
+
+    /// Ends the first command if it is an HGETDEL that has deleted values, since an error alone would lose them.
+    private func returnsDeletedValues(before writeError: (inout RESPWriter) -> Void) -> Bool {
+        guard let divided = session.programState.divided else { return false }
+        var error = RESPWriter(version: session.version)
+        writeError(&error)
+        guard let reply = divided.interruptedReply(error: error.take()) else { return false }
+        let first = removeFirst()
+        programSender.finish(first, with: reply, chargedSlot: first.slot)
+        return true
     }
 
     private func sendPart(_ destination: Destination) {
@@ -337,9 +359,14 @@ struct ProgramExecutor: SessionComponent {
         return command
     }
 
+    private func failFirst(_ error: DatabaseError) {
+        if returnsDeletedValues(before: { $0.error(error) }) { return }
+        programSender.finish(removeFirst(), error)
+    }
+
     /// Fails the commands in flight.
     private func fail(_ error: DatabaseError) {
-        for _ in 0..<session.programState.sentCount! { programSender.finish(removeFirst(), error) }
+        for _ in 0..<session.programState.sentCount! { failFirst(error) }
         session.programState.sentCount = nil
         programSender.forgetClaim()
         session.markResumable()
