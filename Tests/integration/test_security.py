@@ -207,6 +207,8 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert made.returncode == 0 and "kvctl login anna" in made.stdout, made
     assert cluster.redis().hset("table", "k", "v") == 1
 
+    unknown = cluster.kvctl("security", "require", "--dry-run", "--without", "node-9")
+    assert unknown.returncode == 7 and "node-9" in unknown.stderr
     plan = cluster.json("security", "require", "--dry-run")
     assert (plan["mode"], plan["admins"], plan["obstacles"], plan["silentRouters"]) == ("accept", ["anna"], [], [])
     assert plan["strangers"] and "127.0.0.1" in str(plan["clients"]), plan

@@ -105,7 +105,8 @@ extension Command {
         let cluster = try Cluster(invocation)
         let names = (invocation.string("without") ?? "").split(separator: ",")
             .map(String.init)
-        let plan = try settledStatus(cluster, planningRequire: true)
+        let request = API.RequireAuthentication(without: names)
+        let plan = try settledStatus(cluster, planning: request)
         let (clients, silent) = try unprovenClients(cluster)
         let cutOff = SecurityReport.cutOff(plan.body, clients, silent: silent, Palette(invocation))
         guard !invocation.has("dry-run") else {
@@ -120,7 +121,7 @@ extension Command {
             for line in cutOff { Terminal.say(line) }
             try confirm("these will be cut off", word: "require")
         }
-        try cluster.call(API.RequireAuthentication(without: names))
+        try cluster.call(request)
         // Our own connection may have been cut off. A playground issues its owner a certificate once
         // a controller has stored the new mode.
         let patience = Deadline(seconds: invocation.has("dir") ? 5 : 0)
@@ -142,13 +143,14 @@ extension Command {
 
     /// Waits up to 2 s for obstacles to clear: a recent change may not have reached every daemon.
     private static func settledStatus(
-        _ cluster: Cluster, planningRequire: Bool = false
+        _ cluster: Cluster, planning request: API.RequireAuthentication? = nil
     ) throws(Failure) -> APIReply<SecurityView> {
         let patience = Deadline(seconds: 2)
         while true {
             let status =
-                try planningRequire
-                ? cluster.plan(API.RequireAuthentication()) : cluster.call(API.SecurityStatus())
+                if let request { try cluster.plan(request) } else {
+                    try cluster.call(API.SecurityStatus())
+                }
             if status.obstacles.isEmpty || patience.hasPassed { return status }
             usleep(200_000)
         }

@@ -407,6 +407,11 @@ private let node2 = Identity(.node, "node-2")
         bench.settle([node1, node2])
         #expect(
             Golden.mismatch(bench.refusal(.require(without: ["node-9"])), "unknown daemon") == nil)
+        let controller = bench.bench.controller
+        try controller.security.validateRequire(controller.securityMembers, without: [node2.name])
+        #expect(throws: DatabaseError.self) {
+            try controller.security.validateRequire(controller.securityMembers, without: ["node-9"])
+        }
         try bench.ask(.require(without: []))
         #expect(bench.state.mode == .require)
         #expect(bench.refusal(.open)?.contains("kvctl security accept") == true)

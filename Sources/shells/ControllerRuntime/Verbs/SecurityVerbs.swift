@@ -48,13 +48,10 @@ extension ControllerServer {
     }
 
     func requireAuthentication(_ call: APICall<API.RequireAuthentication>) throws(DatabaseError) {
-        guard call.isDry else {
-            return submit(.require(without: call.request.without ?? []), call)
-        }
-        guard try acting().security.state.mode != .open else {
-            throw DatabaseError(
-                .refused, "certificates are not enabled; run kvctl security accept")
-        }
+        let names = call.request.without ?? []
+        guard call.isDry else { return submit(.require(without: names), call) }
+        let controller = try acting()
+        try controller.security.validateRequire(controller.securityMembers, without: names)
         call.succeed(plan: try securityView())
     }
 

@@ -64,9 +64,10 @@ extension Security {
         }
     }
 
-    private mutating func require(
-        _ members: [SecurityMember], without names: [String], at clock: UInt64
-    ) throws(DatabaseError) {
+    /// The checks that a dry run shares with the request. It lists the other obstacles instead of failing.
+    public func validateRequire(_ members: [SecurityMember], without names: [String])
+        throws(DatabaseError)
+    {
         guard state.mode != .open else {
             throw DatabaseError(
                 .refused, "certificates are not enabled; run: kvctl security accept")
@@ -74,6 +75,12 @@ extension Security {
         for name in names where !members.contains(where: { $0.identity.name == name }) {
             throw DatabaseError(.refused, "there is no daemon named \(name)")
         }
+    }
+
+    private mutating func require(
+        _ members: [SecurityMember], without names: [String], at clock: UInt64
+    ) throws(DatabaseError) {
+        try validateRequire(members, without: names)
         let left = cutOff(members, at: clock).filter { !names.contains($0.identity.name) }
         guard left.isEmpty else {
             let list = left.map { "\($0.identity) (\($0.reason))" }.joined(separator: ", ")
