@@ -127,7 +127,7 @@ final class ControllerSession: RPCConnectionDelegate {
             reportedAt = server.loop.now
             if message.reports.last?.isStopping == true { isStopping = true }
             if let peer = connection.peer, peer.role == .router, let report = message.reports.last {
-                server.health.metrics.router(peer.name, hidesNames: report.hidesNames)
+                server.health.record(peer, hidesNames: report.hidesNames)
             }
             server.telemetry.receive(message, from: daemonName, now: server.loop.now)
         case .watchMap:

@@ -16,11 +16,13 @@ final class HealthReporter {
     /// The longest time between two reports.
     static let interval = Nanoseconds.seconds(1)
 
-    let metrics: HealthMetrics
+    private let metrics: HealthMetrics
+    private var namePolicy: MetricNamePolicy
     private var monitor = HealthMonitor()
 
     init(_ registry: MetricsRegistry, exportsNames: Bool) {
-        metrics = HealthMetrics(registry, exportsNames: exportsNames)
+        metrics = HealthMetrics(registry)
+        namePolicy = MetricNamePolicy(isEnabled: exportsNames)
     }
 
     /// Keeps metrics and start times current while nobody asks for a report.
@@ -36,8 +38,19 @@ final class HealthReporter {
 
     func report(_ server: ControllerServer, _ views: ClusterViews) -> HealthReport {
         let report = monitor.report(inputs(server), views)
-        metrics.publish(report)
+        // Routers of earlier releases never report the setting.
+        let connected = server.routers
+        for router in connected where !router.supportsTelemetry {
+            record(router, hidesNames: false)
+        }
+        let routers =
+            views.controller.routers.all.map(\.identity) + connected.map { RouterIdentity($0) }
+        metrics.publish(report, allowsNames: namePolicy.allowsNames(routers: routers.map(\.name)))
         return report
+    }
+
+    func record(_ router: Hello, hidesNames: Bool) {
+        namePolicy.record(router: RouterIdentity(router).name, hidesNames: hidesNames)
     }
 
     func record(_ round: [ClientHeat], from router: ConnectionID, _ server: ControllerServer) {

@@ -5,14 +5,9 @@ import Metrics
 import Synchronization
 
 final class HealthMetrics: Sendable {
-    private let latest = Mutex<HealthReport?>(nil)
-    /// The routers whose last report had `metrics.names` off. One that is down stays here.
-    private let hidingRouters = Mutex<Set<String>>([])
-    private let exportsNames: Bool
+    private let latest = Mutex<(report: HealthReport?, allowsNames: Bool)>((nil, false))
 
-    /// `exportsNames`: this controller's own setting `metrics.names`.
-    init(_ registry: MetricsRegistry, exportsNames: Bool) {
-        self.exportsNames = exportsNames
+    init(_ registry: MetricsRegistry) {
         registry.collector(
             "kvcontroller_health", .gauge, "1 for the cluster's current health state, else 0."
         ) { [self] in
@@ -37,7 +32,7 @@ final class HealthMetrics: Sendable {
             "kvcontroller_finding_info", .gauge,
             "What the current findings with a code are about; always 1."
         ) { [self] in
-            (report?.digests(omitting: hiddenKinds) ?? []).map { digest in
+            digests.map { digest in
                 MetricSample(
                     labels: [
                         MetricLabel("code", digest.code.rawValue),
@@ -49,19 +44,15 @@ final class HealthMetrics: Sendable {
         }
     }
 
-    private var report: HealthReport? { latest.withLock { $0 } }
+    private var report: HealthReport? { latest.withLock { $0.report } }
 
-    private var hiddenKinds: Set<Subject.Kind> {
-        exportsNames && hidingRouters.withLock { $0.isEmpty } ? [] : [.table, .client]
+    private var digests: [FindingDigest] {
+        let (report, allowsNames) = latest.withLock { $0 }
+        return report?.digests(omitting: allowsNames ? [] : [.table, .client]) ?? []
     }
 
-    /// Setting `metrics.names` on the routers alone must suffice, as it did when only they exported names.
-    func router(_ name: String, hidesNames: Bool) {
-        hidingRouters.withLock { routers in
-            if hidesNames { routers.insert(name) } else { routers.remove(name) }
-        }
+    /// Nil on a standby, which exports none of these. `allowsNames`: those of tables and clients.
+    func publish(_ report: HealthReport?, allowsNames: Bool = false) {
+        latest.withLock { $0 = (report, allowsNames) }
     }
-
-    /// Nil on a standby, which exports none of these.
-    func publish(_ report: HealthReport?) { latest.withLock { $0 = report } }
 }
