@@ -143,6 +143,7 @@ package.targets += libraries(
         "HealthCore": ["KVBase", "TelemetryCore"],
         "ControllerCore": [
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "BalanceCore",
+            "SettingsCore",
         ],
         "MetadataCore": ["KVBase", "ReplicationCore"],
         "BackupCore": ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore"],
@@ -170,7 +171,9 @@ package.targets += libraries(
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
         "LuaScripts": ["KVBase", "RESP", "CLua"],
-        "RedisCommands": ["KVBase", "SecurityCore", "ShardCore", "ValueCore", "RESP"],
+        "RedisCommands": [
+            "KVBase", "SecurityCore", "SettingsCore", "ShardCore", "ValueCore", "RESP",
+        ],
         "LeaderCommands": [
             "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
             "RedisCommands",
@@ -187,7 +190,7 @@ package.targets += libraries(
         "AdminAPI": ["KVBase", "SecurityCore"],
         "ClusterReports": [
             "KVBase", "QuorumCore", "ShardCore", "SecurityCore", "BalanceCore", "ControllerCore",
-            "BackupCore", "RestoreCore", "TelemetryCore", "HealthCore", "AdminAPI",
+            "BackupCore", "RestoreCore", "TelemetryCore", "HealthCore", "AdminAPI", "SettingsCore",
         ],
         "MetadataStore": [
             "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
@@ -283,7 +286,7 @@ package.targets += programs([
     ],
     "kvbench": [
         "KVBase", "BuildInfo", "Threads", "Cryptography", "Compression", "RESP", "EventLoop",
-        "Metrics",
+        "Metrics", "SettingsCore",
     ],
     "kvsim": [
         "KVBase", "ReplicationCore", "ShardCore", "ControllerCore", "FleetCore", "MetadataCore",

@@ -9,9 +9,9 @@ public struct Setting: Sendable {
     public enum Kind: Sendable {
         case string
         case integer(ClosedRange<Int>)
-        /// A number of bytes: `4096`, `64KiB`, `1GB`.
+        /// A number of bytes: `64KiB`, `1.5GB`, `4Gi`.
         case bytes(ClosedRange<Int>)
-        /// A length of time: `250ms`, `10s`, `1m`, `2h`.
+        /// A length of time: `250ms`, `10s`, `1.5h`, `1h30m`.
         case duration(ClosedRange<Nanoseconds>)
         /// `host:port`, `[v6]:port`.
         case address

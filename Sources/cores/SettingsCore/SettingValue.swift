@@ -34,22 +34,24 @@ public enum SettingValue: Hashable, Sendable {
             }
             return .integer(value)
         case .bytes(let range):
-            let value = try scaled(text, byteUnits, "a number of bytes such as 4096 or 64MiB")
+            let value: UInt64
+            do { value = try SizeText.parse(text) } catch { throw refuse(SizeText.explain(error)) }
             guard let value = Int(exactly: value), range.contains(value) else {
                 throw refuse(
                     "out of range: must be from \(range.lowerBound) to \(range.upperBound) bytes")
             }
             return .integer(value)
         case .duration(let range):
-            guard text == "0" || text.utf8.last.map({ $0 > 0x39 }) == true else {
-                throw refuse("a duration needs a unit, such as 250ms or 10s")
+            let value: Nanoseconds
+            do {
+                value = try DurationText.parse(text == "0" ? "0s" : text)
+            } catch {
+                throw refuse(DurationText.explain(error))
             }
-            let value = Nanoseconds(
-                try scaled(text, durationUnits, "a duration such as 250ms or 10s"))
             guard range.contains(value) else {
                 throw refuse(
-                    "out of range: must be from \(write(range.lowerBound)) to \(write(range.upperBound))"
-                )
+                    "out of range: must be from \(DurationText.write(range.lowerBound)) to "
+                        + DurationText.write(range.upperBound))
             }
             return .duration(value)
         case .address:
@@ -76,60 +78,29 @@ public enum SettingValue: Hashable, Sendable {
         }
     }
 
-    /// The form that a user would write.
+    /// The form that a user would write. Every release reads it.
     public func written(as kind: Setting.Kind) -> String {
         switch self {
         case .text(let text): return text
         case .integer(let value):
             guard case .bytes = kind else { return String(value) }
-            for (unit, factor) in Self.byteUnits.reversed() where unit.hasSuffix("iB") {
+            for (unit, factor) in SizeText.units.reversed() where unit.hasSuffix("iB") {
                 if value > 0, UInt64(value) % factor == 0 {
                     return "\(UInt64(value) / factor)\(unit)"
                 }
             }
             return String(value)
-        case .duration(let value): return Self.write(value)
+        case .duration(let value): return DurationText.write(value)
         case .boolean(let value): return value ? "true" : "false"
         case .list(let parts): return parts.joined(separator: ",")
         }
     }
 
-    // MARK: Units
-
-    private static let byteUnits: [(String, UInt64)] = [
-        ("", 1), ("B", 1), ("kB", 1_000), ("KB", 1_000), ("KiB", 1 << 10), ("MB", 1_000_000),
-        ("MiB", 1 << 20), ("GB", 1_000_000_000), ("GiB", 1 << 30), ("TB", 1_000_000_000_000),
-        ("TiB", 1 << 40),
-    ]
-
-    private static let durationUnits: [(String, UInt64)] = [
-        ("", 1), ("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000),
-        ("m", 60_000_000_000), ("h", 3_600_000_000_000), ("d", 86_400_000_000_000),
-    ]
-
-    /// A whole number followed by one of the units.
-    private static func scaled(
-        _ text: String, _ units: [(String, UInt64)], _ wanted: String
-    ) throws(DatabaseError) -> UInt64 {
-        let digits = text.prefix { $0.isASCII && $0.isNumber }
-        let unit = text.dropFirst(digits.count).trimmed
-        // However it is written, but for M, which is no minute to most people.
-        let factor = units.first {
-            $0.0 == unit || unit != "M" && $0.0.lowercased() == unit.lowercased()
-        }?.1
-        guard let number = UInt64(digits), let factor else { throw refuse("not \(wanted)") }
-        let (product, overflow) = number.multipliedReportingOverflow(by: factor)
-        guard !overflow else { throw refuse("the value is too large") }
-        return product
-    }
-
-    private static func write(_ duration: Nanoseconds) -> String {
-        for (unit, factor) in durationUnits.reversed() where !unit.isEmpty {
-            if duration.count > 0, duration.count % factor == 0 {
-                return "\(duration.count / factor)\(unit)"
-            }
-        }
-        return "0s"
+    /// As `written`, but never a bare size that the reader would warn of.
+    public func writtenWithUnit(as kind: Setting.Kind) -> String {
+        let text = written(as: kind)
+        guard case .bytes = kind, let count = UInt64(text), count > 0 else { return text }
+        return SizeText.write(count)
     }
 
     // MARK: Parts

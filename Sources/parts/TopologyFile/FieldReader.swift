@@ -126,7 +126,7 @@ final class FieldReader {
     func value(_ field: Field?, as kind: Setting.Kind) -> String? {
         guard let field, let text = text(field) else { return nil }
         do {
-            return try SettingValue.parse(text, as: kind).written(as: kind)
+            return try SettingValue.parse(text, as: kind).writtenWithUnit(as: kind)
         } catch {
             report(.invalid, field, error.message)
             return nil

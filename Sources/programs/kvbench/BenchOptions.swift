@@ -1,6 +1,7 @@
 // What kvbench is asked to do.
 
 import KVBase
+import SettingsCore
 
 struct UsageError: Error {
     var message: String
@@ -62,6 +63,8 @@ struct BenchOptions {
     var pipeline = 1
     var workload = Workload.put
     var records = 100_000
+    /// About the spelling of flags, for standard error.
+    private(set) var warnings: [String] = []
     /// Each key has one of these sizes.
     var valueBytes = [100]
     var distinctValues = 4_096
@@ -209,10 +212,10 @@ struct BenchOptions {
         case "--value-bytes":
             valueBytes = []
             for size in value.split(separator: ",", omittingEmptySubsequences: false) {
-                valueBytes.append(try Self.int(flag, String(size), 0...16_000_000))
+                valueBytes.append(try Self.size(flag, String(size), 0...16_000_000))
             }
         case "--values": distinctValues = try Self.int(flag, value, 1...100_000_000)
-        case "--key-bytes": keyBytes = try Self.int(flag, value, 1...1_000_000)
+        case "--key-bytes": keyBytes = try Self.size(flag, value, 1...1_000_000)
         case "--batch": batch = try Self.int(flag, value, 1...10_000)
         case "--wait": replicas = try Self.int(flag, value, 1...1_000)
         case "--rate": rate = try Self.int(flag, value, 1...10_000_000)
@@ -236,6 +239,9 @@ struct BenchOptions {
             reads = part
         case "--duration":
             duration = try Self.nanoseconds(flag, value)
+            if let warning = DurationText.warning(forFlag: value) {
+                warnings.append("\(flag) \(warning)")
+            }
             requests = nil
         case "--requests":
             requests = try Self.int(flag, value, 1...Int.max)
@@ -277,16 +283,34 @@ struct BenchOptions {
         return part
     }
 
-    private static func nanoseconds(_ flag: String, _ value: String) throws(UsageError) -> UInt64 {
-        let units: [(suffix: String, factor: Double)] = [
-            ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("", 1e9),
-        ]
-        for unit in units where value.hasSuffix(unit.suffix) {
-            if let number = Double(value.dropLast(unit.suffix.count)), number > 0, number < 1e6 {
-                return UInt64(number * unit.factor)
-            }
+    private static func size(
+        _ flag: String, _ value: String, _ range: ClosedRange<Int>
+    ) throws(UsageError) -> Int {
+        guard let count = try? SizeText.parse(value), range.contains(Int(clamping: count)) else {
+            throw UsageError(
+                "\(flag) takes a size from \(range.lowerBound) to \(range.upperBound) bytes,"
+                    + " such as 100 or 4KiB, not '\(value)'")
         }
-        throw UsageError("\(flag) takes a time such as 500ms, 10s or 1m, not '\(value)'")
+        return Int(count)
+    }
+
+    private static func nanoseconds(_ flag: String, _ value: String) throws(UsageError) -> UInt64 {
+        let duration: Nanoseconds
+        do {
+            duration = try DurationText.parseFlag(withoutExponent(value))
+        } catch {
+            throw UsageError("\(flag) '\(value)': \(DurationText.explain(error))")
+        }
+        guard duration > .zero else { throw UsageError("\(flag) must be greater than zero") }
+        return duration.count
+    }
+
+    /// Releases of kvbench read any floating-point literal before the unit, as in `1e3s`.
+    private static func withoutExponent(_ value: String) -> String {
+        let unit = ["ms", "s", "m"].first(where: value.hasSuffix) ?? ""
+        guard let number = Double(value.dropLast(unit.count)), number > 0, number < 1e6
+        else { return value }
+        return BenchReport.decimal(number, 9) + unit
     }
 
     static let help = """

@@ -35,6 +35,7 @@ enum BenchProgram {
             say("kvbench: \(error.message)\nsee: kvbench --help")
             return 2
         }
+        for warning in options.warnings { say("kvbench: warning: \(warning)") }
         // Before the run, which would be for nothing; what is there goes only when the picture comes.
         let plot = options.plot.map { ($0, fopen($0, "a")) }
         if let (path, file) = plot, file == nil {

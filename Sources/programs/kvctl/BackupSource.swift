@@ -117,7 +117,7 @@ extension Invocation {
         if let date = Clock.date(text) {
             return .time(UInt64(date.timeIntervalSince1970 * 1_000) + 999)
         }
-        guard let ago = Quantity.seconds(text), text.last?.isLetter == true else {
+        guard let ago = Quantity.distance(text) else {
             throw usage(
                 "--at takes a revision, a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), a day in "
                     + "UTC (2026-03-01), or how long ago in ms, s, m, h and d (10m, 1h30m, 7d), not '\(text)'"

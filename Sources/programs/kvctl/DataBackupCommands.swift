@@ -194,7 +194,7 @@ extension Invocation {
         }
         if let sequencer = Sequencer(text) { return "\(sequencer)" }
         // By the cluster's clock: the one here may be wrong.
-        if text.last?.isLetter == true, let ago = Quantity.seconds(text) {
+        if let ago = Quantity.distance(text) {
             return "ago:\(UInt64(ago * 1_000))"
         }
         // As the controllers write times.

@@ -1,13 +1,16 @@
 // Parses and validates the arguments and flags of a command.
 
 import Glibc
+import KVBase
 import SettingsCore
+import Synchronization
 
 /// The words a command was called with.
 struct Invocation {
     let command: Command
     private(set) var positionals: [String] = []
     private var flags: [String: [String]] = [:]
+    private static let warnings = Mutex<Set<String>>([])
 
     /// Checks `words` (those after the command's name) against the command.
     init(_ command: Command, _ words: [String]) throws(Failure) {
@@ -63,11 +66,31 @@ struct Invocation {
         return value
     }
 
-    /// The value of `flag` in seconds; `500ms`, `10s`, `1h30m`, `7d`, or a bare number of seconds.
-    func seconds(_ flag: String) throws(Failure) -> Double? {
+    /// The value of `flag`, such as `500ms` or `1h30m`. A bare number counts seconds, with a warning.
+    func duration(_ flag: String, allowsZero: Bool = false) throws(Failure) -> Nanoseconds? {
         guard let text = string(flag) else { return nil }
-        if let seconds = Quantity.seconds(text) { return seconds }
-        throw usage("--\(flag) takes a time such as 500ms, 10s or 1m, not '\(text)'")
+        let duration: Nanoseconds
+        do {
+            duration = try DurationText.parseFlag(text)
+        } catch {
+            throw usage("--\(flag) '\(text)': \(DurationText.explain(error))")
+        }
+        guard duration > .zero else {
+            guard allowsZero else { throw usage("--\(flag) must be greater than zero") }
+            return .zero
+        }
+        if let warning = DurationText.warning(forFlag: text) { warn("--\(flag) \(warning)") }
+        return duration
+    }
+
+    /// A positive `duration`, in seconds.
+    func seconds(_ flag: String) throws(Failure) -> Double? { try duration(flag)?.seconds }
+
+    /// Prints a warning about the arguments once, however often a command reads them.
+    func warn(_ warning: String) {
+        if Self.warnings.withLock({ $0.insert(warning).inserted }) {
+            Terminal.say("warning: " + warning)
+        }
     }
 
     var wantsJSON: Bool { string("output") == "json" }
@@ -100,5 +123,21 @@ struct Invocation {
             )
         }
         flags[flag.declaredName ?? flag.name, default: []].append(value)
+    }
+}
+
+extension Nanoseconds {
+    fileprivate var seconds: Double {
+        Double(count / 1_000_000_000) + Double(count % 1_000_000_000) / 1e9
+    }
+}
+
+extension Quantity {
+    /// In seconds, the distance of a relative time such as `2h`. A bare number is not one.
+    static func distance(_ text: String) -> Double? {
+        guard text.last?.isLetter == true, let duration = try? DurationText.parseFlag(text),
+            duration > .zero
+        else { return nil }
+        return duration.seconds
     }
 }

@@ -37,7 +37,7 @@ struct LocalTime {
     }
 
     private static func resolve(_ text: String, _ now: time_t, isPast: Bool) -> time_t? {
-        if text.last?.isLetter == true, let distance = Quantity.seconds(text) {
+        if let distance = Quantity.distance(text) {
             return isPast ? now - min(now, time_t(distance)) : now + time_t(distance)
         }
         if let date = try? Date(text, strategy: .iso8601) {

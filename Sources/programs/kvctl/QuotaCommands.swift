@@ -2,6 +2,7 @@
 
 import AdminAPI
 import OperatorClient
+import SettingsCore
 
 extension Command {
     static let quotaCommands: [Command] = [
@@ -55,11 +56,13 @@ extension Command {
         guard invocation.has("requests") || invocation.has("bytes") else {
             throw invocation.usage("give --requests, --bytes or both")
         }
+        let bytes = invocation.string("bytes")
+        if let warning = bytes.flatMap(SizeText.warning) { invocation.warn("--bytes \(warning)") }
         let cluster = try Cluster(invocation)
         try cluster.call(
             API.SetQuota(
                 kind: kind, name: name, requests: invocation.string("requests"),
-                bytes: invocation.string("bytes")))
+                bytes: bytes.map(SizeText.portable)))
         let quota = try cluster.call(API.ListQuotas()).elements(\.quotas, "quotas").first {
             $0.kind == kind && $0.name == name
         }

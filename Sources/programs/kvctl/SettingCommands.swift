@@ -43,7 +43,9 @@ extension Command {
         let value = invocation.positionals[1]
         let cluster = try Cluster(invocation)
         let before = try find(name, cluster)
-        try cluster.call(API.SetSetting(name: name, value: value))
+        let text = RuntimeSettingText(name: name)
+        if let warning = text.warning(value) { invocation.warn(warning) }
+        try cluster.call(API.SetSetting(name: name, value: text.request(value)))
         let setting = try find(name, cluster)
         if invocation.wantsJSON {
             Terminal.data(setting.json.encoded(pretty: true))

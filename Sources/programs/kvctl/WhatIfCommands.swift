@@ -95,7 +95,11 @@ extension Command {
             guard parts.count == 2, !parts[0].isEmpty else {
                 throw invocation.usage("--set takes NAME=VALUE, not '\(text)'")
             }
-            question.settings.append(.init(name: String(parts[0]), value: String(parts[1])))
+            let (name, value) = (String(parts[0]), String(parts[1]))
+            if let warning = RuntimeSettingText(name: name).warning(value) {
+                invocation.warn(warning)
+            }
+            question.settings.append(.init(name: name, value: value))
         }
         if let until = try invocation.futureTime("until") {
             let seconds = UInt64(clamping: Int(until / 1_000) - time(nil))

@@ -30,6 +30,8 @@ public struct Settings: Sendable {
         var origin: Origin
         /// What the first release read in the same place; nil when that is the value.
         var former: SettingValue?
+        /// About the spelling of `value`.
+        var warning: String?
     }
 
     /// In the order of declaration.

@@ -94,6 +94,7 @@ public struct SettingsLoader: Sendable {
         guard problems.isEmpty else {
             throw ConfigurationError(problems, exitCode: .configuration)
         }
+        warnings += entries.compactMap(\.warning)
         let result = Settings(entries: entries, warnings: warnings)
         return flags.wantsCheck ? .check(result) : .settings(result)
     }
@@ -241,6 +242,10 @@ public struct SettingsLoader: Sendable {
             entry.origin = origin
             entry.former = nil
             entry.value = try SettingValue.parse(text, as: entry.setting.kind)
+            if case .bytes = entry.setting.kind {
+                let name = entry.setting.name
+                entry.warning = SizeText.warning(for: text).map { "\(origin): \(name): \($0)" }
+            }
         } catch {
             let shown = entry.setting.isSecret ? "(secret)" : text
             let value = shown.count > 80 ? "\(shown.prefix(80))..." : shown

@@ -134,6 +134,14 @@ import Testing
         #expect(run.output.isEmpty)
     }
 
+    @Test(arguments: [("2", 1), ("0.5", 1), ("2s", 0), ("1h30m", 0), ("1.5h", 0)])
+    func aDurationWithoutAUnitGetsOneWarning(duration: String, count: Int) throws {
+        let run = try CommandRun(
+            "kvctl", ["status", "--request-timeout", duration, "--dir", "/nonexistent"])
+        #expect(run.exitCode == 7)
+        #expect(run.errors.ranges(of: "is read as seconds").count == count, "\(run.errors)")
+    }
+
     /// What cannot be read is no empty input: nothing is done with it.
     @Test(arguments: [["put", "t", "k", "-"], ["apply", "-"]])
     func inputThatCannotBeReadIsAnError(words: [String]) throws {

@@ -72,8 +72,8 @@ import Testing
         ("split.bytes", "lots"), ("split.bytes", "1B"), ("split.bytes", "99999999999999999999GiB"),
         ("split.rate", "0"), ("split.rate", "-3"), ("split.rate", "2k"), ("split.sustain", "0s"),
         ("split.sustain", "1 fortnight"), ("repair", "maybe"), ("repair", ""), ("moves.max", "65"),
-        ("release.after", "5"), ("release.after", "0"), ("release.after", "5000000000ns"),
-        ("release.after", "5us"),
+        ("release.after", "5"), ("release.after", "0"), ("release.after", "5000000001ns"),
+        ("release.after", "5us"), ("release.after", "-1s"), ("release.after", "1h30"),
     ])
     func refusesOtherForms(name: String, text: String) throws {
         let setting = try RuntimeSettings.setting(named: name)
@@ -139,6 +139,25 @@ import Testing
                 .settingChanged(name: "repair", from: "propose", to: "auto", isDefault: true)))
         #expect(simulation.violations == [])
         #expect(simulation.store.violations == [])
+    }
+
+    /// A controller of release 0.4 may be the next to read the metadata.
+    @Test(arguments: [
+        ("release.after", "1h30m", "90m"), ("release.after", "5000000000ns", "5s"),
+        ("release.after", "60s", "60s"), ("merge.bytes", "1.5GiB", "1536MiB"),
+        ("split.bytes", "4Gi", "4GiB"), ("split.bytes", "5G", "5GB"),
+    ])
+    func newSpellingsAreStoredInOldOnes(name: String, text: String, stored: String) throws {
+        let bench = try ControllerBench()
+        bench.step(.operationRequest(RequestID(1), .configure(name: name, value: text)))
+        #expect(bench.store.durable.settings.first { $0.name == name }?.value == stored)
+        #expect(RuntimeSettingText(name: name).request(text) == stored)
+    }
+
+    @Test func quotasTakeTheSameSizes() throws {
+        #expect(try QuotaResource.bytes.parseLimit("1.5Mi") == 1_572_864)
+        #expect(throws: DatabaseError.self) { try QuotaResource.bytes.parseLimit("0.1B") }
+        #expect(throws: DatabaseError.self) { try QuotaResource.requests.parseLimit("1k") }
     }
 
     @Test func anAliasIsStoredUnderTheCanonicalName() {

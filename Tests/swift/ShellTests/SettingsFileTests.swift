@@ -108,7 +108,7 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
         "data = \"/disk1\" /disk2\n",
         "[log\nlevel = info\n",
         "[log]\nlevel = #debug\n",
-        "cache = 10M\n",
+        "cache = 10X\n",
         "[slow]\nrequest = 10M\n",
         "zone\n",
         "listen.rpc = m\u{FF11}:7400\n",
@@ -119,6 +119,13 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
         }
         let messages = error?.messages.map { $0.replacing(directory.path, with: "DIR") }
         #expect(Golden.mismatch(messages, content.debugDescription) == nil)
+    }
+
+    @Test(arguments: [("4194304", 1), ("4Mi", 0)])
+    func aSizeWithoutAUnitGetsAWarning(size: String, count: Int) throws {
+        let settings = try load(Array("name = x\ncache = \(size)\n".utf8), in: directory)
+        #expect(settings.warnings.count == count)
+        #expect(settings.warnings.allSatisfy { $0.contains("read as bytes") })
     }
 
     @Test(arguments: ["", "\n       ", " # all of them\n       "])

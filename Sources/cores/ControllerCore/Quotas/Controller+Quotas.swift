@@ -2,22 +2,27 @@
 
 import KVBase
 import SecurityCore
+import SettingsCore
 import ShardCore
 
 extension QuotaResource {
     /// Parses a limit as operators write it; 0 for `none`.
     public func parseLimit(_ text: String) throws(DatabaseError) -> UInt64 {
         if text == "none" { return 0 }
-        guard let limit = self == .bytes ? RuntimeSetting.byteCount(text) : UInt64(text), limit > 0
-        else {
-            let form =
-                self == .bytes
-                ? "whole number with an optional unit, such as 10MiB or 1536KiB" : "whole number"
-            throw DatabaseError(
+        func refusal(_ cause: String) -> DatabaseError {
+            let form = self == .bytes ? "size, such as 10MiB or 1.5GB" : "whole number"
+            return DatabaseError(
                 .invalidRequest,
                 "the limit on \(rawValue) must be a positive \(form), or none; not "
-                    + "'\(text.prefix(64))'")
+                    + "'\(text.prefix(64))'\(cause)")
         }
+        let limit: UInt64?
+        do throws(QuantityError) {
+            limit = self == .bytes ? try SizeText.parse(text) : UInt64(text)
+        } catch {
+            throw refusal(": " + SizeText.explain(error))
+        }
+        guard let limit, limit > 0 else { throw refusal("") }
         return limit
     }
 }

@@ -37,8 +37,9 @@ extension Controller {
         try configured.set(setting, to: text)
         var transaction = MetadataTransaction()
         if let text {
+            let stored = Bytes(setting.portable(text).utf8)
             transaction.changes.append(
-                .put(key: StoreKey.setting(name), value: Bytes(text.utf8), lease: .none))
+                .put(key: StoreKey.setting(name), value: stored, lease: .none))
         } else {
             transaction.changes.append(.delete(key: StoreKey.setting(name)))
         }

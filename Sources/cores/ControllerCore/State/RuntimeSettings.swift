@@ -1,9 +1,10 @@
 // What operators may change while the controller runs: modes of the rules and the numbers they
-// rest on. Stored under `setting/NAME` as the text that the operator gave; a setting without a
-// record has its default, which for some comes from the controller's configuration file.
+// rest on. Stored under `setting/NAME` in a spelling that every release reads; a setting without
+// a record has its default, which for some comes from the controller's configuration file.
 
 import KVBase
 import SecurityCore
+import SettingsCore
 
 /// What the controller does without being asked.
 public enum RuleName: String, CaseIterable, Sendable {
@@ -340,23 +341,42 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .name: value = text == "auto" ? 0 : Identity.isValidName(text) ? 1 : nil
         case .count(let range): value = UInt64(text).flatMap { range.contains($0) ? $0 : nil }
         case .bytes(let range):
-            value = Self.scaled(text, Self.byteUnits).flatMap { range.contains($0) ? $0 : nil }
+            do {
+                let count = try SizeText.parse(text)
+                value = range.contains(count) ? count : nil
+            } catch {
+                throw refusal(text, SizeText.explain(error))
+            }
         case .duration(let range):
-            // A number alone would be taken for one of seconds.
-            if UInt64(text) != nil {
-                throw DatabaseError(
-                    .refused,
-                    "\(name) must be \(allowed); '\(text)' has no unit: use \(text)s for "
-                        + "seconds")
+            let time: Nanoseconds
+            do {
+                time = try DurationText.parse(text)
+            } catch {
+                throw refusal(text, DurationText.explain(error))
             }
-            value = Self.scaled(text, Self.timeUnits).flatMap {
-                range.contains(Nanoseconds($0)) ? $0 : nil
+            // Controllers of release 0.4 could not read a finer value from the metadata.
+            guard time.count % 1_000_000 == 0 else {
+                throw refusal(text, "not a whole number of milliseconds")
             }
+            value = range.contains(time) ? time.count : nil
         }
         guard let value else {
             throw DatabaseError(.refused, "\(name) must be \(allowed), not '\(text)'")
         }
         return value
+    }
+
+    private func refusal(_ text: String, _ cause: String) -> DatabaseError {
+        DatabaseError(.refused, "\(name) must be \(allowed); '\(text)' is invalid: \(cause)")
+    }
+
+    /// `text` in a spelling that controllers of release 0.4 read.
+    func portable(_ text: String) -> String {
+        switch form {
+        case .bytes: SizeText.portable(text)
+        case .duration: DurationText.portable(text)
+        case .mode, .toggle, .count, .name: text
+        }
     }
 
     func write(_ value: UInt64) -> String {
@@ -365,7 +385,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .toggle: value == 0 ? "off" : "on"
         case .name: "auto"
         case .count: "\(value)"
-        case .bytes: Self.written(value, Self.byteUnits)
+        case .bytes: SizeText.write(value)
         case .duration: Self.written(Nanoseconds(value))
         }
     }
@@ -382,46 +402,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         ordinal == 0 ? .off : ordinal == 1 ? .propose : .auto
     }
 
-    /// Parses a size such as `64GiB`.
-    static func byteCount(_ text: String) -> UInt64? { scaled(text, byteUnits) }
-
-    private static let byteUnits: [(unit: String, factor: UInt64)] = [
-        ("B", 1), ("KB", 1_000), ("kB", 1_000), ("KiB", 1 << 10), ("MB", 1_000_000),
-        ("MiB", 1 << 20), ("GB", 1_000_000_000), ("GiB", 1 << 30), ("TB", 1_000_000_000_000),
-        ("TiB", 1 << 40),
-    ]
-
-    private static let timeUnits: [(unit: String, factor: UInt64)] = [
-        ("ms", 1_000_000), ("s", 1_000_000_000), ("m", 60_000_000_000),
-        ("h", 3_600_000_000_000), ("d", 86_400_000_000_000),
-    ]
-
-    /// A whole number followed by one of the units; without one it counts single things.
-    private static func scaled(
-        _ text: String, _ units: [(unit: String, factor: UInt64)]
-    ) -> UInt64? {
-        let digits = text.prefix { $0.isASCII && $0.isNumber }
-        let unit = text.dropFirst(digits.count).drop { $0 == " " }
-        guard let number = UInt64(digits),
-            let factor = unit.isEmpty ? 1 : units.first(where: { $0.unit == unit })?.factor
-        else { return nil }
-        let (product, overflow) = number.multipliedReportingOverflow(by: factor)
-        return overflow ? nil : product
-    }
-
     /// `30s`, `10m`, `1h`.
-    static func written(_ time: Nanoseconds) -> String {
-        time == .zero ? "0s" : written(time.count, [("ns", 1)] + timeUnits)
-    }
-
-    /// In the largest of the units, which are in order, that leaves a whole number; the first counts
-    /// single things.
-    private static func written(
-        _ value: UInt64, _ units: [(unit: String, factor: UInt64)]
-    ) -> String {
-        let (unit, factor) = units.last { value % $0.factor == 0 } ?? units[0]
-        return "\(value / factor)\(unit)"
-    }
+    static func written(_ time: Nanoseconds) -> String { DurationText.write(time) }
 }
 
 /// The value of every setting.

@@ -3,6 +3,7 @@
 import AdminAPI
 import ControllerCore
 import KVBase
+import SettingsCore
 import ShardCore
 
 /// A command of a mitigation of which the cluster shows whether it is done, by whomever. All others stay text.
@@ -45,10 +46,9 @@ public enum RunbookStep: Equatable {
         } else if let given = read("node remove *") {
             self = .forget(node: given[0])
         } else if let given = read("node maintenance * --for *"),
-            let count = UInt16(given[1].dropLast()),
-            let unit = ["m": 60.0, "h": 3_600][String(given[1].suffix(1))]
+            let time = try? DurationText.parse(given[1])
         {
-            self = .maintain(node: given[0], seconds: Double(count) * unit)
+            self = .maintain(node: given[0], seconds: Double(time.count) / 1e9)
         } else if let given = read("node maintenance * --end") {
             self = .endMaintenance(node: given[0])
         } else if let given = read("node weight * *"), let weight = UInt8(given[1]) {

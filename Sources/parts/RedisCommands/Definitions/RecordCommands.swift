@@ -3,6 +3,7 @@
 import KVBase
 import RESP
 import SecurityCore
+import SettingsCore
 import ShardCore
 
 public enum RecordCommands {
@@ -103,18 +104,12 @@ public enum RecordCommands {
         writer.bulk(KeyCursor.text(of: context.bytes))
     }
 
-    private static let ageUnits: [(name: String, length: Nanoseconds)] = [
-        ("ms", .milliseconds(1)), ("s", .seconds(1)), ("m", .seconds(60)), ("h", .seconds(3_600)),
-    ]
-
-    /// `500ms`, `2s`, `1m`, `1h`; nil for anything else.
+    /// Nil unless `text` is a duration. As everywhere in the Redis protocol, case does not matter.
     static func age(_ text: String) -> Nanoseconds? {
-        let digits = text.prefix { $0.isASCII && $0.isNumber }
-        let unit = text.dropFirst(digits.count).lowercased()
-        guard let number = UInt64(digits), number <= 1_000_000,
-            let length = ageUnits.first(where: { $0.name == unit })?.length
+        // The bound leaves room to add the age to an instant.
+        guard let age = try? DurationText.parse(text.lowercased()), age <= .seconds(3_600_000_000)
         else { return nil }
-        return length * number
+        return age
     }
 
     // MARK: KV.DEL

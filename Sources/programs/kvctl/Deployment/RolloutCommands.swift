@@ -207,9 +207,8 @@ extension Invocation {
     }
 
     fileprivate func time(_ flag: String) throws(Failure) -> Nanoseconds? {
-        if ["0", "0s"].contains(string(flag)) { return .zero }
-        guard let seconds = try seconds(flag) else { return nil }
-        guard 0...86_400 ~= seconds else { throw usage("--\(flag) must be at most 1d") }
-        return Nanoseconds(UInt64(seconds * 1e9))
+        guard let time = try duration(flag, allowsZero: true) else { return nil }
+        guard time <= .seconds(86_400) else { throw usage("--\(flag) must be at most 1d") }
+        return time
     }
 }

@@ -1,0 +1,202 @@
+// The one grammar of durations and sizes, for flags, settings, topology files and the API.
+
+import KVBase
+
+/// Why a text is not a duration or a size.
+public enum QuantityError: Error, Hashable, Sendable {
+    case notANumber
+    case negative
+    case missingUnit
+    case unknownUnit(String)
+    case tooLarge
+}
+
+/// Durations such as `250ms`, `1.5h` and `1h30m`.
+public enum DurationText {
+    private static let units: [QuantityUnit] = [
+        ("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000), ("m", 60_000_000_000),
+        ("h", 3_600_000_000_000), ("d", 86_400_000_000_000),
+    ]
+
+    /// Every number needs a unit. Fractions are rounded to the nearest nanosecond.
+    public static func parse(_ text: String) throws(QuantityError) -> Nanoseconds {
+        guard let count = UInt64(exactly: try nanoseconds(text)) else { throw .tooLarge }
+        return Nanoseconds(count)
+    }
+
+    /// The value of a command-line flag. Released programs read a bare number as seconds, and a
+    /// duration of up to ten million days as at most 95 years, so that a deadline cannot overflow.
+    public static func parseFlag(_ text: String) throws(QuantityError) -> Nanoseconds {
+        let isBare = isBareNumber(text)
+        let count = try nanoseconds(isBare ? text + "s" : text)
+        if isBare, count >= 10_000_000 * 1_000_000_000 { throw .missingUnit }
+        return Nanoseconds(UInt64(min(count, 3_000_000_000 * 1_000_000_000)))
+    }
+
+    /// What to tell a user who gave `parseFlag` a bare number; nil for any other text.
+    public static func warning(forFlag text: String) -> String? {
+        isBareNumber(text) ? "\(text) has no unit and is read as seconds; write \(text)s" : nil
+    }
+
+    /// A whole number of the largest possible unit, such as `90s` or `1h`.
+    public static func write(_ duration: Nanoseconds) -> String {
+        duration == .zero ? "0s" : QuantityTerm.write(duration.count, in: units)
+    }
+
+    /// `text` in a spelling that the API of release 0.4 reads, if it is a valid duration.
+    public static func portable(_ text: String) -> String {
+        guard !QuantityTerm.isWholeNumber(text, of: units[2...]), let value = try? parse(text)
+        else { return text }
+        return write(value)
+    }
+
+    public static func explain(_ error: QuantityError) -> String {
+        switch error {
+        case .notANumber: "not a duration such as 250ms, 10s or 1h30m"
+        case .negative: "a duration cannot be negative"
+        case .missingUnit: "a duration needs a unit, such as 250ms or 10s"
+        case .unknownUnit(let unit):
+            "'\(unit)' is not a unit of time; use ns, us, ms, s, m (minutes), h or d"
+        case .tooLarge: "the value is too large"
+        }
+    }
+
+    private static func isBareNumber(_ text: String) -> Bool {
+        var rest = text[...]
+        return (try? QuantityTerm(from: &rest))?.unit.isEmpty == true && rest.isEmpty
+    }
+
+    private static func nanoseconds(_ text: String) throws(QuantityError) -> UInt128 {
+        var rest = text[...]
+        var total: UInt128 = 0
+        repeat {
+            let term = try QuantityTerm(from: &rest)
+            guard !term.unit.isEmpty else { throw rest.isEmpty ? .missingUnit : .notANumber }
+            // kvctl prints minutes as `min`. A capital M could mean months.
+            let name = term.unit == "min" ? "m" : term.unit.lowercased()
+            guard term.unit != "M", let unit = units.first(where: { $0.name == name }) else {
+                throw term.unknownUnit
+            }
+            total += term.scaled(by: unit.factor)
+            guard total < 10_000_000 * 86_400_000_000_000 else { throw .tooLarge }
+        } while !rest.isEmpty
+        return total
+    }
+}
+
+/// Sizes such as `64MiB`, `1.5GiB`, `4Gi` and `4G`. A unit with an `i` is a power of 1,024, and any
+/// other a power of 1,000.
+public enum SizeText {
+    /// The units that every release reads, in ascending order.
+    static let units: [QuantityUnit] = [
+        ("B", 1), ("KB", 1_000), ("kB", 1_000), ("KiB", 1 << 10), ("MB", 1_000_000),
+        ("MiB", 1 << 20), ("GB", 1_000_000_000), ("GiB", 1 << 30), ("TB", 1_000_000_000_000),
+        ("TiB", 1 << 40),
+    ]
+    private static let readUnits = units + [("PB", 1_000_000_000_000_000), ("PiB", 1 << 50)]
+
+    /// A bare whole number counts bytes. Fractions are rounded to the nearest byte.
+    public static func parse(_ text: String) throws(QuantityError) -> UInt64 {
+        var rest = text[...]
+        let term = try QuantityTerm(from: &rest)
+        guard rest.isEmpty else { throw .notANumber }
+        if term.unit.isEmpty, term.hasFraction { throw .missingUnit }
+        let name = term.unit.lowercased()
+        let unit = readUnits.first { [name, name + "b"].contains($0.name.lowercased()) }
+        guard let unit else { throw term.unknownUnit }
+        guard let count = UInt64(exactly: term.scaled(by: unit.factor)) else { throw .tooLarge }
+        return count
+    }
+
+    /// What to tell a user who gave a bare number other than zero; nil for any other text.
+    public static func warning(for text: String) -> String? {
+        guard let count = UInt64(text), count > 0 else { return nil }
+        return "\(text) has no unit and is read as bytes; write \(write(count))"
+    }
+
+    /// A whole number of the largest possible unit, such as `64GiB` or `10TB`.
+    public static func write(_ count: UInt64) -> String {
+        count == 0 ? "0B" : QuantityTerm.write(count, in: units)
+    }
+
+    /// `text` in a spelling that the API of release 0.4 reads, if it is a valid size.
+    public static func portable(_ text: String) -> String {
+        guard !QuantityTerm.isWholeNumber(text, of: units + [("", 1)]), let count = try? parse(text)
+        else { return text }
+        return write(count)
+    }
+
+    public static func explain(_ error: QuantityError) -> String {
+        switch error {
+        case .notANumber: "not a size such as 64MiB or 1.5GB"
+        case .negative: "a size cannot be negative"
+        case .missingUnit: "a size with a fraction needs a unit, such as 1.5GiB"
+        case .unknownUnit(let unit):
+            "'\(unit)' is not a unit of size; use B, kB, MB, GB, TB, KiB, MiB, GiB or TiB"
+        case .tooLarge: "the value is too large"
+        }
+    }
+}
+
+typealias QuantityUnit = (name: String, factor: UInt64)
+
+/// A decimal number and the letters that follow it.
+private struct QuantityTerm {
+    private let whole: UInt64
+    /// The digits after the point, in units of 1 / `fractionScale`.
+    private let fraction: UInt64
+    let hasFraction: Bool
+    let unit: Substring
+
+    private static let fractionScale: UInt64 = 1_000_000_000_000_000_000
+
+    /// Consumes the term, and the white space within and after it.
+    init(from rest: inout Substring) throws(QuantityError) {
+        func take(while isWanted: (Character) -> Bool) -> Substring {
+            let taken = rest.prefix(while: isWanted)
+            rest = rest[taken.endIndex...]
+            return taken
+        }
+        let sign = rest.first == "-" || rest.first == "+" ? rest.popFirst() : nil
+        let digits = take(while: Self.isDigit)
+        hasFraction = rest.first == "."
+        if hasFraction { rest.removeFirst() }
+        let decimals = take(while: Self.isDigit)
+        guard !digits.isEmpty || !decimals.isEmpty else { throw .notANumber }
+        guard sign != "-" else { throw .negative }
+        guard let whole = digits.isEmpty ? 0 : UInt64(digits) else { throw .tooLarge }
+        self.whole = whole
+        var (fraction, place) = (UInt64(0), Self.fractionScale)
+        for digit in decimals.utf8 {
+            place /= 10
+            fraction += UInt64(digit - UInt8(ascii: "0")) * place
+        }
+        self.fraction = fraction
+        _ = take { $0.isWhitespace }
+        unit = take { $0.isLetter }
+        _ = take { $0.isWhitespace }
+    }
+
+    var unknownUnit: QuantityError { .unknownUnit(String(unit.prefix(20))) }
+
+    func scaled(by factor: UInt64) -> UInt128 {
+        let (factor, scale) = (UInt128(factor), UInt128(Self.fractionScale))
+        return UInt128(whole) * factor + (UInt128(fraction) * factor + scale / 2) / scale
+    }
+
+    /// `units` are in ascending order, and the first has the factor 1.
+    static func write(_ count: UInt64, in units: [QuantityUnit]) -> String {
+        let unit = units.last { count % $0.factor == 0 } ?? units[0]
+        return "\(count / unit.factor)\(unit.name)"
+    }
+
+    /// Whether `text` is only digits and the exact name of one of `units`.
+    static func isWholeNumber(_ text: String, of units: some Sequence<QuantityUnit>) -> Bool {
+        let name = text.drop(while: isDigit)
+        return name.startIndex != text.startIndex && units.contains { $0.name == name }
+    }
+
+    private static func isDigit(_ character: Character) -> Bool {
+        character.isASCII && character.isNumber
+    }
+}
