@@ -1,6 +1,7 @@
 // `config`: settings of the control plane that change while it runs.
 
 import ControllerCore
+import DeployCore
 import OperatorClient
 import SettingsCore
 
@@ -32,9 +33,11 @@ extension Command {
 
     private static func getSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = RuntimeSettingAliases.canonicalName(invocation.positionals[0])
-        let setting = try find(name, Cluster(invocation))
+        let (setting, text) = try find(name, Cluster(invocation))
         Terminal.data(
-            invocation.wantsJSON ? setting.json.encoded(pretty: true) : setting.value)
+            invocation.wantsJSON
+                ? setting.json.encoded(pretty: true)
+                : text.shown(setting.value, isDefault: setting.isDefault))
         return .ok
     }
 
@@ -42,33 +45,33 @@ extension Command {
         let name = RuntimeSettingAliases.canonicalName(invocation.positionals[0])
         let value = invocation.positionals[1]
         let cluster = try Cluster(invocation)
-        let before = try find(name, cluster)
-        let text = RuntimeSettingText(name: name)
+        let (before, text) = try find(name, cluster)
         if let warning = text.warning(value) { invocation.warn(warning) }
         try cluster.call(API.SetSetting(name: name, value: text.request(value)))
-        let setting = try find(name, cluster)
+        let setting = try find(name, cluster).setting
         if invocation.wantsJSON {
             Terminal.data(setting.json.encoded(pretty: true))
         } else {
-            let now = setting.value
-            let was = before.value
-            Terminal.data("\(name) = \(now)" + (now == was ? ", as before" : " (was \(was))"))
+            let change = text.change(
+                from: (before.value, before.isDefault), to: (setting.value, setting.isDefault))
+            Terminal.data("\(name) = \(change)")
         }
         return .ok
     }
 
-    private static func find(_ name: String, _ cluster: Cluster) throws(Failure) -> APIReply<
-        SettingView
-    > {
+    private static func find(_ name: String, _ cluster: Cluster) throws(Failure) -> (
+        setting: APIReply<SettingView>, text: RuntimeSettingText
+    ) {
         let settings = try cluster.call(API.ListSettings()).elements(\.settings, "settings")
+        let names = settings.map(\.body.name)
         guard let setting = settings.first(where: { $0.name == name }) else {
-            let names = settings.map(\.body.name)
             throw Failure(
                 .refused,
-                "there is no setting \(name)" + Suggestion.text(for: name, in: names)
+                SettingsCatalog.whereToSet(name)
+                    ?? "there is no setting \(name)" + Suggestion.text(for: name, in: names)
                     + "\nsee: kvctl config list")
         }
-        return setting
+        return (setting, RuntimeSettingText(name: name, listed: names))
     }
 }
 
@@ -77,13 +80,15 @@ enum SettingReport {
         var table = TextTable([
             .text("SETTING"), .text("VALUE"), .text("DEFAULT"), .text("MEANING"),
         ])
+        let names = settings.map(\.name)
         for setting in settings {
+            let text = RuntimeSettingText(name: setting.name, listed: names)
             let isDefault = setting.isDefault
-            let value = setting.value
+            let value = text.shown(setting.value, isDefault: isDefault)
             table.add(
                 [
                     setting.name, isDefault ? value : palette.warning(value + " *"),
-                    setting.default, setting.description,
+                    text.shown(setting.default, isDefault: true), setting.description,
                 ])
         }
         return table.lines(palette)

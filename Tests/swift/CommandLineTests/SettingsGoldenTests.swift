@@ -24,7 +24,8 @@ import Testing
 
     @Test func referenceIsCurrent() throws {
         let runtime = RuntimeSettings(ControllerSettings(name: "controller")).list.map {
-            ["`\($0.name)`", $0.allowed, "`\($0.defaultValue)`", $0.meaning]
+            let value = RuntimeSettingText(name: $0.name).shown($0.defaultValue, isDefault: true)
+            return ["`\($0.name)`", $0.allowed, "`\(value)`", $0.meaning]
         }
         var lines = [Self.introduction]
         lines += section("Runtime settings", runtime)

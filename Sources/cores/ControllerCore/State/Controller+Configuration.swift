@@ -32,8 +32,9 @@ extension Controller {
     ) throws(DatabaseError) {
         let name = RuntimeSettingAliases.canonicalName(name)
         let setting = try RuntimeSettings.setting(named: name)
-        let text = value == "default" ? nil : value
-        let before = configured.text(setting)
+        let text = setting.isReset(by: value) ? nil : value
+        var before = configured.text(setting)
+        let wasSet = configured.explicit(setting) != nil
         try configured.set(setting, to: text)
         var transaction = MetadataTransaction()
         if let text {
@@ -43,7 +44,12 @@ extension Controller {
         } else {
             transaction.changes.append(.delete(key: StoreKey.setting(name)))
         }
-        let after = configured.text(setting)
+        var after = configured.text(setting)
+        // The number is the same, but the limit starts or ceases to apply.
+        if after == before, setting.isOffWhenUnset {
+            if !wasSet { before = "off" }
+            if text == nil { after = "off" }
+        }
         if after != before {
             decide(
                 .settingChanged(name: name, from: before, to: after, isDefault: text == nil),

@@ -5,13 +5,39 @@ import SettingsCore
 /// Works with controllers of any release. Names that this release does not know get no special treatment.
 public struct RuntimeSettingText {
     private let setting: RuntimeSetting?
+    private let isOffWhenUnset: Bool
 
-    public init(name: String) {
+    /// `listed` has the names of the controller's settings, if they are known.
+    public init(name: String, listed: [String]? = nil) {
         setting = RuntimeSetting.named(RuntimeSettingAliases.canonicalName(name))
+        // Controllers that do not balance the load of nodes apply the default of `split.rate`.
+        let balances = listed?.contains(RuntimeSetting.balanceBudget.name) ?? true
+        isOffWhenUnset = balances && setting?.isOffWhenUnset == true
     }
 
     /// What to send for a value that an operator typed. The controller validates it.
-    public func request(_ text: String) -> String { setting?.portable(text) ?? text }
+    public func request(_ text: String) -> String {
+        if text == "off", !isOffWhenUnset { return text }
+        return setting?.portable(text) ?? text
+    }
+
+    /// What to show for a value that a controller has listed.
+    public func shown(_ value: String, isDefault: Bool) -> String {
+        isDefault && isOffWhenUnset ? "off" : value
+    }
+
+    /// The new value, and how it differs from the old one.
+    public func change(
+        from old: (value: String, isDefault: Bool), to new: (value: String, isDefault: Bool)
+    ) -> String {
+        let was = shown(old.value, isDefault: old.isDefault)
+        let now = shown(new.value, isDefault: new.isDefault)
+        if now != was { return "\(now) (was \(was))" }
+        guard old.isDefault != new.isDefault, setting?.dependsOnBeingSet == true else {
+            return "\(now), as before"
+        }
+        return new.isDefault ? "\(now), unset (was set)" : "\(now), set (was unset)"
+    }
 
     /// Nil unless the value is a size without a unit.
     public func warning(_ text: String) -> String? {

@@ -370,9 +370,19 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         DatabaseError(.refused, "\(name) must be \(allowed); '\(text)' is invalid: \(cause)")
     }
 
+    /// While it is unset, no limit applies, although it has a default that other rules use as a scale.
+    var isOffWhenUnset: Bool { self == .splitRate }
+
+    /// Whether setting it to its default value changes what the controller does.
+    var dependsOnBeingSet: Bool { isOffWhenUnset || self == .splitSustain }
+
+    /// Whether `text` removes the setting's record.
+    func isReset(by text: String) -> Bool { text == "default" || isOffWhenUnset && text == "off" }
+
     /// `text` in a spelling that controllers of release 0.4 read.
     func portable(_ text: String) -> String {
         switch form {
+        case _ where isReset(by: text): "default"
         case .bytes: SizeText.portable(text)
         case .duration: DurationText.portable(text)
         case .mode, .toggle, .count, .name: text

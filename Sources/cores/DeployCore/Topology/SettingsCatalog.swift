@@ -22,6 +22,25 @@ public enum SettingsCatalog {
         return setting.canonical(left) == setting.canonical(right)
     }
 
+    /// Advice for an operator who took a daemon's setting for a runtime setting. Nil for any other name.
+    public static func whereToSet(_ name: String) -> String? {
+        let roles = DaemonRole.allCases.filter { setting(name, of: $0) != nil }
+        guard let role = roles.first, let declared = setting(name, of: role) else { return nil }
+        let programs = roles.map(\.program).joined(separator: ", ")
+        let action = declared.reloads ? "reload" : "restart"
+        var lines = [
+            "\(name) is not a runtime setting; each daemon has its own (\(programs))",
+            declared.isSecret
+                ? "put it into /etc/credstore/PROGRAM.\(declared.name), then restart the daemon"
+                : "set it in the daemon's file in /etc/rangekeeper, then \(action) the daemon",
+        ]
+        if isConfigurable(declared.name, of: role) {
+            let sections = roles.map { "settings.\($0.rawValue)" }.joined(separator: " or ")
+            lines.append("or set it under \(sections) in cluster.yaml, then: kvctl cluster apply")
+        }
+        return lines.joined(separator: "\n")
+    }
+
     /// Whether `settings` in a topology file may set it.
     static func isConfigurable(_ name: String, of role: DaemonRole) -> Bool {
         setting(name, of: role)?.isSecret == false && derived[name] == nil
