@@ -12,3 +12,21 @@ def test_settings_say_what_applies(cluster):
     assert config("set", "hold.cancel", "1h30m").stdout == "hold.cancel = 90m (was 10m)\n"
     misplaced = config("set", "copy.rate", "50MiB")
     assert misplaced.returncode == 7 and "settings.node" in misplaced.stderr
+
+
+def test_record_commands_report_a_missing_table(cluster):
+    def outcome(*words):
+        result = cluster.kvctl(*words)
+        return result.returncode, result.stdout, result.stderr
+
+    assert cluster.kvctl("table", "create", "stocks").returncode == 0
+    assert outcome("list", "stocks") == (0, "", "")
+    assert "no record" in outcome("get", "stocks", "A")[2]
+    assert outcome("put", "stocks", "A", "1")[::2] == (0, "")
+    missing = "there is no table 'stcoks'; did you mean stocks?\n"
+    assert outcome("list", "stcoks") == (0, "", "warning: " + missing)
+    assert outcome("del", "stcoks", "A") == (0, "there was no record\n", "warning: " + missing)
+    assert outcome("get", "stcoks", "A") == (1, "", "kvctl: " + missing)
+    assert cluster.json("list", "stcoks") == {"records": [], "more": False}
+    assert "keys export" in outcome("get", "_keys", "visits")[2]
+    assert "was created; did you mean stocks?" in outcome("put", "stcoks", "A", "1")[2]

@@ -63,14 +63,17 @@ extension Command {
 
     private static func get(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let (table, key) = (invocation.positionals[0], invocation.positionals[1])
-        let reply = try ask(invocation, ["KV.GET", table, key].map(bytes))
+        let connection = try RecordConnection(invocation)
+        let reply = try connection.call(["KV.GET", table, key].map(bytes))
         if let fields = reply.elements, fields.count == 2, let values = fields[0].elements {
             return try show(values, of: key, context: fields[1].text ?? "", invocation)
         }
         guard let fields = reply.elements, fields.count >= 2, case .bulk(let value) = fields[0]
         else {
             guard reply == .null else { throw unexpected(reply) }
-            throw Failure(.failure, "there is no record '\(key)' in table '\(table)'")
+            throw Failure(
+                .failure,
+                connection.missing(table) ?? "there is no record '\(key)' in table '\(table)'")
         }
         if invocation.wantsJSON {
             let record = record(key: bytes(key), value: value, sequencer: fields[1].text ?? "")
@@ -113,9 +116,13 @@ extension Command {
                 tooLong: Failure(.refused, "a value can have at most \(Limits.valueBytesMax) bytes")
             )
             : bytes(words[2])
-        let command = ["KV.PUT", words[0], words[1]].map(bytes) + [value]
-        let reply = try change(invocation, command)
+        let command =
+            try ["KV.PUT", words[0], words[1]].map(bytes) + [value] + conditions(invocation)
+        var connection = try RecordConnection(invocation)
+        let missing = try connection.checkBeforeWriting(to: words[0])
+        let reply = try connection.call(command)
         guard case .bulk(let sequencer) = reply else { throw unexpected(reply) }
+        if let missing { Terminal.say(missing.creation) }
         let text = String(decoding: sequencer, as: UTF8.self)
         let json: JSONValue = ["sequencer": .string(text)]
         Terminal.data(invocation.wantsJSON ? json.encoded(pretty: true) : text)
@@ -124,19 +131,20 @@ extension Command {
 
     private static func delete(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let words = invocation.positionals
-        let reply = try change(invocation, ["KV.DEL", words[0], words[1]].map(bytes))
+        let command = try ["KV.DEL", words[0], words[1]].map(bytes) + conditions(invocation)
+        let connection = try RecordConnection(invocation)
+        let reply = try connection.call(command)
         guard case .integer(let count) = reply else { throw unexpected(reply) }
+        if count == 0, let report = connection.missing(words[0]) { invocation.warn(report) }
         let json: JSONValue = ["deleted": .bool(count > 0)]
         let text = count > 0 ? "deleted" : "there was no record"
         Terminal.data(invocation.wantsJSON ? json.encoded(pretty: true) : text)
         return .ok
     }
 
-    /// Sends a write, with the condition that the flags ask for.
-    private static func change(
-        _ invocation: Invocation, _ command: [Bytes]
-    ) throws(Failure) -> RESPReply {
-        var command = command
+    /// The arguments of a write that the flags ask for.
+    private static func conditions(_ invocation: Invocation) throws(Failure) -> [Bytes] {
+        var command: [Bytes] = []
         if let condition = invocation.string("if") {
             guard condition == "0" || Sequencer(condition) != nil else {
                 throw invocation.usage(
@@ -148,22 +156,18 @@ extension Command {
         if let context = invocation.string("replaces") {
             command += ["CONTEXT", context].map(bytes)
         }
-        return try ask(invocation, command)
+        return command
     }
 
     private static func list(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let limit =
             invocation.has("all")
             ? Int.max : try invocation.int("limit", in: 1...Int.max) ?? 100
-        let cluster = try Cluster(invocation)
-        let router = try cluster.router()
+        let connection = try RecordConnection(invocation)
         var printer = RecordPrinter(isJSON: invocation.wantsJSON)
         let name = invocation.positionals[0]
-        func tableID() throws(Failure) -> String? {
-            try TableDescription(of: bytes(name), at: router, deadline: cluster.deadline)?.id
-        }
         // A dropped table reads as empty, which would look like the end of a long listing.
-        let table = limit > Limits.listPageDefault ? try? tableID() : nil
+        let table = limit > Limits.listPageDefault ? try? connection.tableID(name) : nil
         var cursor: Bytes?
         repeat {
             var command = ["KV.LIST", name].map(bytes)
@@ -172,10 +176,8 @@ extension Command {
             let page = min(limit - printer.count, Limits.listPageDefault)
             command += [bytes("LIMIT"), bytes(String(page))]
             if let cursor { command += [bytes("CURSOR"), cursor] }
-            let reply = try failing { () throws(ClientError) in
-                try router.call(command, deadline: cluster.deadline)
-            }
-            if let table, try tableID() != table {
+            let reply = try connection.call(command)
+            if let table, try connection.tableID(name) != table {
                 throw Failure(
                     .refused, "table '\(name)' was dropped or replaced: the listing is incomplete")
             }
@@ -193,20 +195,11 @@ extension Command {
             if case .bulk(let next) = parts[0] { cursor = next }
         } while cursor != nil && printer.count < limit
         printer.finish(hasMore: cursor != nil)
+        if printer.count == 0, let report = connection.missing(name) { invocation.warn(report) }
         return .ok
     }
 
     // MARK: Helpers
-
-    private static func ask(
-        _ invocation: Invocation, _ command: [Bytes]
-    ) throws(Failure) -> RESPReply {
-        let cluster = try Cluster(invocation)
-        let router = try cluster.router()
-        return try failing { () throws(ClientError) in
-            try router.call(command, deadline: cluster.deadline)
-        }
-    }
 
     private static func bytes(_ text: String) -> Bytes { Bytes(text.utf8) }
 
@@ -227,6 +220,46 @@ extension Command {
         if let text = String(validating: value, as: UTF8.self) { return ["value": .string(text)] }
         return ["value": .null, "valueBase64": .string(Data(value).base64EncodedString())]
     }
+}
+
+/// The connection of one record command to a router.
+private struct RecordConnection {
+    private let cluster: Cluster
+    private var router: RouterConnection
+
+    init(_ invocation: Invocation) throws(Failure) {
+        cluster = try Cluster(invocation)
+        router = try cluster.router()
+    }
+
+    func call(_ command: [Bytes]) throws(Failure) -> RESPReply {
+        try failing { () throws(ClientError) in
+            try router.call(command, deadline: cluster.deadline)
+        }
+    }
+
+    func tableID(_ name: String) throws(Failure) -> String? {
+        try TableDescription(of: Bytes(name.utf8), at: router, deadline: cluster.deadline)?.id
+    }
+
+    /// Must be the last request, because its reply may remain unread.
+    func missing(_ name: String) -> String? {
+        MissingTable.report(name, at: router, deadline: checkDeadline)
+    }
+
+    /// A check that fails, as for a user who may only write, does not prevent the write.
+    mutating func checkBeforeWriting(to name: String) throws(Failure) -> MissingTable? {
+        do {
+            return try MissingTable(name, at: router, deadline: checkDeadline)
+        } catch {
+            // A late reply must not be taken for that of the write.
+            router = try cluster.router()
+            return nil
+        }
+    }
+
+    /// Short, since the checks only add advice.
+    private var checkDeadline: Deadline { Deadline(seconds: min(cluster.timeout, 2)) }
 }
 
 /// Record keys in the output. Unlike `EscapedText`, it has lowercase digits, which scripts may compare.

@@ -1,0 +1,50 @@
+// Tells a misspelled table from an empty one, which the Redis protocol does not.
+
+import KVBase
+import OperatorClient
+import RESP
+import SettingsCore
+import ShardCore
+
+/// A name that refers to neither a table nor a hash.
+struct MissingTable {
+    private let name: String
+    /// The end of a sentence, or empty.
+    private let advice: String
+
+    /// Nil if records can be stored under the name.
+    init?(_ name: String, at router: RouterConnection, deadline: Deadline) throws(Failure) {
+        func ask(_ words: String...) throws(Failure) -> RESPReply {
+            try failing { () throws(ClientError) in
+                try router.call(words.map { Bytes($0.utf8) }, deadline: deadline)
+            }
+        }
+        self.name = name
+        guard DatabaseID(tableName: name) == nil else {
+            advice = "; to read Redis keys, use a Redis client or kvctl keys export"
+            return
+        }
+        let table = try TableDescription(
+            of: Bytes(name.utf8), at: router, deadline: deadline, includesHashes: true)
+        guard table == nil, let type = try ask("TYPE", name).text, type != "hash" else {
+            return nil
+        }
+        guard type == "none" else {
+            advice = "; that name is a Redis key of type \(type)"
+            return
+        }
+        let tables = try ask("KV.TABLES").elements?.compactMap(\.text) ?? []
+        advice = Suggestion.text(for: name, in: tables)
+    }
+
+    /// For a command that found no record. Nil also if the router does not say, since the command's
+    /// result stands.
+    static func report(_ name: String, at router: RouterConnection, deadline: Deadline) -> String? {
+        (try? MissingTable(name, at: router, deadline: deadline)).map {
+            "there is no table '\($0.name)'\($0.advice)"
+        }
+    }
+
+    /// For a write that succeeded afterwards.
+    var creation: String { "there was no table '\(name)', so it was created\(advice)" }
+}
