@@ -31,13 +31,16 @@ enum HelpText {
     }
 
     static func family(_ name: String, _ commands: [Command]) -> String {
-        """
-        usage: kvctl \(name) VERB [ARGUMENTS] [FLAGS]
+        let related = CommandHints.related[name].map {
+            "Related commands: \($0.joined(separator: ", "))\n"
+        }
+        return """
+            usage: kvctl \(name) VERB [ARGUMENTS] [FLAGS]
 
-        \(list(commands))
+            \(list(commands))
 
-        see: kvctl \(name) VERB --help
-        """
+            \(related ?? "")see: kvctl \(name) VERB --help
+            """
     }
 
     static func of(_ command: Command) -> String {

@@ -16,9 +16,11 @@ enum PlanFile {
         guard let plan = JSONValue(parsing: bytes), case .object = plan,
             let version = plan["plan"].int
         else {
-            throw Failure(
-                .usage,
-                "\(name) is not a plan; create one with: kvctl COMMAND --dry-run -o json")
+            let advice =
+                path.hasSuffix(".yaml") || path.hasSuffix(".yml")
+                ? "to apply a topology file: " + Shell.kvctl("cluster apply", path)
+                : "create one with: kvctl COMMAND --dry-run -o json"
+            throw Failure(.usage, "\(name) is not a plan; \(advice)")
         }
         guard version == PlanDocument.version else {
             throw Failure(

@@ -67,7 +67,10 @@ struct Program {
                 break
             }
         }
-        return path + flags + rest
+        // The words of an unknown command stay together, so that the error can suggest the right one.
+        let isUnknown = command(path) == nil && rest.first?.hasPrefix("-") == false
+        let wantsHelp = flags.contains("--help") || flags.contains("-h")
+        return isUnknown && !wantsHelp ? path + rest + flags : path + flags + rest
     }
 
     private func run(_ words: [String]) throws(Failure) -> ExitCode {
