@@ -37,6 +37,12 @@ def head(name, section, version, summary):
             ".SH NAME", f"{name} \\- {roff(summary)}"]
 
 
+def entries(text: str) -> list[tuple[str, str]]:
+    """The terms of a list in two columns, each with its text, which may continue on further lines."""
+    found = re.findall(r"^  (\S.*?)(?:  +|\n {4,})(\S.*(?:\n {4,}\S.*)*)", text, re.M)
+    return [(term, " ".join(meaning.split())) for term, meaning in found]
+
+
 def daemon(program, name):
     text = ask(program, "--help")
     first, _, rest = text.partition("\n\n")
@@ -53,7 +59,7 @@ def daemon(program, name):
     for flag, meaning in re.findall(r"^  (--\S+(?: [A-Z]+)?) +(\S.*)$", usage, re.M):
         page += entry(flag, meaning)
     page += [".SH SETTINGS"]
-    for flag, meaning in re.findall(r"^  (--.*)\n      (.*)$", settings, re.M):
+    for flag, meaning in entries(settings):
         page += entry(flag, meaning)
     page += [".SH SIGNALS",
              *entry("SIGTERM, SIGINT", "Shut down gracefully. A second signal ends the process immediately."),
@@ -76,21 +82,21 @@ def tool(program, name):
              ".SH COMMANDS"]
     sections = rest.split("\n\n")
     commands = next(part for part in sections if part.startswith("  "))
-    for line in commands.splitlines():
-        page += entry(*re.match(r"  (.*?)  +(.*)", line).groups())
+    for synopsis, summary in entries(commands):
+        page += entry(synopsis, summary)
     for part in sections[sections.index(commands) + 1:]:
         title, *lines = part.strip().splitlines()
         if title == "Global flags:":
             page += [".SH FLAGS"]
-            for line in lines:
-                page += entry(*re.match(r"  (.*?)  +(.*)", line).groups())
+            for flag, meaning in entries(part):
+                page += entry(flag, meaning)
         elif title == "Examples:":
             page += [".SH EXAMPLES", *literal(line.strip() for line in lines)]
         else:
             page += [".SH DESCRIPTION", *(roff(line) + "\n.br" for line in [title, *lines])]
-    for line in commands.splitlines():
+    for synopsis, _ in entries(commands):
         words = []
-        for word in re.match(r"  (.*?)  +", line)[1].split():
+        for word in synopsis.split():
             if not re.fullmatch(r"[a-z-]+", word):
                 break
             words.append(word)

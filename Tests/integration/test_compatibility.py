@@ -64,7 +64,7 @@ def test_exit_codes(released, arguments):
 def marks(program, binaries):
     """(setting, mark) of each setting of a daemon; the mark "" is that of all."""
     text = run(program, "--help", binaries=binaries).stdout.partition("Settings:\n")[2]
-    return {(flag, mark) for flag, told in re.findall(r"^  --([a-z-]+) .*\n +(.*)", text, re.MULTILINE)
+    return {(flag, mark) for flag, told in re.findall(r"^  --([a-z-]+) .*((?:\n {6}.*)+)", text, re.MULTILINE)
             for mark in ["", *re.findall(r"\[(?:credential|reload)\]", told)]}
 
 

@@ -97,7 +97,7 @@ def test_the_unit_hands_over_every_secret():
            "kvcontrollerd": {"backup.key", "data.backup.key", "etcd.key", "etcd.password.file", "security.seal"}}
     for program, service in SERVICES.items():
         unit = dotted(UNITS / service)
-        told = re.findall(r"^  --([a-z-]+) .*\n +.*\[credential\]", run(program, "--help").stdout, re.M)
+        told = re.findall(r"^  --([a-z-]+) .*(?:\n {6}.*)+\[credential\]", run(program, "--help").stdout, re.M)
         secrets = {flag.replace("-", ".") for flag in told}
         assert secrets == {"admin.token", "join.token", "security.key"} | own[program]
         handed = dict(re.findall(r"^LoadCredential=([a-z.]+):(\S+)$", unit, re.M))

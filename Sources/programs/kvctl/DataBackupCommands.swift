@@ -13,8 +13,11 @@ extension Command {
         Command(
             path: ["data-backup", "status"],
             summary: "show the lag (current RPO) and errors of the data backup",
-            details:
-                "The data backup is continuous and provides point-in-time recovery (kvctl restore-table).¶The line 'at risk' is the current RPO: the writes that would be lost with all nodes.¶Exits 5 if it exceeds data-backup.interval by 9 s, or the backup is failing.",
+            details: """
+                The data backup is continuous and provides point-in-time recovery (kvctl restore-table).
+                The line 'at risk' is the current RPO: the writes that would be lost with all nodes.
+                Exits 5 if it exceeds data-backup.interval by 9 s, or the backup is failing.
+                """,
             examples: ["data-backup status --dir /tmp/rk"], run: dataBackupStatus),
         Command(
             path: ["data-backup", "now"],

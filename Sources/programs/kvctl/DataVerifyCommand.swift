@@ -13,8 +13,11 @@ extension Command {
     static let dataVerify = Command(
         path: ["data-backup", "verify"],
         summary: "check the data backup for damaged or missing objects",
-        details:
-            "Reads every object, and shows the latest restorable time of each table. With --from, needs no cluster and only read access.¶Exits 5 if an object is damaged or missing, or a restore would be incomplete.",
+        details: """
+            Reads every object, and shows the latest restorable time of each table.
+            With --from, needs no cluster and only read access.
+            Exits 5 if an object is damaged or missing, or a restore would be incomplete.
+            """,
         flags: [.toggle("no-wait", "return once the operation has started")] + BackupSource.flags
             + [
                 BackupSource.dataFlag,

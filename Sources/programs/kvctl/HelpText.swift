@@ -1,5 +1,7 @@
 // The text behind `--help`.
 
+import SettingsCore
+
 enum HelpText {
     static let heading = """
         kvctl - operate a Rangekeeper cluster
@@ -17,7 +19,8 @@ enum HelpText {
         Global flags:
         \(list(Command.globalFlags))
 
-        The cluster is selected by --dir, --controllers, KVCTL_CONTROLLERS or the context saved by kvctl login.
+        The cluster is selected by --dir, --controllers, KVCTL_CONTROLLERS or the context saved by
+        kvctl login.
         The client certificate comes from --identity, KVCTL_IDENTITY or the context.
         Data goes to standard output, messages to standard error.
         Exit codes: 0 ok, 1 failure, 2 usage, 3 unreachable, 4 unauthenticated, 5 unhealthy,
@@ -32,7 +35,7 @@ enum HelpText {
 
     static func family(_ name: String, _ commands: [Command]) -> String {
         let related = CommandHints.related[name].map {
-            "Related commands: \($0.joined(separator: ", "))\n"
+            HelpLayout.wrap("Related commands: " + $0.joined(separator: ", ")) + "\n"
         }
         return """
             usage: kvctl \(name) VERB [ARGUMENTS] [FLAGS]
@@ -46,7 +49,7 @@ enum HelpText {
     static func of(_ command: Command) -> String {
         var sections = ["kvctl \(command.name) - \(command.summary)"]
         sections.append("usage: kvctl \(command.synopsis) [FLAGS]")
-        if !command.details.isEmpty { sections.append(command.details) }
+        if !command.details.isEmpty { sections.append(HelpLayout.wrap(command.details)) }
         if !command.aliases.isEmpty {
             sections.append("Also available as: " + command.aliases.joined(separator: ", "))
         }
@@ -54,9 +57,18 @@ enum HelpText {
         if !verbs.isEmpty { sections.append("Subcommands:\n" + list(verbs)) }
         if !command.flags.isEmpty { sections.append("Flags:\n" + list(command.flags)) }
         sections.append("Global flags:\n" + list(Command.globalFlags))
-        let examples = command.examples.map { "  kvctl " + $0 }
+        let examples = command.examples.map(example)
         sections.append("Examples:\n" + examples.joined(separator: "\n"))
         return sections.joined(separator: "\n\n")
+    }
+
+    /// A long example continues on further lines, each of which starts with a flag.
+    private static func example(_ example: String) -> String {
+        let line = "  kvctl " + example
+        guard line.count > HelpLayout.width else { return line }
+        let parts = line.split(separator: " --").enumerated().map { $0 > 0 ? "--\($1)" : "\($1)" }
+        return HelpLayout.fill(parts, columns: HelpLayout.width - 8)
+            .joined(separator: " \\\n      ")
     }
 
     private static func list(_ commands: [Command]) -> String {
@@ -78,10 +90,17 @@ enum HelpText {
             })
     }
 
+    /// Two columns. The text of a name that is too long for the first one starts on the next line.
     private static func pairs(_ pairs: [(String, String)]) -> String {
-        let width = pairs.map(\.0.count).max() ?? 0
+        let width = pairs.map(\.0.count).filter { $0 <= 32 }.max() ?? 32
+        let lineBreak = "\n" + String(repeating: " ", count: width + 4)
         return pairs.map { name, text in
-            "  \(name)\(String(repeating: " ", count: width - name.count))  \(text)"
+            let gap =
+                name.count > width
+                ? lineBreak : String(repeating: " ", count: width - name.count + 2)
+            let lines = HelpLayout.fill(
+                HelpLayout.words(text), columns: HelpLayout.width - width - 4)
+            return "  " + name + gap + lines.joined(separator: lineBreak)
         }.joined(separator: "\n")
     }
 }

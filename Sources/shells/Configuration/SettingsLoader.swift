@@ -346,16 +346,19 @@ public struct SettingsLoader: Sendable {
 
             """
         for setting in settings {
-            text += "  \(setting.flag) \(setting.placeholder)\n      \(setting.help)"
+            var words = HelpLayout.words(setting.help)
             if let value = setting.defaultValue {
-                text += value.isEmpty ? "" : " [default: \(value)]"
+                if !value.isEmpty { words.append("[default: \(value)]") }
             } else if setting.isRequired {
-                text += " [required]"
+                words.append("[required]")
             }
-            if let alias = setting.alias { text += " [alias: \(alias)]" }
-            if setting.isCredential { text += " [credential]" }
-            if setting.reloads { text += " [reload]" }
-            text += "\n"
+            if let alias = setting.alias { words.append("[alias: \(alias)]") }
+            if setting.isCredential { words.append("[credential]") }
+            if setting.reloads { words.append("[reload]") }
+            text += "  \(setting.flag) \(setting.placeholder)\n"
+            for line in HelpLayout.fill(words, columns: HelpLayout.width - 6) {
+                text += "      \(line)\n"
+            }
         }
         return text
     }

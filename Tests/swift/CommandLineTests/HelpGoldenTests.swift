@@ -48,6 +48,23 @@ import Testing
         #expect(difference == nil)
     }
 
+    /// A regenerated golden file approves anything, so these properties are checked separately.
+    @Test func allHelpIsNarrowAndPlain() throws {
+        let names = try commands().map(\.name)
+        let families = names.map { $0.components(separatedBy: " ")[0] }
+        let pages =
+            ["kvctl", "kvnode", "kvrouter", "kvcontrollerd", "kvbench"].map { ($0, "--help") }
+            + Set(names + families + ["--all"]).sorted().map { ("kvctl", "help " + $0) }
+        for (program, arguments) in pages {
+            for line in try output(program, arguments).components(separatedBy: "\n") {
+                let place: Comment = "\(program) \(arguments): \(line)"
+                #expect(line.count <= 100, place)
+                #expect(line.utf8.allSatisfy { (0x20...0x7E).contains($0) }, place)
+                #expect(!line.hasSuffix(" "), place)
+            }
+        }
+    }
+
     @Test func overviewIsShortAndComplete() throws {
         let lines = try output("kvctl", "--help").components(separatedBy: "\n")
         #expect(lines.count <= 55 && lines.allSatisfy { $0.count <= 100 })

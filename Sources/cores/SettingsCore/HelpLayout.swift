@@ -1,0 +1,36 @@
+// Line breaking for the help of all programs.
+
+public enum HelpLayout {
+    /// Columns that no line of help exceeds.
+    public static let width = 100
+
+    /// Joins `words` with spaces into lines of at most `columns` characters. A word is never divided.
+    public static func fill(_ words: [String], columns: Int = width) -> [String] {
+        var lines: [String] = []
+        for word in words {
+            if let last = lines.last, last.count + 1 + word.count <= columns {
+                lines[lines.count - 1] += " " + word
+            } else {
+                lines.append(word)
+            }
+        }
+        return lines
+    }
+
+    public static func words(_ text: some StringProtocol) -> [String] {
+        text.split(separator: " ").map { String($0) }
+    }
+
+    /// Breaks the lines of `text` that are too wide. The rest of an unfinished sentence moves to
+    /// the start of the next line.
+    public static func wrap(_ text: String) -> String {
+        var lines: [String] = []
+        var isUnfinished = false
+        for part in text.split(separator: "\n", omittingEmptySubsequences: false) {
+            let line = isUnfinished && !part.isEmpty ? "\(lines.removeLast()) \(part)" : "\(part)"
+            lines += line.count > width ? fill(words(line)) : [line]
+            isUnfinished = line.count > width && line.last != "."
+        }
+        return lines.joined(separator: "\n")
+    }
+}
