@@ -470,6 +470,23 @@ extension MetadataRecovery.Request {
         }
     }
 
+    /// A group that was fenced before it had all the records is giving the shard back.
+    @Test(arguments: [false, true]) func aReversalContinuesAsCancelled(isWhole: Bool) throws {
+        let (simulation, older) = Self.cluster(seed: 10)
+        simulation.loseControllers()
+        var holdings = simulation.holdings()
+        for node in holdings.indices {
+            for index in holdings[node].replicas.indices
+            where holdings[node].replicas[index].group == GroupID(1) {
+                holdings[node].replicas[index].shards[0].standing = .fenced(
+                    to: GroupID(2), isWhole: isWhole)
+            }
+        }
+        _ = try simulation.rebuild(from: older, holdings: holdings)
+        let move = try #require(simulation.store.durable.operations.last { $0.kind == .move })
+        #expect(move.step == .switching && move.isCancelled == !isWhole)
+    }
+
     @Test func aShardThatTwoGroupsServeIsRefused() throws {
         let (simulation, older) = Self.cluster(seed: 10)
         simulation.loseControllers()

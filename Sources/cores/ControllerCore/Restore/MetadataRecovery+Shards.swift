@@ -401,6 +401,8 @@ extension MetadataRecovery {
             reason: "was in progress before the metadata restore", group: source, old: .nowhere,
             new: .nowhere,
             work: work)
+        // A reversal must not be cancelled again: neither group has all the records, so it cannot be declined.
+        record.isCancelled = isTurned
         record.startedAt = clock
         record.changedAt = clock
         operations.append(record)
