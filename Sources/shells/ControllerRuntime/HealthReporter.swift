@@ -39,13 +39,10 @@ final class HealthReporter {
     func report(_ server: ControllerServer, _ views: ClusterViews) -> HealthReport {
         let report = monitor.report(inputs(server), views)
         // Routers of earlier releases never report the setting.
-        let connected = server.routers
-        for router in connected where !router.supportsTelemetry {
+        for router in server.routers where !router.supportsTelemetry {
             record(router, hidesNames: false)
         }
-        let routers =
-            views.controller.routers.all.map(\.identity) + connected.map { RouterIdentity($0) }
-        metrics.publish(report, allowsNames: namePolicy.allowsNames(routers: routers.map(\.name)))
+        metrics.publish(report, allowsNames: namePolicy.allowsNames)
         return report
     }
 

@@ -7,7 +7,7 @@ import SimulatedHosts
 import Testing
 
 @Suite struct MetricNameTests {
-    @Test(arguments: [false, true]) func namesAreHiddenUntilEveryRouterHasReported(
+    @Test(arguments: [false, true]) func namesAreHiddenUntilARouterHasReported(
         allowsNames: Bool
     ) throws {
         let cluster = try SimulatedCluster.start(
@@ -27,11 +27,10 @@ import Testing
         controller.crash()
         controller.restart()
         try cluster.wait("the finding", timeout: .seconds(60)) { hasFinding() }
-        for router in cluster.routers {
-            #expect(hasFinding() && !hasFinding(["tables": "_keys"]))
-            router.restart()
-            try cluster.run(for: .seconds(6))
-        }
+        #expect(!hasFinding(["tables": "_keys"]))
+        // The other router stays down, which must not change the default behaviour.
+        cluster.routers[0].restart()
+        try cluster.run(for: .seconds(6))
         #expect(hasFinding() && hasFinding(["tables": "_keys"]) == allowsNames)
     }
 }
