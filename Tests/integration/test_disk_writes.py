@@ -29,6 +29,8 @@ def load(cluster, records, *flags):
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+# On a busy machine the load outlasts the 30 s after which a checkpoint starts anyway.
+@pytest.mark.timing
 @pytest.mark.extended
 def test_a_checkpoint_of_small_records_is_one_table_file(single):
     """They take more memory than log. Each further file would bring the next compaction nearer."""
