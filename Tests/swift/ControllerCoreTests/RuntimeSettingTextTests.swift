@@ -33,21 +33,13 @@ import Testing
         #expect(repair.request("off") == "off")
     }
 
-    @Test func switchingTheThresholdIsAnEvent() throws {
+    @Test func offUnsetsTheThreshold() throws {
         let bench = try ControllerBench()
-        for (number, value) in ["2000", "2000", "off", "default"].enumerated() {
+        for (number, value) in ["2000", "off"].enumerated() {
             let request = RequestID(UInt64(number))
             bench.step(.operationRequest(request, .configure(name: "split.rate", value: value)))
+            let listed = bench.controller.configuration.first { $0.name == "split.rate" }
+            #expect(listed?.value == "2000" && listed?.isDefault == (value == "off"))
         }
-        let changes = bench.store.events.filter { event in
-            if case .settingChanged = event { true } else { false }
-        }
-        #expect(
-            changes == [
-                .settingChanged(name: "split.rate", from: "off", to: "2000", isDefault: false),
-                .settingChanged(name: "split.rate", from: "2000", to: "off", isDefault: true),
-            ])
-        let listed = bench.controller.configuration.first { $0.name == "split.rate" }
-        #expect(listed?.value == "2000" && listed?.isDefault == true)
     }
 }

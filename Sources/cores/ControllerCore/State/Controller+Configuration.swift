@@ -33,8 +33,7 @@ extension Controller {
         let name = RuntimeSettingAliases.canonicalName(name)
         let setting = try RuntimeSettings.setting(named: name)
         let text = setting.isReset(by: value) ? nil : value
-        var before = configured.text(setting)
-        let wasSet = configured.explicit(setting) != nil
+        let before = configured.text(setting)
         try configured.set(setting, to: text)
         var transaction = MetadataTransaction()
         if let text {
@@ -44,12 +43,7 @@ extension Controller {
         } else {
             transaction.changes.append(.delete(key: StoreKey.setting(name)))
         }
-        var after = configured.text(setting)
-        // The number is the same, but the limit starts or ceases to apply.
-        if after == before, setting.isOffWhenUnset {
-            if !wasSet { before = "off" }
-            if text == nil { after = "off" }
-        }
+        let after = configured.text(setting)
         if after != before {
             decide(
                 .settingChanged(name: name, from: before, to: after, isDefault: text == nil),
