@@ -76,12 +76,13 @@ import Testing
         #expect(elements.count { $0.isError } == 60 - values.count)
     }
 
-    @Test func hgetdelDeletesOnlyWhatItReturns() throws {
+    @Test(arguments: [["HGETDEL", "h:1"], ["HGETEX", "h:1", "PXAT", "1"]])
+    func onlyReturnedValuesAreDeleted(words: [String]) throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
         let (names, value) = ((0..<76).map { "f\($0)" }, String(repeating: "v", count: 1_000_000))
         for name in names { #expect(try cluster.redis("HSET", "h:1", name, value) == .integer(1)) }
-        let command = ["HGETDEL", "h:1", "FIELDS", "\(names.count)"] + names
+        let command = words + ["FIELDS", "\(names.count)"] + names
         let elements = try #require(
             try cluster.pipeline([command], on: cluster.connect())[0].elements)
         let returned = elements.prefix { $0.bytes?.count == 1_000_000 }.count

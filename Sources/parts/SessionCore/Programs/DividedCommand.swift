@@ -26,10 +26,10 @@ struct DividedCommand {
     private static let wasReplaced = DatabaseError(
         .overloaded, "the hash was deleted or replaced while it was read in parts; try again")
 
-    private static let notDeleted = DatabaseError(.overloaded, "not deleted")
+    private static let notApplied = DatabaseError(.overloaded, "not applied to this field")
 
     private var kind: Kind
-    /// HGETDEL, whose reply has the only copy of the values that it has deleted.
+    /// HGETDEL or HGETEX, whose reply may have the only copy of the values that it has deleted or expired.
     private var takesValues = false
     private let key: Bytes
     /// Where KV.LIST continues, and how many records it is asked for.
@@ -65,7 +65,7 @@ struct DividedCommand {
             guard positions.count > 1 else { return nil }
             list = FieldList(positions, of: command)
         case .update(let update, let parse):
-            takesValues = update == .getAndDelete
+            takesValues = update == .getAndDelete || update == .getAndModify
             let request = try parse(command)
             // A condition on all fields holds only within one evaluation. Tables refuse it too.
             guard request.count > 1, request.condition.isEmpty else { return nil }
@@ -102,17 +102,17 @@ struct DividedCommand {
         return true
     }
 
-    /// The reply of an HGETDEL that cannot continue: the values so far, the encoded `error` for each field of the current
+    /// The reply of an HGETDEL or HGETEX that cannot continue: the values so far, the encoded `error` for each field of the current
     /// part, and TRYAGAIN for the others. Nil if there are no such values, so that the error alone is the reply.
     func interruptedReply(error: Bytes) -> Bytes? {
-        guard takesValues, count > 0, case .fields(let list, _, _) = kind else { return nil }
+        guard takesValues, count > 0, case .fields(let list, .each, _) = kind else { return nil }
         if let finalReply { return finalReply }
         var writer = RESPWriter(version: body.version)
         writer.array(count: count + list.fieldCount)
         body.bytes.withUnsafeBytes { writer.append(encoded: $0) }
         let failedCount = list.partFieldCount
         for _ in 0..<failedCount { error.withUnsafeBytes { writer.append(encoded: $0) } }
-        for _ in failedCount..<list.fieldCount { writer.error(Self.notDeleted) }
+        for _ in failedCount..<list.fieldCount { writer.error(Self.notApplied) }
         return writer.take()
     }
 
@@ -159,7 +159,7 @@ struct DividedCommand {
             switch format {
             case .each:
                 append(reply.elements ?? [])
-                // HGETDEL still returns the values of this part, but deletes no others.
+                // A write still returns the values of this part, but changes no other fields.
                 if contentBytes > ReplyLimits.bytesMax { throw .valuesTooLarge }
                 if list.isEmpty { finish { [count] in $0.array(count: count) } }
             case .count:

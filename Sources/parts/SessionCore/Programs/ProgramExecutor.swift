@@ -35,7 +35,7 @@ struct ProgramExecutor: SessionComponent {
             + " kvctl upgrade status")
 
     private static let becameTable = DatabaseError(
-        .overloaded, "the hash became a table while its fields were deleted in parts; try again")
+        .overloaded, "the hash became a table while its fields were changed in parts; try again")
 
     let session: ClientSession
 
@@ -266,7 +266,7 @@ struct ProgramExecutor: SessionComponent {
         if session.programState.divided == nil { programSender.finish(removeFirst(), error) }
     }
 
-    /// Ends the first command if it is an HGETDEL that has deleted values, since an error alone would lose them.
+    /// Ends the first command if it is an HGETDEL or HGETEX that has taken values, since an error alone would lose them.
     private func returnsDeletedValues(before writeError: (inout RESPWriter) -> Void) -> Bool {
         guard let divided = session.programState.divided else { return false }
         var error = RESPWriter(version: session.version)
