@@ -154,19 +154,23 @@ struct DatabaseCommands: SessionComponent {
             session.count(.table, nil, slot: destination.slot)
             return session.finish(destination.slot) { $0.ok() }
         }
+        let sentAt = router.now
         controllerRequests.send(.flush(database), needing: .drop, for: destination) {
-            $0.databases.didFlushFirst(of: remaining, destination, $1)
+            $0.databases.didFlushFirst(of: remaining, destination, sentAt: sentAt, $1)
         }
     }
 
     private func didFlushFirst(
-        of remaining: ArraySlice<DatabaseID>, _ destination: Destination, _ error: DatabaseError?
+        of remaining: ArraySlice<DatabaseID>, _ destination: Destination, sentAt: Instant,
+        _ error: DatabaseError?
     ) {
         guard let error else { return flushFirst(of: remaining.dropFirst(), destination) }
         guard error.code == .refused,
             router.now - replies[destination.slot].opened < Self.moveTimeout
         else { return fail(remaining, destination, error) }
-        router.host.schedule(after: Self.retryDelay) { [weak session] in
+        // The controller ends a long wait as soon as no shard is moving, and the next move may begin soon.
+        let delay = router.now - sentAt < Self.retryDelay ? Self.retryDelay : .zero
+        router.host.schedule(after: delay) { [weak session] in
             guard let session, session.isWaiting(for: destination) else { return }
             session.router.tick()
             // Another attempt could delete keys that were written after the client gave up.
