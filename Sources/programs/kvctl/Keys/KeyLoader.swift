@@ -145,7 +145,9 @@ final class KeyLoader {
                 key: key,
                 "the routers limit such a hash to \(Limits.valueBytesMax) bytes; upgrade them")
         }
+        // A hash that fits one record stays inline if a field is too large for a page.
         if case .hash = write.entry.content,
+            write.entry.hasMore || ElementLimits.exceedsRecord(write.entry),
             let excess = try connection.pageLimit(exceededBy: write.entry.content)
         {
             throw Failure(
