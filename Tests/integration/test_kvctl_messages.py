@@ -1,5 +1,11 @@
 """What kvctl says about settings and table names, against a real cluster."""
 
+import os
+import select
+import subprocess
+
+from conftest import BINARIES
+
 
 def test_settings_say_what_applies(cluster):
     def config(*words):
@@ -29,4 +35,13 @@ def test_record_commands_report_a_missing_table(cluster):
     assert outcome("get", "stcoks", "A") == (1, "", "kvctl: " + missing)
     assert cluster.json("list", "stcoks") == {"records": [], "more": False}
     assert "keys export" in outcome("get", "_keys", "visits")[2]
-    assert "was created; did you mean stocks?" in outcome("put", "stcoks", "A", "1")[2]
+    assert outcome("put", "scripted", "A", "1")[::2] == (0, "")
+    terminal, device = os.openpty()
+    try:
+        subprocess.run([BINARIES / "kvctl", "put", "stcoks", "A", "1", "--dir", cluster.directory],
+                       stdout=subprocess.DEVNULL, stderr=device, check=True, timeout=60)
+        assert select.select([terminal], [], [], 10)[0]
+        assert b"was created; did you mean stocks?" in os.read(terminal, 4096)
+    finally:
+        os.close(terminal)
+        os.close(device)

@@ -119,7 +119,8 @@ extension Command {
         let command =
             try ["KV.PUT", words[0], words[1]].map(bytes) + [value] + conditions(invocation)
         var connection = try RecordConnection(invocation)
-        let missing = try connection.checkBeforeWriting(to: words[0])
+        // Scripts are spared the extra requests, which a user who may only write would have refused.
+        let missing = Terminal.errorIsTTY ? try connection.checkBeforeWriting(to: words[0]) : nil
         let reply = try connection.call(command)
         guard case .bulk(let sequencer) = reply else { throw unexpected(reply) }
         if let missing { Terminal.say(missing.creation) }
