@@ -166,7 +166,7 @@ extension ClusterViews {
         if node.replicas == 0 {
             return "\(start); if it is gone for good: \(removal(of: node))"
         }
-        if controller.isHeardByLeaders(node.record.id) {
+        if isHeardByPeers(node) {
             return
                 "it is running and responds to the leaders of its groups: check the network between it "
                 + "and the controllers"

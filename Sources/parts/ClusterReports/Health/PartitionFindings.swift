@@ -18,11 +18,33 @@ extension ClusterViews {
                 address: link.to.rpcAddress, silence: now - target.lastHeard)
         }
         let cutOff = controller.nodes.elements.filter {
-            $0.health == .down && !$0.isInMaintenance && controller.isHeardByLeaders($0.record.id)
+            $0.health == .down && !$0.isInMaintenance && isHeardByPeers($0)
         }
         return PartitionCheck.findings(links)
             + cutOff.map {
                 PartitionCheck.finding(node: $0.record.name, cutOffFrom: controller.settings.name)
             }
+    }
+
+    /// Whether other replicas show that a node without heartbeats is running: their leader hears it, or they still follow it.
+    func isHeardByPeers(_ node: NodeStatus) -> Bool {
+        controller.isHeardByLeaders(node.record.id)
+            || node.health == .down
+                && node.groups.contains { id in
+                    controller.groups[id].map { majority(of: $0, follows: node.record.id) } ?? false
+                }
+    }
+
+    /// A live majority gets nominations, and so would have abandoned a leader that it does not hear. A minority proves nothing.
+    private func majority(of group: GroupStatus, follows node: NodeID) -> Bool {
+        let placements = group.record.placements
+        guard let leader = placements.first(where: { $0.node == node })?.replica else {
+            return false
+        }
+        let followers = zip(placements, group.reports).count { placement, report in
+            controller.nodes[placement.node]?.isLive == true && report?.state == .active
+                && report?.role == .follower && report?.leader == leader
+        }
+        return followers > placements.count / 2
     }
 }
