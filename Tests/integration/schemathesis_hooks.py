@@ -1,11 +1,13 @@
 """Loaded by schemathesis: keeps generated requests from making the controller connect to anything but the test's own port."""
 
+import itertools
 import os
 import re
 
 import schemathesis
 
 ADDRESS = os.environ["RANGEKEEPER_OWN_ADDRESS"]
+KEYS = itertools.count(1_000_000)
 
 
 def confined(value, address):
@@ -17,6 +19,9 @@ def confined(value, address):
 
 @schemathesis.hook
 def before_call(context, case, kwargs):
+    # Generated requests share their simplest key, and a reused key is refused before the body is checked.
+    if case.headers and case.headers.get("Idempotency-Key") == "0":
+        case.headers["Idempotency-Key"] = str(next(KEYS))
     for name, value in case.body.items() if isinstance(case.body, dict) else ():
         if re.search("endpoint|url", name, re.IGNORECASE):
             case.body[name] = confined(value, f"http://{ADDRESS}")

@@ -33,7 +33,9 @@ def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
     kvctl(cluster, "wait")
     upgraded = {setting["name"]: setting for setting in cluster.json("config", "list")["settings"]}
     for setting in settings:
-        assert upgraded[setting["name"]] | {"description": ""} == setting | {"description": ""}
+        # Both fields are prose, which release 0.4 reworded.
+        prose = {"description": "", "allowed": ""}
+        assert upgraded[setting["name"]] | prose == setting | prose
 
     # The old router misses the upgrade, but keeps its map and its connections to the nodes.
     assert old.hget("t", "k") == LARGE

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 from conftest import REPOSITORY, free_port, run, wait_for
 from harness.skips import ExpectedSkip
+from test_chaos import wait_until_backed_up
 from test_data_backup import BackedUp
 from test_data_backup_s3 import restore_some
 
@@ -95,6 +96,8 @@ def test_backup_and_restore_with_rotating_credentials(port, tmp_path):
         for _ in range(4):
             cluster.work("data-backup", "now")
         restore_some(cluster, seed, 1)
+        # The restored table is in the catalog before its first copy is, and `verify` would report that.
+        wait_until_backed_up(cluster)
         assert cluster.json("data-backup", "status")["problem"] == ""
         assert SECRET not in cluster.log_tails(10_000)
     finally:

@@ -125,6 +125,9 @@ def differences(old, new, place=""):
         if not new:
             return
     if isinstance(old, dict) and isinstance(new, dict):
+        if place.endswith(".event") and old.get("type") != new.get("type"):
+            # Each type of event has fields of its own.
+            old = old | {"fields": {}}
         for key, value in old.items():
             if key in new:
                 yield from differences(value, new[key], f"{place}.{key}")
