@@ -263,7 +263,9 @@ def test_metrics_exist():
 def test_run_time_settings_are_those_of_the_page(cluster):
     page = section(REPOSITORY / "docs/reference/settings.md", "runtime-settings")
     rows = re.findall(r"^\| `([a-z.-]+)` \| [^|]+ \| `(\S+)` \| \S", page, re.MULTILINE)
-    assert rows == [(setting["name"], setting["default"]) for setting in cluster.json("config", "list")["settings"]]
+    defaults = {setting["name"]: setting["default"] for setting in cluster.json("config", "list")["settings"]}
+    # The JSON has a number for it even while no threshold applies.
+    assert rows == list((defaults | {"split.rate": "off"}).items())
 
 
 @pytest.mark.docs

@@ -63,7 +63,7 @@ def test_setting_listing_and_removing(cluster):
     for words, cause in [("set --requests 1", "exactly one"), ("set --user a --table b --requests 1", "exactly one"),
                          ("set --table later", "--requests"), ("set --table later --requests 0", "positive"),
                          ("set --table later --bytes lots", "10MiB"), ("set --table later --bytes 2TiB", "at most"),
-                         ("set --table later --bytes 1.5MiB", "whole number"),
+                         ("set --table later --bytes 1.5", "needs a unit"),
                          ("set --table later --bytes none", "quota remove"), ("remove --user later", "no quota")]:
         result = cluster.kvctl("quota", *words.split())
         assert result.returncode != 0 and cause in result.stderr, (words, result.stderr)
