@@ -119,7 +119,15 @@ extension Coverage {
         let candidates = tables.flatMap { deletions(query.kind, of: $0) }
             .filter { $0.sequencer <= query.until }
         let found = candidates.max { $0.sequencer < $1.sequencer }
-        if let lag = lag(of: tables, query, isListed: found?.sequencer == query.until) {
+        let isListed = found?.sequencer == query.until
+        // As an upper bound, the listed value of another table would silently select an earlier deletion of this one.
+        if !isListed, let other = owner(of: query), other.name != name {
+            throw DatabaseError(
+                .refused,
+                "that recovery point is a \(query.kind.rawValue) of table \(other.name), not of \(name)"
+                    + (other.database.map { "; for its keys, use --database \($0.number)" } ?? ""))
+        }
+        if let lag = lag(of: tables, query, isListed: isListed) {
             throw DatabaseError(
                 .unavailable,
                 "the last \(query.kind.rawValue) of table \(name) is unknown: \(lag); "
@@ -142,6 +150,12 @@ extension Coverage {
                     + "; see: kvctl data-backup list")
         }
         return found
+    }
+
+    /// The table that logged a deletion exactly at the query's upper bound.
+    private func owner(of query: DeletionQuery) -> Table? {
+        let events = query.kind == .flush ? flushes : drops
+        return latestNames.first { events[$0.id]?.contains { $0.sequencer == query.until } == true }
     }
 
     /// Why the wanted deletion may still be on its way to the backup; nil if it cannot be. `tables`: those of one name, in

@@ -161,6 +161,24 @@ import Testing
         #expect(find(.drop) == at(30))
     }
 
+    @Test mutating func theListedFlushOfAnotherTableIsRefused() throws {
+        var (other, otherFlush) = (table("_db1"), event(.flushed, at: at(30)))
+        (other.id, otherFlush.table) = (TableID(8), TableID(8))
+        page(.all, at: 10)
+        run(10...40, [event(.flushed, at: at(20)), otherFlush])
+        archive.tables = [table(), other].map { TableEntry(table: $0, since: .zero) }
+        let coverage = Coverage(archive)
+        let (listed, later) = (
+            DeletionQuery(.flush, until: at(30), now: at(40)),
+            DeletionQuery(.flush, until: at(31), now: at(40))
+        )
+        let error = #expect(throws: DatabaseError.self) {
+            try coverage.deletion(of: "_keys", listed)
+        }
+        #expect(error?.code == .refused && error?.message.contains("--database 1") == true)
+        #expect(try coverage.deletion(of: "_keys", later).sequencer == at(20))
+    }
+
     @Test mutating func aPageAheadOfTheStoredLogLeavesTheRecoveryWindowOpen() {
         page(.all, at: 10)
         run(10...40, [])
