@@ -21,7 +21,7 @@ def confined(value, address):
 def before_call(context, case, kwargs):
     # Generated requests share their simplest key, and a reused key is refused before the body is checked.
     if case.headers and case.headers.get("Idempotency-Key") == "0":
-        case.headers["Idempotency-Key"] = str(next(KEYS))
+        kwargs["headers"] = {**(kwargs.get("headers") or {}), "Idempotency-Key": str(next(KEYS))}
     for name, value in case.body.items() if isinstance(case.body, dict) else ():
         if re.search("endpoint|url", name, re.IGNORECASE):
             case.body[name] = confined(value, f"http://{ADDRESS}")

@@ -164,6 +164,18 @@ import Testing
         #expect(try Journal.read(database: 9, on: cluster) == Journal.window)
     }
 
+    @Test func theLastFlushIsAwaitedWhileItsLeadersClockIsAhead() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        for node in cluster.nodes { node.process.clock.wallOffset = 4_000_000_000 }
+        try cluster.run(for: .seconds(5))
+        let journal = try startJournal(1, on: cluster)
+        try BackupOperator(cluster).backUp()
+        try cluster.expect("SELECT 1, FLUSHDB", "OK OK")
+        try BackupOperator(cluster).restore(journal.table, at: "before-flush", as: "_db9")
+        #expect(try Journal.read(database: 9, on: cluster) == Journal.window)
+    }
+
     @Test(arguments: ["flush", "move", "create"])
     func aCrashJustAfterAShardCommandLeavesNoGap(command: String) throws {
         let cluster = try start(smallLimits: true)

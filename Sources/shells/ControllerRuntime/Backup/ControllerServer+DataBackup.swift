@@ -330,7 +330,8 @@ extension ControllerServer {
     }
 
     var recoveryPoints: RecoveryPointParser {
-        RecoveryPointParser(now: EventLoop.wallClockNanoseconds())
+        let clocks = retentionClocks
+        return RecoveryPointParser(now: clocks.controller, nodeClocks: clocks.nodes)
     }
 
     private func key(_ text: String) throws(DatabaseError) -> Bytes {
