@@ -19,9 +19,11 @@ def confined(value, address):
 
 @schemathesis.hook
 def before_call(context, case, kwargs):
-    # Generated requests share their simplest key, and a reused key is refused before the body is checked.
-    if case.headers and case.headers.get("Idempotency-Key") == "0":
-        kwargs["headers"] = {**(kwargs.get("headers") or {}), "Idempotency-Key": str(next(KEYS))}
+    # Generated requests share a few keys, and a reused key is refused before an oversized argument is noticed.
+    # Other requests stay untouched, because a changed case gets back the headers that it was meant to lack.
+    is_large = isinstance(case.body, dict) and any(len(str(value)) >= 32 for value in case.body.values())
+    if is_large and case.headers and re.fullmatch(r"\w{1,32}", str(case.headers.get("Idempotency-Key", "")), re.ASCII):
+        case.headers["Idempotency-Key"] = str(next(KEYS))
     for name, value in case.body.items() if isinstance(case.body, dict) else ():
         if re.search("endpoint|url", name, re.IGNORECASE):
             case.body[name] = confined(value, f"http://{ADDRESS}")

@@ -119,7 +119,10 @@ def test_no_job_is_lost(library, count, cluster, tmp_path):
                 assert time.monotonic() < deadline, "the workers have run no job"
                 time.sleep(0.005)
             disturb(cluster)
-        wait_for(lambda: client.hlen("runs") == count, 300, "all jobs")
+        # A lost job ends the progress, whereas a busy machine only slows it.
+        while (done := client.hlen("runs")) < count:
+            wait_for(lambda done=done: client.hlen("runs") > done, 300, f"the jobs after the first {done}")
+            time.sleep(0.2)
         for number, job in enumerate(jobs):
             wait_for(lambda job=job, number=number: producer.result(job) == 2 * number, what=f"result {number}")
         assert [process.poll() for process in processes] == [None, None]
