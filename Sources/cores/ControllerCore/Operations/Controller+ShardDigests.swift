@@ -25,7 +25,7 @@ extension Controller {
     }
 
     /// What is known of the digests that replicas of the group made of the shard, in its present
-    /// epoch, above a place of the group's log.
+    /// epoch, above an index of the group's log.
     func compare(_ shard: Shard, in id: GroupID, above: LogIndex) -> DigestComparison {
         guard let group = groups[id] else { return .waits("there is no group \(id)") }
         let places = group.record.placements

@@ -1,7 +1,7 @@
 import KVBase
 import ShardCore
 
-/// Builds the metadata changes that stop a `ShardMove` or turn it round, together with their entries in
+/// Builds the metadata changes that stop a `ShardMove` or reverse it, together with their entries in
 /// the event log. They depend only on the operation's record, so a move can always be cancelled.
 struct ShardMoveRollback {
     private let record: OperationRecord
