@@ -22,6 +22,8 @@ public struct CommandEffect: Hashable, Sendable {
     public var finished: OwnedShard?
     /// The shard that is whole now, with records that a backup cannot follow by the log.
     public var restored: OwnedShard?
+    /// The shard whose records are to be taken from the former owner's replica on the same disk.
+    public var takenOver: OwnedShard?
 
     public init() {}
 }
@@ -40,7 +42,10 @@ extension GroupState {
         case .advance(let id, let epoch, let from, let to):
             try advance(id, epoch, from: from, to: to)
         case .finish(let id, let epoch): return try finish(id, epoch)
-        case .release(let id, let epoch): return try release(id, epoch)
+        case .takeOver(let shard, let partitioning, let source, let floor):
+            return try takeOver(shard, partitioning, from: source, floor: floor)
+        case .release(let id, let epoch), .releaseHandedOver(let id, let epoch):
+            return try release(id, epoch)
         case .decline(let id, let epoch): try decline(id, epoch)
         case .verify(let id, let epoch), .inspect(let id, let epoch):
             return try verify(id, epoch)
@@ -174,6 +179,26 @@ extension GroupState {
                 try take(OwnedShard(shard: shard, partitioning: partitioning, phase: phase))
             ]
         }
+        floor = max(floor, given)
+        return effect
+    }
+
+    /// Leaves the same epochs as a move that copies, so that later commands need not tell the two apart.
+    private mutating func takeOver(
+        _ shard: Shard, _ partitioning: Partitioning, from source: GroupID, floor given: Sequencer
+    ) throws(DatabaseError) -> CommandEffect {
+        var effect = CommandEffect()
+        try checkBar(of: shard)
+        if let held = shards[shard.id] {
+            guard held.phase == .owned, held.lowestEpoch == shard.epoch,
+                held.shard.epoch == shard.epoch.next()
+            else { throw outdated(held, shard.epoch) }
+            return effect
+        }
+        var owned = OwnedShard(shard: shard, partitioning: partitioning)
+        owned.shard.epoch = shard.epoch.next()
+        effect.cleared = [try take(owned)]
+        effect.takenOver = owned
         floor = max(floor, given)
         return effect
     }

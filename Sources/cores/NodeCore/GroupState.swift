@@ -163,6 +163,8 @@ public struct GroupState: Sendable {
                 owned.shard.range.byteCount
             case .shard(.activate(let shard, _, _, _)) where shards[shard.id] == nil:
                 shard.range.byteCount
+            case .shard(.takeOver(let shard, _, _, _)) where shards[shard.id] == nil:
+                shard.range.byteCount
             case .shard(.adopt(let shard, _, _)) where shards[shard.id] == nil:
                 shard.range.byteCount
             case .shard(.restore(let shard, _, let records)) where shards[shard.id] == nil:

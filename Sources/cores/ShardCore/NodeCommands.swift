@@ -68,10 +68,15 @@ public struct NodeCommand: Hashable, Sendable {
         /// To the group's leader: respond with `refused` if it would refuse to split this shard. Changes nothing.
         /// Only for nodes that support format version 7.
         case checkSplit(GroupID, ShardID)
+        /// To each node of both groups, after the fence at this epoch: whether its replica of `to` can take the records
+        /// from its replica of `from`, or has taken them. The node waits up to `handoverCheckTime` for the fence to be
+        /// applied, and then responds with `unavailable`. `refused` is final. Changes nothing. Format version 7.
+        case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID)
     }
 
     /// How long one `holdCopy`, `holdFill` or `refill` holds.
     public static let holdTime = Nanoseconds.seconds(3)
+    public static let handoverCheckTime = Nanoseconds.milliseconds(500)
 
     /// Names the command in its outcome. Unique per controller term.
     public var id: UInt64
@@ -222,6 +227,12 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(UInt8(40))
                 writer.write(group)
                 writer.write(shard)
+            case .checkHandover(let shard, let epoch, let source, let target):
+                writer.write(UInt8(41))
+                writer.write(shard)
+                writer.write(epoch)
+                writer.write(source)
+                writer.write(target)
             case .tellShards(let group):
                 writer.write(UInt8(25))
                 writer.write(group)
@@ -304,6 +315,10 @@ public struct NodeCommands: Hashable, Sendable {
                         (reader) throws(DatabaseError) in try reader.read()
                     })
             case 40: action = .checkSplit(try reader.read(), try reader.read())
+            case 41:
+                action = .checkHandover(
+                    try reader.read(), try reader.read(), from: try reader.read(),
+                    to: try reader.read())
             case 25: action = .tellShards(try reader.read())
             case 26: action = .holdFill(try reader.read(), try reader.read())
             case 27:
@@ -392,7 +407,8 @@ extension NodeCommand {
         func bytes(_ placements: Int) -> Int { 64 + 9 * placements }
         return switch action {
         case .createShard(let shard, _), .dropShard(let shard): 64 + bytes(shard.range)
-        case .shard(_, .activate(let shard, _, _, _)), .shard(_, .adopt(let shard, _, _)):
+        case .shard(_, .activate(let shard, _, _, _)), .shard(_, .adopt(let shard, _, _)),
+            .shard(_, .takeOver(let shard, _, _, _)):
             96 + bytes(shard.range)
         case .shard(_, .restore(let shard, _, let records)):
             128 + bytes(shard.range) + bytes(records.keys)
@@ -412,7 +428,7 @@ extension NodeCommand {
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
         case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark,
-            .tellShards, .holdFill, .checkSplit:
+            .tellShards, .holdFill, .checkSplit, .checkHandover:
             64
         }
     }

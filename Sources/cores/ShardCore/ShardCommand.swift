@@ -50,15 +50,22 @@ public enum ShardCommand: Hashable, Sendable {
     case flush(ShardID, Epoch, term: Term, keeping: [Bytes])
     /// Like `verify`, and every replica also checks the structure of the shard's collections. Format version 7.
     case inspect(ShardID, Epoch)
+    /// A handover: has the effect of `activate` and `finish` together, but copies nothing. Each replica takes the
+    /// records from the fenced replica of `from` on its own disk. Format version 7.
+    case takeOver(Shard, Partitioning, from: GroupID, floor: Sequencer)
+    /// `release` after a handover. Each replica applies it only once the new owner's replica on its disk no longer needs
+    /// the records. Format version 7.
+    case releaseHandedOver(ShardID, Epoch)
 
     public var shard: ShardID {
         switch self {
         case .split(let shard, _, _, _), .fence(let shard, _, _), .advance(let shard, _, _, _),
             .finish(let shard, _), .release(let shard, _), .decline(let shard, _),
             .verify(let shard, _), .merge(let shard, _, _, _), .flush(let shard, _, _, _),
-            .inspect(let shard, _):
+            .inspect(let shard, _), .releaseHandedOver(let shard, _):
             shard
-        case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
+        case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _),
+            .takeOver(let shard, _, _, _):
             shard.id
         case .raiseEpoch: .none
         }
@@ -69,9 +76,10 @@ public enum ShardCommand: Hashable, Sendable {
         case .split(_, let epoch, _, _), .fence(_, let epoch, _), .advance(_, let epoch, _, _),
             .finish(_, let epoch), .release(_, let epoch), .decline(_, let epoch),
             .verify(_, let epoch), .merge(_, let epoch, _, _), .raiseEpoch(_, let epoch),
-            .flush(_, let epoch, _, _), .inspect(_, let epoch):
+            .flush(_, let epoch, _, _), .inspect(_, let epoch), .releaseHandedOver(_, let epoch):
             epoch
-        case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
+        case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _),
+            .takeOver(let shard, _, _, _):
             shard.epoch
         }
     }
@@ -82,7 +90,7 @@ public enum ShardCommand: Hashable, Sendable {
         case .restore: .fourth
         case .adopt: .fifth
         case .raiseEpoch, .flush: .sixth
-        case .inspect: .seventh
+        case .inspect, .takeOver, .releaseHandedOver: .seventh
         default: .first
         }
     }
@@ -133,6 +141,13 @@ public enum ShardCommand: Hashable, Sendable {
             writer.write(term)
             writer.write(list: names) { writer, name in writer.write(name) }
         case .inspect(let shard, let epoch): Self.head(14, shard, epoch, &writer)
+        case .takeOver(let shard, let partitioning, let group, let floor):
+            writer.write(UInt8(15))
+            shard.encode(into: &writer)
+            partitioning.encode(into: &writer)
+            writer.write(group)
+            writer.write(floor)
+        case .releaseHandedOver(let shard, let epoch): Self.head(16, shard, epoch, &writer)
         }
     }
 
@@ -174,6 +189,11 @@ public enum ShardCommand: Hashable, Sendable {
                     try reader.readBytes()
                 })
         case 14: self = .inspect(try reader.read(), try reader.read())
+        case 15:
+            self = .takeOver(
+                try Shard(from: &reader), try Partitioning(from: &reader),
+                from: try reader.read(), floor: try reader.readSequencer())
+        case 16: self = .releaseHandedOver(try reader.read(), try reader.read())
         case let kind:
             throw DatabaseError(.malformed, "protocol error: unknown shard command type \(kind)")
         }
