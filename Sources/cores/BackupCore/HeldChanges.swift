@@ -46,8 +46,9 @@ struct HeldChanges: Sendable {
     var isJoined: Bool { base.index <= stored.index }
 
     /// This node is to store the changes and has not all that are missing: another one may have them, and would let go of them
-    /// once later ones are stored.
-    var lacks: Bool { duty != nil && !isJoined && stored != LogPosition() }
+    /// once later ones are stored. That holds also if nothing is known to be stored: a new replica on this node learns
+    /// that from the controller, and a new controller only from a node with a duty.
+    var lacks: Bool { duty != nil && !isJoined }
 
     mutating func noteLack(at now: Instant) { lacksSince = lacks ? lacksSince ?? now : nil }
 

@@ -63,15 +63,18 @@ import Testing
         #expect(next?.parts.map(\.run) == [run(150, 160)])
     }
 
-    /// Backups were switched off meanwhile: copies from before lead nowhere.
+    /// Either a new controller gave the duty to a new replica, and another node has the earlier changes, or backups were
+    /// switched off meanwhile, and copies from before lead nowhere.
     @Test func whereNothingIsKnownToBeStoredAllBeforeIsMissing() throws {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
         tap.follow([duty(stored: 0)])
         tap.hold(run(10, 20), at: start) { _ in }
         #expect(tap.report("", at: start).duties.map(\.gap) == [LogIndex(10)])
-        let next = tap.nextToSend(at: start)
+        var next = tap.nextToSend(at: start)
+        #expect(next == nil)
+        next = tap.nextToSend(at: start + .seconds(5))
         let shipment = try #require(next)
-        tap.didSend(shipment, isStored: true, at: start)
+        tap.didSend(shipment, isStored: true, at: start + .seconds(5))
         #expect(tap.report("", at: start).duties.map(\.gap) == [LogIndex(10)])
     }
 
