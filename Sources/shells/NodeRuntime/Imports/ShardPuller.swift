@@ -17,6 +17,8 @@ final class ShardPuller {
     private let owned: OwnedShard
     private(set) var sources = SliceSources()
     private var request: IORequest?
+    /// The pull that `request` is for, while it waits as a `move`.
+    private var throttled: (query: SliceQuery, completion: Completion)?
     private var task: TransferTask?
     private var problem = "cannot copy the shard: no replica of the source group is known"
     /// Whether the last notice announced a copy through the log; nil if none was logged since a pull succeeded.
@@ -29,25 +31,35 @@ final class ShardPuller {
 
     /// Calls back later, unless it is cancelled.
     func pull(_ query: SliceQuery, then completion: @escaping Completion) {
-        request = replica.disk.scheduler.request(Self.ioClass(of: query)) { [weak self] grant in
-            guard let self else { return }
-            if replica.isLeader, case .importing(.archive(let records), _, _) = owned.phase {
-                read(records, query, bytesMax: grant.bytes, completion)
-            } else {
-                let limit = query.isForLog ? RecordBlock.bytesTarget : grant.bytes
-                ask(query, bytesMax: min(limit, grant.bytes), completion)
-            }
-        }
+        // While a follower's log waits for a slice, its group is one replica short.
+        start(query, as: query.loggedIn == Term.none ? .move : .repair, completion)
+    }
+
+    /// The log has begun to wait for this import. A pull that was requested before must not stay behind the throttle.
+    func expedite() {
+        guard let (query, completion) = throttled else { return }
+        request?.cancel()
+        start(query, as: .repair, completion)
     }
 
     func cancel() {
+        throttled = nil
         request?.cancel()
         task?.cancel()
     }
 
-    /// While a follower's log waits for a slice, its group is one replica short.
-    private static func ioClass(of query: SliceQuery) -> IOClass {
-        query.loggedIn == Term.none ? .move : .repair
+    private func start(_ query: SliceQuery, as kind: IOClass, _ completion: @escaping Completion) {
+        throttled = kind == .move ? (query, completion) : nil
+        request = replica.disk.scheduler.request(kind) { [weak self] grant in
+            guard let self else { return }
+            throttled = nil
+            if replica.isLeader, case .importing(.archive(let records), _, _) = owned.phase {
+                read(records, query, bytesMax: grant.bytes, completion)
+            } else {
+                let limit = query.isForLog ? RecordBlock.bytesTarget : grant.bytes
+                ask(query, as: kind, bytesMax: min(limit, grant.bytes), completion)
+            }
+        }
     }
 
     private func read(
@@ -66,8 +78,10 @@ final class ShardPuller {
         if task == nil { finish(nil) }
     }
 
-    private func ask(_ query: SliceQuery, bytesMax: Int, _ completion: @escaping Completion) {
-        let (node, kind) = (replica.node, Self.ioClass(of: query))
+    private func ask(
+        _ query: SliceQuery, as kind: IOClass, bytesMax: Int, _ completion: @escaping Completion
+    ) {
+        let node = replica.node
         guard let source = sources.choose(from: candidates(), now: node.now) else {
             replica.disk.scheduler.charge(kind, bytes: 0, peer: nil)
             if sources.isExhausted(at: node.now) { giveUp(query) }
@@ -91,7 +105,7 @@ final class ShardPuller {
                 let isOrigin = owned.isRestoring || source.group != replica.group
                 if isOrigin { problem = error.message }
                 sources.didFail(source, with: isOrigin ? error.code : nil)
-                ask(query, bytesMax: bytesMax, completion)
+                ask(query, as: kind, bytesMax: bytesMax, completion)
             }
         }
     }

@@ -63,7 +63,10 @@ final class ShardTransfer {
         let disk = replica.disk
         var hasRoom = disk.lackOfRoom == nil && !(owned.isRestoring && disk.lackOfSpareRoom != nil)
         // A slice that the log waits for may use the same space as log entries.
-        if case .follower(.some, _) = role { hasRoom = !disk.isSpent }
+        if case .follower(.some, _) = role {
+            hasRoom = !disk.isSpent
+            puller.expedite()
+        }
         let sliceBytes = SliceSize.bytes(
             rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk)
         let context = ImportContext(
