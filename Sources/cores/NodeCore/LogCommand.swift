@@ -89,6 +89,20 @@ public enum LogCommand: Hashable, Sendable {
         return writer.take()
     }
 
+    /// The first step of an entry's payload, if it has this code. Replicas ask this of every entry, so one byte decides.
+    init?(first code: Code, in payload: Bytes) {
+        let codeOffset = Sequencer.byteCount + 4 + 12
+        guard payload.count > codeOffset, payload[codeOffset] == code.rawValue else { return nil }
+        let found = payload.withUnsafeBytes { bytes -> LogCommand? in
+            guard var batch = try? CommandBatch(bytes),
+                case .command(let command) = try? batch.next()
+            else { return nil }
+            return command
+        }
+        guard let found else { return nil }
+        self = found
+    }
+
     /// Nil when the form is of something else.
     init?(_ form: OperationEncoding) throws(DatabaseError) {
         guard let code = Code(rawValue: form.code) else { return nil }

@@ -57,6 +57,10 @@ public struct OwnedShard: Hashable, Sendable {
         return false
     }
 
+    public var isFenced: Bool {
+        if case .fenced = phase { true } else { false }
+    }
+
     /// None of its records is in another group alone.
     var isWhole: Bool {
         switch phase {

@@ -25,7 +25,8 @@ extension RangeEvent {
         case .shard(.fence):
             guard case .fenced(let target, let floor, _) = held.phase else { return nil }
             kind = .fenced(to: target, floor: floor)
-        case .shard(.activate(_, _, let source, let floor)):
+        case .shard(.activate(_, _, let source, let floor)),
+            .shard(.takeOver(_, _, let source, let floor)):
             kind = .activated(from: source, floor: floor)
         case .shard(.adopt): kind = .adopted
         case .shard, .ingested, .resync, .sourceRevived: return nil
@@ -62,7 +63,7 @@ extension LogCommand {
     public var endsSpan: Bool {
         switch self {
         case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release),
-            .shard(.adopt), .shard(.flush):
+            .shard(.adopt), .shard(.flush), .shard(.takeOver), .shard(.releaseHandedOver):
             true
         case .shard, .ingested, .resync, .sourceRevived: false
         }

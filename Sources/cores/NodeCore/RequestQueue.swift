@@ -233,6 +233,11 @@ public struct RequestQueue: Sendable {
         return true
     }
 
+    /// Takes a command that gets an entry to itself. False: too much waits.
+    public mutating func writeAlone(_ command: UnsafeRawBufferPointer, _ waiter: Waiter) -> Bool {
+        write(command, keyHash: nil, waiter, recordCount: Self.entryOperationsMax + 1)
+    }
+
     /// Starts an entry for operations that must be committed together, and returns its index. `last`: of the log.
     public mutating func beginEntry(after last: LogIndex) -> LogIndex {
         batches.append(Batch())

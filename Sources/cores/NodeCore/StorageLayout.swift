@@ -11,6 +11,8 @@
 //          "q" alone stands in every store of such a replica.
 // Journal: key   = store 4 | FF FF FF FF | "j" | index 8, value: JournalRecord.swift. "j" alone marks a store that keeps one.
 // Owed:    key   = 00 00 00 00 | "o" | group 4 | replica 4, value = index 8 | term 8
+// Frozen:  key   = store 4 | FF FF FF FF | "h" | shard 4, value = epoch 4. Format version 7.
+// Span:    key   = 00 00 00 00 | "m" | first key, value = physical store 4 | end key (`StoreMap`). Format version 7.
 //
 // A *store* is one replica's place in the engine of its disk. A snapshot is received into a new
 // store, and the catalog switches to it in one batch. Overhead per record: 8 + 17 bytes, 2 more in
@@ -87,6 +89,11 @@ public enum StorageLayout {
     /// `ImportHints.stored`, unless that is empty.
     public static func importHintsKey(_ store: StoreID) -> Bytes { stateKey(store, "i") }
 
+    /// Marks a fenced shard whose records can be handed over: this store applied the fence itself, and still has them.
+    public static func frozenKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
+        stateKey(store, "h") + bigEndian(shard.rawValue)
+    }
+
     /// The position of the snapshot that the store was received with, the first one for a store that began
     /// empty. Stores that 0.1 made have none until a later version starts with them.
     public static func snapshotKey(_ store: StoreID) -> Bytes { stateKey(store, "p") }
@@ -157,6 +164,10 @@ public enum StorageLayout {
 
     public static let tombstoneRange = KeyRange(
         start: tombstonePrefix, end: [0, 0, 0, 0, UInt8(ascii: "x") + 1])
+
+    /// The records of a `StoreMap`.
+    public static let spanRange = KeyRange(
+        start: [0, 0, 0, 0, UInt8(ascii: "m")], end: [0, 0, 0, 0, UInt8(ascii: "m") + 1])
 
     /// Group and replica of a catalog or tombstone key; nil when it is none.
     public static func parseCatalogKey(_ key: UnsafeRawBufferPointer) -> (GroupID, ReplicaID)? {

@@ -27,7 +27,7 @@ import Testing
             store = ReplicaStore(
                 GroupID(1), ReplicaID(1),
                 StoreContents(id: StoreID(1), state: GroupState(membership: membership)),
-                in: engine, .lsm, changes: EngineChanges(),
+                in: try RemappedEngine(engine), .lsm, changes: EngineChanges(),
                 ranges: RangeStore(StoreID(1), in: engine))
             try store.create()
             try apply([
@@ -56,7 +56,8 @@ import Testing
         func restart() throws {
             store = try #require(
                 try ReplicaStore(
-                    GroupID(1), ReplicaID(1), recovering: StoreID(1), in: engine, .lsm,
+                    GroupID(1), ReplicaID(1), recovering: StoreID(1),
+                    in: try RemappedEngine(engine), .lsm,
                     changes: EngineChanges()))
         }
 

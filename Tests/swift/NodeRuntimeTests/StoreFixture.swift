@@ -22,7 +22,8 @@ final class StoreFixture {
         let membership = Membership(voters: [Member(replica: ReplicaID(1), node: NodeID(1))])
         store = ReplicaStore(
             GroupID(1), ReplicaID(1),
-            StoreContents(id: StoreID(1), state: GroupState(membership: membership)), in: engine,
+            StoreContents(id: StoreID(1), state: GroupState(membership: membership)),
+            in: try RemappedEngine(engine),
             kind, changes: EngineChanges())
         try store.create()
         try apply { store in
@@ -46,7 +47,8 @@ final class StoreFixture {
 
     func recovered(_ id: StoreID = StoreID(1)) throws -> ReplicaStore? {
         try ReplicaStore(
-            GroupID(1), ReplicaID(1), recovering: id, in: engine, .lsm, changes: EngineChanges())
+            GroupID(1), ReplicaID(1), recovering: id, in: try RemappedEngine(engine), .lsm,
+            changes: EngineChanges())
     }
 
     /// The operation as bytes.

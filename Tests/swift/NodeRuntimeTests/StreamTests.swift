@@ -31,7 +31,7 @@ private final class Owner {
 
     init(_ replica: ReplicaID, _ archive: DataArchive) throws {
         self.archive = archive
-        let engine = FullEngine()
+        let engine = try RemappedEngine(FullEngine())
         let membership = Membership(voters: [Member(replica: replica, node: NodeID(1))])
         store = ReplicaStore(
             GroupID(1), replica,

@@ -163,6 +163,9 @@ import Testing
                         awaited: [ReplicaID(4), ReplicaID(6)])),
                 NodeCommand(id: 19, action: .tellShards(GroupID(4))),
                 NodeCommand(id: 40, action: .checkSplit(GroupID(4), ShardID(5))),
+                NodeCommand(
+                    id: 41,
+                    action: .checkHandover(ShardID(5), Epoch(3), from: GroupID(4), to: GroupID(6))),
                 NodeCommand(id: 20, action: .holdFill(GroupID(4), ReplicaID(9))),
                 NodeCommand(
                     id: 21, action: .fillFrom(GroupID(4), ReplicaID(9), sources: [NodeID(2)])),

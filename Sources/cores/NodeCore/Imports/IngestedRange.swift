@@ -52,18 +52,10 @@ public struct IngestedRange: Hashable, Sendable {
 
     /// Nil for any other payload. The command is always alone in its entry.
     public init?(entry payload: Bytes) {
-        // Followers check every entry, so one byte decides: the code of the first operation.
-        let codeOffset = Sequencer.byteCount + 4 + 12
-        guard payload.count > codeOffset, payload[codeOffset] == LogCommand.Code.ingested.rawValue
-        else { return nil }
-        let found = payload.withUnsafeBytes { bytes -> IngestedRange? in
-            guard var batch = try? CommandBatch(bytes),
-                case .command(.ingested(let range)) = try? batch.next()
-            else { return nil }
-            return range
+        guard case .ingested(let range) = LogCommand(first: .ingested, in: payload) else {
+            return nil
         }
-        guard let found else { return nil }
-        self = found
+        self = range
     }
 
     /// Its effect on the group's state.

@@ -113,6 +113,8 @@ extension NodeServer {
             }
         case .tellShards(let group): tellShards(of: group, waiter)
         case .checkSplit(let group, let shard): checkSplit(of: shard, in: group, waiter)
+        case .checkHandover(let shard, let epoch, let source, let target):
+            checkHandover(of: shard, at: epoch, from: source, to: target, waiter)
         }
     }
 
@@ -222,10 +224,8 @@ extension NodeServer {
             if case .shard(.split(let shard, _, _, _)) = command {
                 try replica.programs.splitCheck.check(shard, of: replica)
             }
-            let bytes = try command.encoded(for: group, at: level)
-            try bytes.withRawBytes { (bytes) throws(DatabaseError) in
-                try replica.enqueue(bytes, keyHash: nil, waiter: waiter)
-            }
+            try replica.handovers.checkProposal(command)
+            try replica.enqueue(command, waiter: waiter)
         } catch {
             answer(waiter, error: error)
         }

@@ -59,7 +59,7 @@ final class Disk {
     private let metrics: NodeMetrics
     /// For the hints and counters that only RocksDB has; nil for a simulated engine.
     private let lsm: LSMEngine?
-    private let engines: [(kind: EngineKind, engine: any StorageEngine)]
+    private let engines: [(kind: EngineKind, engine: RemappedEngine)]
     /// Waiting for the next submission of the log.
     private var staged: [(replica: GroupReplica, ticket: PersistTicket)] = []
     private var stagedCreations: [() -> Void] = []
@@ -90,7 +90,9 @@ final class Disk {
         volume = storage.volume
         log = storage.log
         lsm = storage.lsm as? LSMEngine
-        engines = [(.lsm, storage.lsm), (.btree, storage.btree)]
+        engines = [
+            (.lsm, try RemappedEngine(storage.lsm)), (.btree, try RemappedEngine(storage.btree)),
+        ]
         worker = try WorkerThread(name: "disk\(index)-worker")
         reclaimer = try WorkerThread(name: "disk\(index)-reclaim")
         surveyor = try WorkerThread(name: "disk\(index)-survey", isBackground: true)
@@ -115,7 +117,7 @@ final class Disk {
         return recovered
     }
 
-    func engine(_ kind: EngineKind) -> any StorageEngine {
+    func engine(_ kind: EngineKind) -> RemappedEngine {
         guard let found = engines.first(where: { $0.kind == kind }) else {
             preconditionFailure("every disk has every engine")
         }
@@ -125,7 +127,7 @@ final class Disk {
     var allEngines: [any StorageEngine] { engines.map(\.engine) }
 
     func expectSlices(in engine: any StorageEngine) {
-        if engine === lsm { lsm?.expectSlices() }
+        if engine === self.engine(.lsm) { lsm?.expectSlices() }
     }
 
     var wantsReadAhead: Bool { engines.contains { $0.engine.wantsReadAhead } }

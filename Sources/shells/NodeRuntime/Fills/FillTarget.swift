@@ -140,9 +140,9 @@ final class FillTarget {
             leader: leader, followers: lease.followers,
             trusted: isVoter ? nil : trusted,
             isNear: { nodes[$0]?.zone == nodes[own]?.zone })
-        // The log of a suspect replica is up to date, and a snapshot must reach its end to be installed.
+        // The log of a replica that needs a resync is up to date, and a snapshot must reach its end to be installed.
         let last = replica.core.lastPosition
-        let logged = replica.store.isSuspect && last.term == lease.term ? last.index : .none
+        let logged = replica.needsResync && last.term == lease.term ? last.index : .none
         return FillCopy.Allowance(
             term: lease.term, floor: max(lease.floor, logged), sources: sources,
             avoidsLeader: !isVoter && !trusted.contains(leader),

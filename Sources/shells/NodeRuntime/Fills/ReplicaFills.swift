@@ -40,7 +40,7 @@ final class ReplicaFills: TransferParty {
         target.stop()
     }
 
-    func willBecomeSuspect() { startTimer() }
+    func willNeedResync() { startTimer() }
     func willSwitchStore() { source.revokeViews() }
     func didRemoveReplica() { target.didRemoveReplica() }
 
@@ -163,13 +163,13 @@ final class ReplicaFills: TransferParty {
         target.tick(now)
         source.tick(now)
         resync.tick()
-        if replica.store.isSuspect, !replica.isLeader, now >= target.resyncDue {
+        if replica.needsResync, !replica.isLeader, now >= target.resyncDue {
             send(.resync, about: replica.id, to: replica.nodeOf(replica.core.leader))
         }
         if isIdle { timer.take()?.cancel() }
     }
 
     private var isIdle: Bool {
-        leader.count == 0 && source.isIdle && target.isIdle && !replica.store.isSuspect
+        leader.count == 0 && source.isIdle && target.isIdle && !replica.needsResync
     }
 }

@@ -30,11 +30,7 @@ final class ResyncProposer {
     private func propose() {
         let (log, group) = (replica.node.log, LogField("group", replica.group))
         do throws(DatabaseError) {
-            let bytes = try LogCommand.resync(reference: replica.id)
-                .encoded(for: replica.group, at: replica.node.level)
-            try bytes.withRawBytes { (bytes) throws(DatabaseError) in
-                try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
-            }
+            try replica.enqueue(.resync(reference: replica.id), waiter: .noOne)
             log.notice(
                 "replicas may differ after an unsafe quorum recovery: resynchronizing followers from the leader",
                 [group])

@@ -55,7 +55,7 @@ final class ShardTransfers: TransferParty {
     func admit(_ message: Message, from leader: ReplicaID) -> Message? {
         guard case .append(let term, _, _, _) = message else { return message }
         // An accepted append would make the leader end the fill.
-        if replica.store.isSuspect, replica.fills.orderedIn == term { return nil }
+        if replica.needsResync, replica.fills.orderedIn == term { return nil }
         let wasOpen = gate.blocked == nil
         let admitted = gate.admit(
             message, from: leader, term: replica.core.term, last: replica.core.lastPosition,
@@ -102,7 +102,7 @@ final class ShardTransfers: TransferParty {
             if cursor != nil, transfer.sawRevivedSource { isSuspect = true }
         }
         changes.contents.isSuspect = isSuspect
-        if isSuspect { replica.fills.willBecomeSuspect() }
+        if isSuspect { replica.fills.willNeedResync() }
     }
 
     /// Forgets all progress. Must precede the replacement or deletion of the replica's store.

@@ -12,6 +12,9 @@ extension NodeServer {
     /// In force in the cluster, as far as this node knows: it writes no form of a higher level. Never falls.
     var level: FormatVersion { cluster.levels.onDisk.inForce }
 
+    /// A peer may finalize the version before this node hears of it, but not before this node's disks are marked.
+    var allowsHandovers: Bool { max(level, cluster.levels.onDisk.mark ?? level) >= .seventh }
+
     /// The active controller announces the format version, and whether a newer one is pending.
     func hear(_ news: ControllerStanding.Levels) {
         cluster.levels.hear(news.inForce, closing: news.closing, term: news.term)

@@ -54,6 +54,12 @@ final class EngineChanges {
     var ingested: [KeyRange] = []
     /// The catalog is to name the store.
     var entersCatalog = false
+    /// The disk's format version lets fences mark their shards for a handover.
+    var allowsHandovers = false
+    /// Those marks, which are no records of tables and so stay out of the change journal. Nil deletes one.
+    var marks: [(key: Bytes, value: Bytes?)] = []
+    /// Takes effect after the batch, which must therefore end here.
+    @exclusivity(unchecked) var exchange: RemappedEngine.Exchange?
 
     /// When the entry at hand was proposed here, if it was.
     @exclusivity(unchecked) var proposed = Instant.origin
@@ -102,7 +108,8 @@ final class EngineChanges {
         ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
         (entersCatalog, asksForDigest, endsSpan) = (false, false, false)
-        notesChanges = false
+        (notesChanges, allowsHandovers, exchange) = (false, false, nil)
+        marks.removeAll()
         noted.removeAll(keepingCapacity: true)
         notedFloors.removeAll()
         stepSequencer = nil

@@ -23,6 +23,7 @@ extension GroupReplica {
                 backlog.endTurn()
                 return node.postpone(self)
             }
+            guard handovers.prepareBatch() else { return }
             guard fetchRecords() else {
                 backlog.postpone()
                 return node.postpone(self)
@@ -33,10 +34,10 @@ extension GroupReplica {
         if !isFailed, backlog.endReplay() { node.checkpoint(disk) }
     }
 
-    /// The disk lacks room, or the process descriptors.
-    private func applyLater() {
+    /// The default suits a disk that lacks room, or a process that lacks descriptors.
+    func applyLater(after delay: Nanoseconds = .milliseconds(100)) {
         backlog.postpone()
-        node.loop.schedule(after: .milliseconds(100)) { [weak self] in self?.resumeApplying() }
+        node.loop.schedule(after: delay) { [weak self] in self?.resumeApplying() }
     }
 
     /// The next turn has come.
@@ -47,22 +48,25 @@ extension GroupReplica {
 
     /// A batch ends early behind an entry that asks for digests, so that a view of the engine holds
     /// what that entry left and nothing later, and once it has used up `room`, in bytes of entries or, where
-    /// that is more, of what they read and write. A large transaction begins a batch. False when the replica cannot
-    /// go on.
+    /// that is more, of what they read and write. A large transaction begins a batch, and so does a step of a handover,
+    /// which also ends it if it takes records. False when the replica cannot go on.
     private func applyBatch(within room: inout Int, before others: ArraySlice<GroupReplica>) -> Bool
     {
         let changes = store.changes
         store.begin()
         changes.notesChanges = node.capture != nil || node.observer != nil
+        changes.allowsHandovers = node.allowsHandovers
         let before = store.state.applied
         var count = 0
         let began = node.now
         let end = began + NodeServer.engineShare
         if isAwaited { node.metrics.applyWait.observe(began - backlog.firstCame) }
         do throws(DatabaseError) {
-            while count < backlog.entries.count, !changes.asksForDigest, room > 0 {
+            while count < backlog.entries.count, !changes.asksForDigest, changes.exchange == nil,
+                room > 0
+            {
                 let entry = backlog.entries[count]
-                if count > 0, entry.isLargeTransaction { break }
+                if count > 0, entry.isLargeTransaction || entry.handoverCommand != nil { break }
                 if entry.index > backlog.readAheadThrough, store.engine.wantsReadAhead {
                     node.readAhead(from: count, of: self, then: others)
                 }
@@ -160,7 +164,8 @@ extension GroupReplica {
             case .fence(let shard, _, _):
                 node.load.leave(shard, from: group)
                 node.publishSize(ofFenced: shard, in: self)
-            case .activate(let shard, _, _, _): node.load.come(shard.id, to: group, now: node.now)
+            case .activate(let shard, _, _, _), .takeOver(let shard, _, _, _):
+                node.load.come(shard.id, to: group, now: node.now)
             default: break
             }
         }
@@ -252,6 +257,10 @@ extension GroupReplica {
                             inherited: isAsked ? operation.number : nil)
                     case .importRecord(let record): try store.apply(record)
                     case .command(let command):
+                        if let step = HandoverStep(command) {
+                            try handovers.apply(command, as: step, sequencer, waiter)
+                            break
+                        }
                         try store.checkIngested(command)
                         try store.deleteFlushed(by: command, sequencer)
                         store.apply(command, sequencer, waiter)

@@ -19,6 +19,16 @@ extension GroupReplica {
         markDirty()
     }
 
+    /// Queues a command. Throws if the format version or the queue does not allow it.
+    func enqueue(_ command: LogCommand, waiter: Waiter) throws(DatabaseError) {
+        let isTaken = try command.encoded(for: group, at: node.level).withUnsafeBytes { bytes in
+            HandoverStep(command) == nil
+                ? requests.write(bytes, keyHash: nil, waiter) : requests.writeAlone(bytes, waiter)
+        }
+        guard isTaken else { throw queueIsFull() }
+        markDirty()
+    }
+
     /// Sees to it that this turn logs an entry. `waiter` hears when that is committed.
     func logMark(_ waiter: Waiter? = nil) {
         requests.mark(waiter)

@@ -79,6 +79,7 @@ final class GroupReplica {
     private(set) lazy var shardTransfers = ShardTransfers(self)
     private(set) lazy var programs = ProgramQueue(self)
     private(set) lazy var fills = ReplicaFills(self)
+    private(set) lazy var handovers = Handovers(self)
     /// Requests of routers that were taken in here, ever since this object began.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
@@ -109,6 +110,9 @@ final class GroupReplica {
     var isLeader: Bool { core.role == .leader }
     /// Else it is alone in a group of its own, for quorum shards (`RangeStore`), and leads that.
     var isLed: Bool { store.ranges == nil }
+
+    /// Its log is up to date, but it needs a snapshot nevertheless.
+    var needsResync: Bool { store.isSuspect || handovers.isStranded }
 
     /// Somebody waits for an entry in the log.
     var hasLoggedRequests: Bool { requests.hasLogged }

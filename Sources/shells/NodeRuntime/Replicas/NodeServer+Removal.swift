@@ -41,6 +41,12 @@ extension NodeServer {
                     .refused, "cannot remove the replica: it is still the leader of its group"))
             return
         }
+        guard !replica.handovers.delaysRemoval() else {
+            return finishCommand(
+                waiter,
+                error: DatabaseError(
+                    .refused, "cannot remove the replica yet: it is handing over a shard"))
+        }
         observer?.willRemove(replica)
         let store = replica.store
         var ranges = [StorageLayout.range(store.id)] + store.garbage

@@ -306,6 +306,7 @@ extension ReplicaStore {
             }
             let after = changes.contents.state.shards[command.shardID]
             changes.contents.importHints.didChange(command.shardID, from: before, to: after)
+            updateFrozenMark(from: before, to: after)
             if effect.verified != nil { changes.asksForDigest = true }
             if changes.notesChanges { note(command, sequencer, before) }
             changes.commands.append(

@@ -10,7 +10,7 @@ extension ReplicaStore {
     /// Nil when the engine lacks the group's state.
     convenience init?(
         _ group: GroupID, _ replica: ReplicaID, recovering id: StoreID,
-        in engine: any StorageEngine, _ engineKind: EngineKind, changes: EngineChanges
+        in engine: RemappedEngine, _ engineKind: EngineKind, changes: EngineChanges
     ) throws(DatabaseError) {
         guard let applied = try engine.value(of: StorageLayout.appliedKey(id)),
             let state = try engine.value(of: StorageLayout.stateKey(id)),

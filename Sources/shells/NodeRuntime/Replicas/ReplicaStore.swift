@@ -29,7 +29,7 @@ struct StoreContents {
 final class ReplicaStore {
     let group: GroupID
     let replica: ReplicaID
-    let engine: any StorageEngine
+    let engine: RemappedEngine
     let engineKind: EngineKind
     let changes: EngineChanges
     @exclusivity(unchecked) private(set) var contents: StoreContents
@@ -51,7 +51,7 @@ final class ReplicaStore {
     /// A store as it is in the engine, or is to be made by `create`.
     init(
         _ group: GroupID, _ replica: ReplicaID, _ contents: StoreContents,
-        in engine: any StorageEngine, _ engineKind: EngineKind, changes: EngineChanges,
+        in engine: RemappedEngine, _ engineKind: EngineKind, changes: EngineChanges,
         ranges: RangeStore? = nil
     ) {
         self.ranges = ranges
@@ -144,7 +144,14 @@ final class ReplicaStore {
             put(StorageLayout.sweepKey(next.id)) { $0.write(ranges: next.sweeps) }
         }
         ranges?.endBatch(&changes.batch)
-        if !changes.batch.isEmpty { try engine.apply(changes.batch) }
+        for (key, value) in changes.marks {
+            if let value { changes.batch.put(key, value) } else { changes.batch.delete(key) }
+        }
+        if let exchange = changes.exchange {
+            try engine.apply(changes.batch, then: exchange)
+        } else if !changes.batch.isEmpty {
+            try engine.apply(changes.batch)
+        }
         ranges?.didCommit()
         sizes.note(changes)
         for reader in readers { reader.takeUnretainedValue().note(changes) }
@@ -183,8 +190,8 @@ final class ReplicaStore {
         try engine.apply(batch)
     }
 
-    /// A snapshot that lies whole in its store takes the place of everything.
-    func install(_ snapshot: StoreContents) throws(DatabaseError) {
+    /// A snapshot that lies whole in its store replaces everything, except for the records of `frozen`.
+    func install(_ snapshot: StoreContents, keeping frozen: Shard? = nil) throws(DatabaseError) {
         // The snapshot skips writes.
         absenceWatches = AbsenceWatches()
         begin()
@@ -192,6 +199,7 @@ final class ReplicaStore {
         changes.contents.garbage = garbage + [StorageLayout.range(id)] + snapshot.garbage
         // Should the log not hear of it before the process ends.
         enterCatalog(after: snapshot.state.applied)
+        if let frozen { keepFrozenRecords(of: frozen) }
         try commit()
         journal = nil
     }

@@ -43,7 +43,7 @@ extension GroupReplica {
     /// Not if the log reaches beyond the snapshot: those entries would stay, and may rely on slices in the old store.
     func canInstallSnapshot(at position: LogPosition) -> Bool {
         let last = core.lastPosition
-        if store.isSuspect, position == last { return true }
+        if needsResync, position == last { return true }
         let keepsEntries = last.index > position.index && last.term >= position.term
         return core.needsSnapshot(at: position) && !(keepsEntries && node.level >= .sixth)
     }
@@ -87,7 +87,8 @@ extension GroupReplica {
         }
         fills.willSwitchStore()
         shardTransfers.reset()
-        try store.install(contents)
+        try store.install(contents, keeping: try handovers.frozenShard(alsoIn: contents.state))
+        handovers.stopWaiting()
         settledWrites = SettledWrites(isWhole: false)
         mark = .zero
         store.isSwitching = true

@@ -1,0 +1,106 @@
+// When a replica may apply the two commands of a handover (docs/internals/migration.md#handovers).
+//
+// Each depends on another group's replica on the same disk. The two logs are applied independently, also when they are
+// replayed after a crash, so each replica waits until its neighbour has come far enough.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+
+/// A command whose effect depends on a neighbouring replica. It is always alone in its log entry.
+public enum HandoverStep: Hashable, Sendable {
+    /// `shard` has the epoch at which `source` was fenced.
+    case takeOver(Shard, source: GroupID)
+    case release(ShardID)
+
+    public init?(_ command: LogCommand) {
+        switch command {
+        case .shard(.takeOver(var shard, _, let source, _)):
+            shard.epoch = Epoch(max(shard.epoch.rawValue, 1) - 1)
+            self = .takeOver(shard, source: source)
+        case .shard(.releaseHandedOver(let shard, _)): self = .release(shard)
+        default: return nil
+        }
+    }
+}
+
+extension LogEntry {
+    /// The entry's command, if it is a `HandoverStep`.
+    public var handoverCommand: LogCommand? {
+        guard kind == .command, let command = LogCommand(first: .shard, in: payload) else {
+            return nil
+        }
+        return HandoverStep(command) == nil ? nil : command
+    }
+}
+
+/// Whether the source's replica on a disk can give the records of a fenced shard to the target's replica there.
+public enum HandoverReadiness: Hashable, Sendable {
+    case ready
+    /// The source's replica has yet to apply the fence.
+    case pending
+    case impossible
+}
+
+extension GroupState {
+    /// Asked of the source's replica. `frozenAt` is the epoch of its store's mark for the shard, and `isAdvancing` says
+    /// whether it is following its log.
+    public func readiness(
+        toGive id: ShardID, at epoch: Epoch, to target: GroupID, frozenAt: Epoch?, isAdvancing: Bool
+    ) -> HandoverReadiness {
+        if let held = shards[id], held.shard.epoch == epoch,
+            case .fenced(let group, _, let isWhole) = held.phase
+        {
+            return group == target && isWhole && frozenAt == epoch ? .ready : .impossible
+        }
+        let hasPassed = hasPassed(epoch, of: id) || (released[id]?.epoch ?? .none) >= epoch
+        return isAdvancing && !hasPassed ? .pending : .impossible
+    }
+
+    /// Whether the group has had the shard above this epoch, or has declined it. The target of a move that was fenced
+    /// at `epoch` then needs nothing more from the source's replica on its disk.
+    public func hasPassed(_ epoch: Epoch, of id: ShardID) -> Bool {
+        max(shards[id]?.shard.epoch ?? .none, released[id]?.epoch ?? .none) > epoch
+    }
+}
+
+/// What a replica does while it cannot apply a `HandoverStep`.
+public struct HandoverWait: Sendable {
+    /// A leader that waits serves nothing, and another replica probably need not wait.
+    static let leaderPatience = Nanoseconds.seconds(2)
+    /// A neighbour that has not caught up by then is not expected to.
+    public static let patience = Nanoseconds.seconds(30)
+
+    private let since: Instant
+    private var transferDue: Instant
+
+    public init(since: Instant) {
+        self.since = since
+        transferDue = since + Self.leaderPatience
+    }
+
+    public func isOverdue(at now: Instant) -> Bool { now - since >= Self.patience }
+
+    /// The neighbour is usually a few milliseconds behind.
+    public func retryDelay(at now: Instant) -> Nanoseconds {
+        .milliseconds(now - since < .seconds(1) ? 5 : 100)
+    }
+
+    /// For a leader. Returns true at intervals.
+    public mutating func shouldTransferLeadership(at now: Instant) -> Bool {
+        guard now >= transferDue else { return false }
+        transferDue = now + Self.leaderPatience
+        return true
+    }
+
+    /// Whether `entries` include an unsafe quorum recovery, the only change of voters that skips joint consensus.
+    public static func includesRecovery(_ entries: [LogEntry], after applied: Membership) -> Bool {
+        var previous = applied
+        for entry in entries where entry.kind == .membership {
+            guard let next = try? Membership.decode(entry.payload) else { return false }
+            if !next.isJoint, next.voters != previous.voters { return true }
+            previous = next
+        }
+        return false
+    }
+}

@@ -1,0 +1,268 @@
+import EventLoop
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import SystemdSupport
+
+/// Orders a replica's steps of a handover with those of the other group's replica on the same engine, its *neighbour*
+/// (docs/internals/migration.md#handovers).
+///
+/// The target takes the records only after the source has applied the fence, and the source releases them only after the
+/// target has taken them. The commands were logged in that order, so the two never wait for each other.
+final class Handovers {
+    /// How the next entry, a `HandoverStep`, is to be applied.
+    private enum Plan {
+        /// It needs no records: it is a release, a repetition, or will be refused.
+        case plain
+        case take(from: ReplicaStore)
+        /// An unsafe quorum recovery has left no replica that could apply it properly.
+        case salvage
+    }
+
+    private unowned let replica: GroupReplica
+    private var plan: Plan?
+    private var wait: HandoverWait?
+    private var firstRemovalRequest: Instant?
+    /// This replica cannot get the records of a shard that its group took over, and so needs a snapshot.
+    private(set) var isStranded = false
+
+    init(_ replica: GroupReplica) { self.replica = replica }
+
+    private var node: NodeServer { replica.node }
+    private var store: ReplicaStore { replica.store }
+
+    // MARK: Before the log
+
+    /// Throws unless a leader may log the command. It must be able to apply it, or its group would stop serving.
+    func checkProposal(_ command: LogCommand) throws(DatabaseError) {
+        guard case .takeOver(let shard, let source) = HandoverStep(command), takesEffect(command)
+        else { return }
+        try check(shard.id, at: shard.epoch, from: source)
+    }
+
+    /// Throws unless this replica can take the shard's records, or has passed that step. `unavailable` may pass.
+    func check(_ shard: ShardID, at epoch: Epoch, from source: GroupID) throws(DatabaseError) {
+        guard !store.state.hasPassed(epoch, of: shard) else { return }
+        switch try readiness(of: shard, at: epoch, in: source) {
+        case .ready where neighbour(source)?.store.isSuspect == false: return
+        case .pending:
+            throw DatabaseError(
+                .unavailable, "group \(source) has not applied the fence on this disk yet")
+        case .ready, .impossible:
+            throw DatabaseError(
+                .refused, "group \(source) does not have the records of shard \(shard) on this disk"
+            )
+        }
+    }
+
+    // MARK: Applying
+
+    /// Call before each batch. Returns false if its first entry must wait, and then resumes applying later.
+    func prepareBatch() -> Bool {
+        plan = nil
+        if let command = replica.backlog.entries.first?.handoverCommand {
+            do throws(DatabaseError) {
+                plan = try makePlan(for: command)
+            } catch {
+                replica.disk.report(error)
+            }
+            if plan == nil {
+                keepWaiting()
+                return false
+            }
+        }
+        stopWaiting()
+        return true
+    }
+
+    /// Adds a command that `prepareBatch` has admitted to the batch.
+    func apply(
+        _ command: LogCommand, as step: HandoverStep, _ sequencer: Sequencer, _ waiter: Waiter?
+    ) throws(DatabaseError) {
+        guard let plan = plan.take() else {
+            throw DatabaseError(.malformed, "corrupt log entry: a handover is not alone in it")
+        }
+        if case .salvage = plan { return salvage(command, as: step, sequencer, waiter) }
+        store.apply(command, sequencer, waiter)
+        if case .take(let source) = plan { takeRecords(from: source) }
+    }
+
+    /// Also for a snapshot that has passed the entry.
+    func stopWaiting() { (wait, isStranded) = (nil, false) }
+
+    /// Returns nil if the command must wait.
+    private func makePlan(for command: LogCommand) throws(DatabaseError) -> Plan? {
+        guard let step = HandoverStep(command), takesEffect(command) else { return .plain }
+        let isOverdue = wait?.isOverdue(at: node.now) == true
+        switch step {
+        case .takeOver(let shard, let source):
+            let readiness = try readiness(of: shard.id, at: shard.epoch, in: source)
+            if readiness == .ready, let source = neighbour(source) {
+                return .take(from: source.store)
+            }
+            if readiness == .impossible || isOverdue { strand(shard.id) }
+        case .release(let shard):
+            guard let held = store.state.shards[shard], try isAwaited(held) else { return .plain }
+        }
+        // The leadership has gone round by now, so no surviving replica is better off than this one.
+        let isLastResort =
+            isOverdue && replica.isLeader
+            && HandoverWait.includesRecovery(replica.backlog.entries, after: store.state.membership)
+        return isLastResort ? .salvage : nil
+    }
+
+    private func takeRecords(from source: ReplicaStore) {
+        guard let owned = store.changes.commands.last?.effect.takenOver else { return }
+        store.takeRecords(of: owned, from: source)
+        source.sizes.invalidate(
+            StorageLayout.range(source.id, owned.shard.table, owned.shard.range))
+    }
+
+    /// Keeps the best records that this disk has, and makes the other replicas copy them. A release is refused, so
+    /// that reconciliation finds the records. A takeover takes what the source had before its lost fence.
+    private func salvage(
+        _ command: LogCommand, as step: HandoverStep, _ sequencer: Sequencer, _ waiter: Waiter?
+    ) {
+        node.log.warning(
+            "an unsafe quorum recovery interrupted a handover: keeping the records on this disk",
+            [LogField("group", replica.group), LogField("shard", command.shardID)])
+        store.changes.contents.isSuspect = true
+        store.changes.changedState = true
+        guard case .takeOver(let shard, let group) = step else {
+            return store.end(
+                waiter, DatabaseError(.refused, "the new owner has lost the shard"), .zero)
+        }
+        store.apply(command, sequencer, waiter)
+        guard let source = neighbour(group)?.store else { return }
+        let isOutdated = source.state.shards.elements.allSatisfy {
+            $0.shard.table != shard.table || !$0.shard.range.overlaps(shard.range)
+                || $0.shard.epoch <= shard.epoch
+        }
+        // The source may be half way through deleting records from an earlier stay.
+        let range = StorageLayout.range(source.id, shard.table, shard.range)
+        if isOutdated, !source.garbage.contains(where: range.overlaps) { takeRecords(from: source) }
+    }
+
+    private func strand(_ shard: ShardID) {
+        guard !isStranded else { return }
+        isStranded = true
+        node.log.warning(
+            "the records of a shard that was handed over are not on this disk: the replica needs a snapshot",
+            [LogField("group", replica.group), LogField("shard", shard)])
+        replica.fills.willNeedResync()
+    }
+
+    private func keepWaiting() {
+        let now = node.now
+        var wait = self.wait ?? HandoverWait(since: now)
+        if replica.isLeader, wait.shouldTransferLeadership(at: now),
+            let successor = replica.bestSuccessor(at: now)
+        {
+            replica.step(.transferLeadership(to: successor))
+        }
+        self.wait = wait
+        // A resync waits until the group has a majority without this replica. By now it has stopped appending anyway.
+        if isStranded, replica.backlog.byteCount > node.limits.backlogBytesMax {
+            replica.fills.requestFill()
+        }
+        replica.applyLater(after: wait.retryDelay(at: now))
+    }
+
+    // MARK: Protecting the source's records
+
+    /// The shard whose records this replica must keep when it installs a snapshot with `state`. A group takes part in
+    /// one move at a time, so there is at most one.
+    func frozenShard(alsoIn state: GroupState) throws(DatabaseError) -> Shard? {
+        guard !store.isSuspect else { return nil }
+        return try awaitedShards().first { state.shards[$0.shard.id] == $0 }?.shard
+    }
+
+    /// Whether this replica's removal should wait until its neighbour has taken a shard. The wait is bounded, because
+    /// the neighbour may have been replaced too.
+    func delaysRemoval() -> Bool {
+        guard (try? awaitedShards())?.isEmpty == false else { return false }
+        let since = firstRemovalRequest ?? node.now
+        firstRemovalRequest = since
+        return node.now - since < HandoverWait.patience
+    }
+
+    private func awaitedShards() throws(DatabaseError) -> [OwnedShard] {
+        var found: [OwnedShard] = []
+        for held in store.state.shards.elements where try isAwaited(held) { found.append(held) }
+        return found
+    }
+
+    /// Whether a neighbour may yet take the records of this shard from this replica.
+    private func isAwaited(_ held: OwnedShard) throws(DatabaseError) -> Bool {
+        guard case .fenced(let group, _, _) = held.phase, let target = neighbour(group),
+            target.isFollowingLog,
+            !target.store.state.hasPassed(held.shard.epoch, of: held.shard.id)
+        else { return false }
+        return try store.frozenEpoch(of: held.shard.id) == held.shard.epoch
+    }
+
+    // MARK: The neighbour
+
+    private func neighbour(_ group: GroupID) -> GroupReplica? {
+        node.replicas[group].flatMap { $0.store.engine === store.engine ? $0 : nil }
+    }
+
+    private func readiness(
+        of shard: ShardID, at epoch: Epoch, in group: GroupID
+    ) throws(DatabaseError) -> HandoverReadiness {
+        guard let source = neighbour(group) else { return .impossible }
+        return source.store.state.readiness(
+            toGive: shard, at: epoch, to: replica.group,
+            frozenAt: try source.store.frozenEpoch(of: shard), isAdvancing: source.isFollowingLog)
+    }
+
+    private func takesEffect(_ command: LogCommand) -> Bool {
+        var state = store.state
+        guard let effect = try? state.apply(command, sequencer: .zero) else { return false }
+        return effect.takenOver != nil || effect.garbage != nil
+    }
+}
+
+extension GroupReplica {
+    /// It will apply its next entries one by one, and not skip them by a snapshot.
+    fileprivate var isFollowingLog: Bool { !isFailed && !fills.isReceiving }
+}
+
+extension NodeServer {
+    /// Responds to `NodeCommand.Action.checkHandover`.
+    func checkHandover(
+        of shard: ShardID, at epoch: Epoch, from source: GroupID, to target: GroupID,
+        _ waiter: Waiter
+    ) {
+        // The next entry tells the followers that the fence is committed, sooner than a heartbeat would.
+        if let leader = replicas[source], !leader.isFailed, leader.core.canPropose {
+            leader.logMark()
+        }
+        let deadline = now + NodeCommand.handoverCheckTime
+        pollHandover(of: shard, at: epoch, from: source, to: target, until: deadline, waiter)
+    }
+
+    private func pollHandover(
+        of shard: ShardID, at epoch: Epoch, from source: GroupID, to target: GroupID,
+        until deadline: Instant, _ waiter: Waiter
+    ) {
+        do throws(DatabaseError) {
+            guard let replica = replicas[target], !replica.isFailed else {
+                throw DatabaseError(.refused, "this node has no working replica of group \(target)")
+            }
+            try replica.handovers.check(shard, at: epoch, from: source)
+            finishCommand(waiter, error: nil)
+        } catch {
+            guard error.code == .unavailable, now < deadline else {
+                return finishCommand(waiter, error: error)
+            }
+            // A follower would otherwise wait for more entries before it applies the fence.
+            replicas[source]?.markDirty()
+            loop.schedule(after: .milliseconds(2)) { [weak self] in
+                self?.pollHandover(
+                    of: shard, at: epoch, from: source, to: target, until: deadline, waiter)
+            }
+        }
+    }
+}
