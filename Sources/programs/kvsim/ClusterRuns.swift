@@ -11,6 +11,7 @@ struct ClusterRuns {
     private var disturbancesMax = Int.max
     private var canary: ClusterCanary?
     private var revives = false
+    private var handsOver = false
     private var restores = false
     private var isVerbose = false
     private var shrinks = true
@@ -45,6 +46,7 @@ struct ClusterRuns {
                 self.canary = canary
             case "--revive": revives = true
             case "--backups": restores = true
+            case "--handovers": handsOver = true
             case "--verbose": isVerbose = true
             case "--whole": shrinks = false
             case "--keep-going": keepsGoing = true
@@ -77,7 +79,7 @@ struct ClusterRuns {
             if let budget, cpuSecondsOfRuns >= Double(budget) { break }
             let options = ClusterOptions(
                 seed: seed, seconds: seconds, kinds: kinds, disturbancesMax: disturbancesMax,
-                canary: canary, revives: revives, restores: restores)
+                canary: canary, revives: revives, restores: restores, handsOver: handsOver)
             let report =
                 isVerbose && count == 1
                 ? ForkedRun.run(options, trace: trace) : ForkedRun.run(options)

@@ -82,6 +82,19 @@ import Testing
         }
     }
 
+    @Test func handoversMixWithCopiesAndFaults() {
+        cover(["handover.takes", "handover.interruptions", "node.importSteps", "restore.site"]) {
+            ClusterOptions(seed: $0, seconds: 4, restores: $0 % 2 == 0, handsOver: true)
+        }
+    }
+
+    @Test(arguments: [ClusterCanary.sharedSpan, .orphanedSpan])
+    func findsSpansWithTwoOwnersOrNone(canary: ClusterCanary) {
+        let report = SeededRun.run(
+            ClusterOptions(seed: 3, seconds: 3, kinds: [.move], canary: canary, handsOver: true))
+        #expect(report.failure?.rule == .ownership)
+    }
+
     @Test func aSeedRepeatsExactlyWithAndWithoutTrace() {
         let options = ClusterOptions(seed: 7, seconds: 3)
         var lines = 0

@@ -83,7 +83,7 @@ public final class Operators {
         case .move: move(core, &random)
         case .merge:
             random.any(of: core.shards.elements.filter { $0.range.end != nil })
-                .map { API.Merge(shard: $0.id.rawValue) }
+                .map { API.Merge(shard: $0.id.rawValue, copy: forcesCopy(&random)) }
         case .replace:
             Self.replica(core, &random).map {
                 API.Replace(node: $0.node, group: random.chance(1, in: 8) ? nil : $0.group)
@@ -115,7 +115,13 @@ public final class Operators {
         }
         var request = random.any(of: candidates)
         if random.chance(1, in: 8) { request?.to = "none" }
+        if request?.to == nil { request?.copy = forcesCopy(&random) }
         return request
+    }
+
+    /// Mixes both kinds of move between the same groups.
+    private func forcesCopy(_ random: inout SeededRandom) -> Bool? {
+        cluster.configuration.hasHandovers && random.chance(1, in: 4) ? true : nil
     }
 
     /// Usually the shard of a key in use, because work on idle shards races with no request.
@@ -149,7 +155,8 @@ public final class Operators {
             $0.id != source.id && $0.engine == source.engine && $0.isLed == source.isLed
         }.map(\.id.description)
         if core.groups.count < Self.groupsMax, random.chance(1, in: 8) { targets.append("new") }
-        return API.Move(shard: shard.id.rawValue, to: random.any(of: targets))
+        return API.Move(
+            shard: shard.id.rawValue, to: random.any(of: targets), copy: forcesCopy(&random))
     }
 
     private static func cancellation(_ core: Controller, _ random: inout SeededRandom) -> (

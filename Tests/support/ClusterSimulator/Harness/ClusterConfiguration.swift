@@ -23,6 +23,8 @@ public struct ClusterConfiguration: Sendable {
 
     /// Nodes and controllers back up the data to `SimulatedCluster.backupPath`.
     public var hasDataBackup = false
+    /// Off by default, because most tests are about copying.
+    public var hasHandovers = false
     public var controllerOptions = SimulatedController.Options()
 
     public init(

@@ -49,6 +49,9 @@ public final class SimulatedCluster {
             configuration.nodeSettings["data-backup.to"] = path
             configuration.controllerSettings["data-backup.to"] = path
         }
+        if !configuration.hasHandovers {
+            configuration.controllerSettings["moves.handover"] = "off"
+        }
         self.configuration = configuration
         ownsDirectory = directory == nil
         recorder = Recorder(

@@ -6,6 +6,10 @@ public enum ClusterCanary: String, Codable, Sendable, CaseIterable {
     case hastyAnswers
     /// The log acknowledges writes before they are durable.
     case lyingDisk
+    /// After a handover, the source's store still maps to the records.
+    case sharedSpan
+    /// After a handover, neither store maps to the records.
+    case orphanedSpan
 }
 
 /// What a caller can choose. The seed determines everything else; see `RunPlan`.
@@ -22,20 +26,25 @@ public struct ClusterOptions: Codable, Sendable {
     public let revives: Bool
     /// Runs a data backup, and restores from it instead of the trial and the ending.
     public let restores: Bool
+    /// The groups start on the same disks, so that moves can be handovers. Otherwise all moves copy.
+    public let handsOver: Bool
 
     /// Without `kinds`, the seed selects them.
     public init(
         seed: UInt64, seconds: UInt64 = 20, kinds: [Disturbance]? = nil,
         disturbancesMax: Int = .max, canary: ClusterCanary? = nil, revives: Bool = false,
-        restores: Bool = false
+        restores: Bool = false, handsOver: Bool = false
     ) {
         self.seed = seed
         self.seconds = seconds
-        self.kinds = kinds ?? RunPlan(seed: seed, revives: revives, restores: restores).kinds
+        self.kinds =
+            kinds
+            ?? RunPlan(seed: seed, revives: revives, restores: restores, handsOver: handsOver).kinds
         self.disturbancesMax = disturbancesMax
         self.canary = canary
         self.revives = revives
         self.restores = restores
+        self.handsOver = handsOver
     }
 
     /// The command that repeats the run.
@@ -46,6 +55,7 @@ public struct ClusterOptions: Codable, Sendable {
         if let canary { command += " --canary \(canary.rawValue)" }
         if revives { command += " --revive" }
         if restores { command += " --backups" }
+        if handsOver { command += " --handovers" }
         return command
     }
 }

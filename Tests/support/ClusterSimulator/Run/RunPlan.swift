@@ -27,22 +27,27 @@ struct RunPlan {
     let trial: Trial?
     let ending: Ending
 
-    init(seed: UInt64, revives: Bool, restores: Bool = false) {
+    init(seed: UInt64, revives: Bool, restores: Bool = false, handsOver: Bool = false) {
         var random = SeededRandom(seed: SeededRandom.mix(seed &+ 0xC1))
         // The kind of run and the trial rotate, so that a few consecutive seeds have them all.
         isFaultFree = seed % 3 == 0 && !revives
         let turn = Int(seed % UInt64(Trial.allCases.count + 1))
         trial = isFaultFree || revives || restores ? nil : Trial.allCases.dropFirst(turn).first
+        let moves: [Disturbance] = handsOver ? [.split, .move, .merge] : []
         if isFaultFree {
             let emphasis: [Disturbance] = random.pick([
                 [.transfer], [.split, .merge], [.split, .move],
             ])
-            kinds = Disturbance.work.filter { emphasis.contains($0) || random.chance(1, in: 3) }
+            kinds = Disturbance.work.filter {
+                emphasis.contains($0) || random.chance(1, in: 3) || moves.contains($0)
+            }
             intervalMillisMax = random.pick([10, 30])
         } else {
             // Only a crash of all replicas makes the backup depend on what is on their disks.
-            kinds = Disturbance.allCases.filter { random.coin() || restores && $0 == .killAllNodes }
-            intervalMillisMax = random.pick([200, 600, 600])
+            kinds = Disturbance.allCases.filter {
+                random.coin() || restores && $0 == .killAllNodes || moves.contains($0)
+            }
+            intervalMillisMax = random.pick(handsOver ? [100, 200] : [200, 600, 600])
         }
         pauseMillisMax = random.pick([600, 2_000, 6_000])
         clients = random.pick([3, 6, 12])
@@ -51,6 +56,12 @@ struct RunPlan {
             (cluster.hasDataBackup, cluster.smallLimits) = (true, true)
             cluster.controllerOptions.initialFormat = .highest
             cluster.routerSettings["hashes.convert"] = nil
+        }
+        if handsOver {
+            cluster.hasHandovers = true
+            (cluster.nodes, cluster.spares) = (3, cluster.nodes + cluster.spares - 3)
+            cluster.disksPerNode = 1
+            if seed % 4 != 0 { cluster.controllerOptions.initialFormat = .highest }
         }
         self.cluster = cluster
         environment = Environment(

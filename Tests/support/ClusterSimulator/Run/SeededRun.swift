@@ -16,6 +16,7 @@ public final class SeededRun {
     private var random: SeededRandom
     private var disturbances = 0
     private var backupCheck: BackupCheck?
+    private var dueInterruption: (kind: Disturbance, details: SeededRandom)?
 
     private var workload: Workload { clients.workload }
     private var recorder: Recorder { cluster.recorder }
@@ -24,7 +25,9 @@ public final class SeededRun {
         _ options: ClusterOptions, in directory: ScratchDirectory? = nil,
         trace: ((String) -> Void)? = nil
     ) -> ClusterReport {
-        let plan = RunPlan(seed: options.seed, revives: options.revives, restores: options.restores)
+        let plan = RunPlan(
+            seed: options.seed, revives: options.revives, restores: options.restores,
+            handsOver: options.handsOver)
         let run = SeededRun(
             options, plan, SimulatedCluster(plan.cluster, in: directory, trace: trace))
         do {
@@ -116,6 +119,7 @@ public final class SeededRun {
         cluster.replicaInvariants.didSeeVoterSnapshot = { [weak workload] isAwaited in
             workload?.noteVoterSnapshot(isAwaited: isAwaited)
         }
+        cluster.replicaInvariants.canary = options.canary
         try cluster.start()
         recorder.trace("node ids: \(cluster.nodes.map { "\($0.name) is \($0.id)" })")
         if let name = workload.shardedDatabase {
@@ -139,11 +143,13 @@ public final class SeededRun {
         let faults = FaultInjector(cluster, pauseMillisMax: plan.pauseMillisMax)
         if plan.environment.hasClockJumps { faults.startClockJumps(random.fork()) }
         if plan.upgrades { try cluster.admin(API.SetSetting(name: "upgrade.hold", value: "off")) }
+        if options.handsOver { interruptHandovers() }
+        defer { cluster.replicaInvariants.didApplyHandoverStep = nil }
         var schedule = random.fork()
         let end = cluster.world.now + .seconds(options.seconds)
         while cluster.world.now < end {
             let interval = 1 + schedule.below(plan.intervalMillisMax)
-            try cluster.run(for: .milliseconds(interval))
+            try run(for: .milliseconds(interval), with: faults)
             backupCheck?.copyBackupIfItHasNewPages()
             // About every 5 s. Paused operations and drained nodes would block most further requests.
             if schedule.chance(interval, in: 5_000), plan.isFaultFree { operators.resumeAll() }
@@ -156,17 +162,48 @@ public final class SeededRun {
             disturbances += 1
             workload.burst()
             _ = try cluster.run(timeout: .milliseconds(100)) { !workload.isRampingUp }
-            if kind.isWork {
-                if operators.request(kind, &details) { recorder.count("work.\(kind)") }
-            } else if let target = faults.inject(kind, &details) {
-                recorder.count("fault.\(kind)")
-                recorder.note("\(kind): \(target)")
-            }
+            disturb(kind, with: faults, &details)
         }
         restoreEnvironment()
         // A low rate keeps copies open during the disturbances, but would make repairs take minutes.
         for node in cluster.nodes { node.host.reload(["copy.rate": "1GiB"]) }
         try faults.heal()
+    }
+
+    /// A handover lasts milliseconds, so faults at random times would rarely meet one.
+    private func interruptHandovers() {
+        let kinds = options.kinds.filter { !$0.isWork || $0 == .cancel || $0 == .transfer }
+        var random = random.fork()
+        cluster.replicaInvariants.didApplyHandoverStep = { [unowned self] in
+            guard random.chance(1, in: 12), let kind = random.any(of: kinds) else { return }
+            dueInterruption = (kind, random.fork())
+        }
+    }
+
+    private func disturb(
+        _ kind: Disturbance, with faults: FaultInjector, _ details: inout SeededRandom
+    ) {
+        if kind.isWork {
+            if operators.request(kind, &details) { recorder.count("work.\(kind)") }
+        } else if let target = faults.inject(kind, &details) {
+            recorder.count("fault.\(kind)")
+            recorder.note("\(kind): \(target)")
+        }
+    }
+
+    /// Runs for `duration`, and injects the faults that `interruptHandovers` asks for meanwhile.
+    private func run(for duration: Nanoseconds, with faults: FaultInjector) throws {
+        guard options.handsOver else { return try cluster.run(for: duration) }
+        let end = cluster.world.now + duration
+        while cluster.world.now < end,
+            try cluster.run(timeout: end - cluster.world.now, until: { dueInterruption != nil }),
+            var due = dueInterruption.take()
+        {
+            guard disturbances < options.disturbancesMax else { continue }
+            disturbances += 1
+            recorder.count("handover.interruptions")
+            disturb(due.kind, with: faults, &due.details)
+        }
     }
 
     private func settle() throws {

@@ -21,6 +21,7 @@ final class NodeMonitor: NodeObserver {
     private let recorder: Recorder
     private var seen: [ReplicaID: (term: Term, commit: LogIndex, isLeader: Bool)] = [:]
     private var unanswered: [Request: Waiter] = [:]
+    private var stranded: Set<ReplicaID> = []
     private var formatVersion = FormatVersion.first
 
     init(_ node: SimulatedNode, invariants: ReplicaInvariants, recorder: Recorder) {
@@ -46,6 +47,9 @@ final class NodeMonitor: NodeObserver {
             log.lastPosition(of: replica.group) != replica.core.lastPosition
         {
             didViolate("the log on disk ends where the log in memory does", at: replica)
+        }
+        if replica.handovers.isStranded, stranded.insert(replica.id).inserted {
+            recorder.count("handover.stranded")
         }
         let isNewLeader = replica.isLeader && before?.isLeader != true
         if isNewLeader, replica.isLed {

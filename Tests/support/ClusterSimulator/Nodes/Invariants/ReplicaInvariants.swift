@@ -20,6 +20,9 @@ public final class ReplicaInvariants {
     public var starved = ReplicaID.none
     /// Called while a voter is receiving a snapshot. `isAwaited`: an `ACKS ALL` write waits for it.
     var didSeeVoterSnapshot: ((_ isAwaited: Bool) -> Void)?
+    /// Called when a replica has applied a fence, a takeover or a release.
+    var didApplyHandoverStep: (() -> Void)?
+    var canary: ClusterCanary?
 
     private let recorder: Recorder
     private var registered: [() -> SimulatedNode?] = []
@@ -100,6 +103,7 @@ public final class ReplicaInvariants {
     func didApply(_ entries: ArraySlice<LogEntry>, at replica: GroupReplica) {
         guard let known = state(of: replica.group), let first = entries.first else { return }
         let store = replica.store
+        checkHandover(at: replica)
         check(.replication, replica) { (history) throws(Violation) in
             try history.checkBatch(leaving: store.state)
         }
@@ -119,6 +123,22 @@ public final class ReplicaInvariants {
         else { return }
         check(.ownership, replica) { (_) throws(Violation) in
             comparisonCredit = -(try model.compare(with: store) + 8 * store.state.shards.count)
+        }
+    }
+
+    private func checkHandover(at replica: GroupReplica) {
+        for applied in replica.store.changes.commands {
+            switch applied.command {
+            case .shard(.fence), .shard(.takeOver), .shard(.releaseHandedOver):
+                didApplyHandoverStep?()
+            default: break
+            }
+        }
+        guard let exchange = replica.store.changes.exchange else { return }
+        recorder.count("handover.takes")
+        HandoverCheck.inject(canary, after: exchange, in: replica.store.engine)
+        check(.ownership, replica) { (_) throws(Violation) in
+            try HandoverCheck.check(exchange, in: replica.store.engine)
         }
     }
 
