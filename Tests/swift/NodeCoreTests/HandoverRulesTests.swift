@@ -103,6 +103,25 @@ import Testing
         }
     }
 
+    @Test func waitingLeadersPassTheLeadershipToEveryVoter() {
+        let voters = [7, 2, 5].map { ReplicaID($0) }
+        let next = voters.map { id in
+            HandoverWait.successor(of: id, among: voters.filter { $0 != id })
+        }
+        #expect(next == [2, 5, 7].map { ReplicaID($0) })
+    }
+
+    /// Another survivor may have the records.
+    @Test func aLongWaitAloneAllowsNoSalvage() {
+        let recovery = Instant.origin + .seconds(600)
+        var wait = HandoverWait(since: .origin)
+        #expect(!wait.maySalvage(at: recovery))
+        wait.didSeeRecovery(at: recovery)
+        #expect(!wait.maySalvage(at: recovery + .seconds(29)))
+        wait.didSeeRecovery(at: recovery + .seconds(29))
+        #expect(wait.maySalvage(at: recovery + .seconds(30)))
+    }
+
     @Test func aReplacementIsNoUnsafeRecovery() {
         func members(_ numbers: UInt32...) -> [Member] {
             numbers.map { Member(replica: ReplicaID($0), node: NodeID($0)) }

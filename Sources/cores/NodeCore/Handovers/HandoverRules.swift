@@ -73,6 +73,7 @@ public struct HandoverWait: Sendable {
 
     private let since: Instant
     private var transferDue: Instant
+    private var recoverySeen: Instant?
 
     public init(since: Instant) {
         self.since = since
@@ -91,6 +92,18 @@ public struct HandoverWait: Sendable {
         guard now >= transferDue else { return false }
         transferDue = now + Self.leaderPatience
         return true
+    }
+
+    /// Waiting replicas acknowledge entries like the others, so the leadership visits all in the order of their IDs.
+    public static func successor(of leader: ReplicaID, among voters: [ReplicaID]) -> ReplicaID? {
+        voters.filter { $0 > leader }.min() ?? voters.min()
+    }
+
+    public mutating func didSeeRecovery(at now: Instant) { recoverySeen = recoverySeen ?? now }
+
+    /// Every survivor of an unsafe quorum recovery has had its turn as leader by then, and none could do better.
+    public func maySalvage(at now: Instant) -> Bool {
+        recoverySeen.map { now - $0 >= Self.patience } ?? false
     }
 
     /// Whether `entries` include an unsafe quorum recovery, the only change of voters that skips joint consensus.

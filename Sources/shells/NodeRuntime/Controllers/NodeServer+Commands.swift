@@ -337,8 +337,11 @@ extension GroupReplica {
     }
 
     /// Whether a voter answers, which follows closely or may come to.
-    func hasSuccessor(at now: Instant) -> Bool {
-        core.progress.contains { isAnswering($0, at: now) }
+    func hasSuccessor(at now: Instant) -> Bool { !successors(at: now).isEmpty }
+
+    /// The other voters that respond.
+    func successors(at now: Instant) -> [ReplicaID] {
+        core.progress.filter { isAnswering($0, at: now) }.map(\.member.replica)
     }
 
     private func isAnswering(_ follower: FollowerProgress, at now: Instant) -> Bool {

@@ -44,6 +44,10 @@ final class Handovers {
     /// Throws unless this replica can take the shard's records, or has passed that step. `unavailable` may pass.
     func check(_ shard: ShardID, at epoch: Epoch, from source: GroupID) throws(DatabaseError) {
         guard !store.state.hasPassed(epoch, of: shard) else { return }
+        // Such a replica may skip the takeover, and its neighbour would then drop the records.
+        guard wait == nil, !replica.needsResync, replica.isFollowingLog else {
+            throw DatabaseError(.unavailable, "the replica of group \(replica.group) is behind")
+        }
         switch try readiness(of: shard, at: epoch, in: source) {
         case .ready where neighbour(source)?.store.isSuspect == false: return
         case .pending:
@@ -104,11 +108,15 @@ final class Handovers {
             if readiness == .impossible || isOverdue { strand(shard.id) }
         case .release(let shard):
             guard let held = store.state.shards[shard], try isAwaited(held) else { return .plain }
+            // Its turn for a resync may never come, and this group must not stop for it.
+            if isOverdue, let target = neighbour(receiving: held), target.handovers.isStranded {
+                target.fills.requestFill()
+            }
         }
-        // The leadership has gone round by now, so no surviving replica is better off than this one.
-        let isLastResort =
-            isOverdue && replica.isLeader
-            && HandoverWait.includesRecovery(replica.backlog.entries, after: store.state.membership)
+        if HandoverWait.includesRecovery(replica.backlog.entries, after: store.state.membership) {
+            wait?.didSeeRecovery(at: node.now)
+        }
+        let isLastResort = replica.isLeader && wait?.maySalvage(at: node.now) == true
         return isLastResort ? .salvage : nil
     }
 
@@ -157,7 +165,8 @@ final class Handovers {
         let now = node.now
         var wait = self.wait ?? HandoverWait(since: now)
         if replica.isLeader, wait.shouldTransferLeadership(at: now),
-            let successor = replica.bestSuccessor(at: now)
+            let successor = HandoverWait.successor(
+                of: replica.id, among: replica.successors(at: now))
         {
             replica.step(.transferLeadership(to: successor))
         }
@@ -174,7 +183,8 @@ final class Handovers {
     /// The shard whose records this replica must keep when it installs a snapshot with `state`. A group takes part in
     /// one move at a time, so there is at most one.
     func frozenShard(alsoIn state: GroupState) throws(DatabaseError) -> Shard? {
-        guard !store.isSuspect else { return nil }
+        // An upgrade that is not finalized can be rolled back to a release that knows no exchanges.
+        guard !store.isSuspect, node.level >= .seventh else { return nil }
         return try awaitedShards().first { state.shards[$0.shard.id] == $0 }?.shard
     }
 
@@ -195,7 +205,7 @@ final class Handovers {
 
     /// Whether a neighbour may yet take the records of this shard from this replica.
     private func isAwaited(_ held: OwnedShard) throws(DatabaseError) -> Bool {
-        guard case .fenced(let group, _, _) = held.phase, let target = neighbour(group),
+        guard let target = neighbour(receiving: held),
             target.isFollowingLog,
             !target.store.state.hasPassed(held.shard.epoch, of: held.shard.id)
         else { return false }
@@ -206,6 +216,11 @@ final class Handovers {
 
     private func neighbour(_ group: GroupID) -> GroupReplica? {
         node.replicas[group].flatMap { $0.store.engine === store.engine ? $0 : nil }
+    }
+
+    private func neighbour(receiving held: OwnedShard) -> GroupReplica? {
+        guard case .fenced(let group, _, _) = held.phase else { return nil }
+        return neighbour(group)
     }
 
     private func readiness(
