@@ -49,10 +49,12 @@ class Terminal:
 
 @pytest.mark.rules
 @pytest.mark.real_timers
+@pytest.mark.handovers
 def test_the_readme_and_the_next_page_work_in_sequence(tmp_path):
     cluster = Cluster(tmp_path / "playground")
     try:
         cluster.up()
+        cluster.wait_until_risen()
         terminal = Terminal(cluster)
         for page in PAGES:
             commands = [command for _, block in blocks(page) for command in block]

@@ -108,11 +108,13 @@ def test_a_fixture_is_tuned_by_the_markers_of_its_scope(run_pytest):
         @pytest.mark.rules("repair")
         @pytest.mark.gray_detection
         @pytest.mark.traffic_detection
+        @pytest.mark.handovers
         def test_marked(shared, own):
-            assert shared == Tuning(("rebalance",), real_timers=False, real_syncs=False, gray_detection=False, traffic_detection=False)
+            assert shared == Tuning(("rebalance",), real_timers=False, real_syncs=False, gray_detection=False, traffic_detection=False,
+                                    handovers=False)
             assert own == current() == Tuning(("repair", "rebalance"), real_timers=True, real_syncs=False)
         @pytest.mark.long
-        def test_long(own): assert own == Tuning(gray_detection=False, traffic_detection=False)
+        def test_long(own): assert own == Tuning(gray_detection=False, traffic_detection=False, handovers=False)
     """, "-m", "")
     assert outcomes(result) == {"marked": "PASSED", "long": "PASSED"}, result.stdout
 

@@ -16,7 +16,7 @@ import pytest
 import redis
 
 from conftest import WORKER, BINARIES, Cluster, run, wait_for
-from harness.tuning import NO_DISK_NOTICE, NO_GRAY_DETECTION, NO_TRAFFIC_DETECTION
+from harness.tuning import NO_DISK_NOTICE, NO_GRAY_DETECTION, NO_HANDOVERS, NO_TRAFFIC_DETECTION
 from harness.skips import require_privileges
 from machines import Machines, is_in_use
 from redis.backoff import NoBackoff
@@ -82,7 +82,7 @@ class NetworkCluster(Cluster):
             self.processes[name] = subprocess.Popen(
                 self.machines[name].command(*self.command(name)),
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL, start_new_session=True,
-                env=os.environ | NO_DISK_NOTICE | NO_GRAY_DETECTION | NO_TRAFFIC_DETECTION | self.environment)
+                env=os.environ | NO_DISK_NOTICE | NO_GRAY_DETECTION | NO_HANDOVERS | NO_TRAFFIC_DETECTION | self.environment)
 
     def command(self, name):
         """The program of a host and its arguments."""

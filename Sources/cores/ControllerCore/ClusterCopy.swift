@@ -56,7 +56,10 @@ public struct ClusterCopy: Hashable, Sendable {
     public init(of controller: Controller, _ records: [MetadataRecord], now: Instant) {
         at = controller.wallClock(now)
         revision = controller.revision
-        settings = controller.settings
+        var settings = controller.settings
+        // Below format version 7 the setting has no effect, and an older kvctl cannot read it.
+        if controller.level < .seventh { settings.allowsHandovers = true }
+        self.settings = settings
         self.records = records.filter { record in
             Self.keys.contains(record.key)
                 || Self.prefixes.contains { record.key.starts(with: $0) }
@@ -95,6 +98,7 @@ public struct ClusterCopy: Hashable, Sendable {
         }
         writer.write(shardPace ?? 0)
         writer.write(replicaPace ?? 0)
+        if !settings.allowsHandovers { writer.write(false) }
         return writer.take()
     }
 
@@ -140,6 +144,7 @@ public struct ClusterCopy: Hashable, Sendable {
         let paces = (try reader.readUInt64(), try reader.readUInt64())
         shardPace = paces.0 == 0 ? nil : paces.0
         replicaPace = paces.1 == 0 ? nil : paces.1
+        if !reader.isAtEnd { settings.allowsHandovers = try reader.readBool() }
     }
 }
 

@@ -26,6 +26,7 @@ extension Controller {
                 nameOutcome(table, named, outcome, now: now, into: &effects)
             case .operation(let id):
                 operationOutcome(id, outcome, now: now, into: &effects)
+            case .handoverCheck(let id): diskChecked(on: node, for: id, outcome)
             case .restored(let id, let shard):
                 restoredOutcome(id, shard, outcome, now: now, into: &effects)
             case .source(let target): restoreSources.observe(outcome, of: target)

@@ -44,6 +44,8 @@ public struct ControllerSettings: Hashable, Sendable {
     /// A new replica that receives nothing for this long is given up.
     public var stallTimeout: Nanoseconds = .seconds(30)
 
+    /// Whether a move between groups on the same disks may change only ownership. Otherwise, all moves copy.
+    public var allowsHandovers = true
     /// Moves of shards that a group takes part in at a time, as source or target.
     public var movesPerGroupMax = 1
     /// Moves of shards under way at a time.

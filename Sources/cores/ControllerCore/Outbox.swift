@@ -61,6 +61,7 @@ struct Outbox: Sendable {
         /// The name of the second one, for the procedure of the first.
         case name(TableID, TableID)
         case operation(OperationID)
+        case handoverCheck(OperationID)
         /// A shard of a table that the operation restores.
         case restored(OperationID, ShardID)
         case source(RestoreSources.Target)

@@ -42,6 +42,7 @@ enum OperationReport {
             "  started  \(time(entry.startedAt))",
         ]
         if let end = entry.endedAt { lines.append("  ended    \(time(end))") }
+        if let method = entry.work?.method { lines.append(PlanReport.line(method)) }
         if let total = entry.bytesTotal, total > 0 || (entry.bytesDone ?? 0) > 0 {
             let done = entry.bytesDone
             var line = "  copied   \(Quantity.bytes(done))"

@@ -12,6 +12,7 @@ enum PlanReport {
         if let warning = plan.warning {
             lines.append("  \(palette.warning("warning"))  \(warning)")
         }
+        if let method = plan.method { lines.append(line(method)) }
         lines += copies(plan)
         lines.append("  pause    \(plan.pause)")
         for (number, step) in plan.steps.enumerated() {
@@ -32,6 +33,10 @@ enum PlanReport {
             lines.append("\(what): \(entry.reason)")
         }
         return lines
+    }
+
+    static func line(_ method: MoveMethodView) -> String {
+        "  method   \(method.kind): \(method.reason)"
     }
 
     /// What is copied, and about how long that takes.

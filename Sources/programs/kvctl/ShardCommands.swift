@@ -4,6 +4,9 @@ import KVBase
 import OperatorClient
 
 extension Command {
+    private static let copyFlag = Flag.toggle(
+        "copy", "copy the records even if the groups share their disks")
+
     static let shardCommands: [Command] = [
         Command(
             path: ["split"], summary: "split a shard and move one half",
@@ -22,6 +25,7 @@ extension Command {
                 .option(
                     "to", "GROUP|new|none",
                     "target group for one half; new: create a group; none: move nothing"),
+                copyFlag,
             ] + planFlags,
             examples: [
                 "split stocks --dir /tmp/rk", "split stocks --at M --to new --dir /tmp/rk",
@@ -37,7 +41,7 @@ extension Command {
                 """,
             positionals: [Positional(name: "SHARD", kind: .shard)],
             flags: [
-                .option("to", "GROUP|new", "target group; new: create a group")
+                .option("to", "GROUP|new", "target group; new: create a group"), copyFlag,
             ] + planFlags,
             examples: [
                 "move 3 --dir /tmp/rk", "move 3 --to 2 --wait --dir /tmp/rk",
@@ -47,7 +51,7 @@ extension Command {
         Command(
             path: ["merge"], summary: "merge a shard with its right neighbour",
             details: "A neighbour in another group moves to the shard's group first.",
-            positionals: [Positional(name: "SHARD", kind: .shard)], flags: planFlags,
+            positionals: [Positional(name: "SHARD", kind: .shard)], flags: [copyFlag] + planFlags,
             examples: ["merge 3 --dir /tmp/rk", "merge 3 --dry-run --dir /tmp/rk"], run: merge),
         Command(
             path: ["apply"], summary: "carry out a saved plan or a proposed operation",
@@ -80,6 +84,7 @@ extension Command {
             request.shard = try number(shard, "--shard", invocation)
         }
         request.to = try target(invocation, words: ["new", "none"])
+        request.copy = forcesCopy(invocation)
         return try onTable(invocation.positionals[0], invocation) { () throws(Failure) in
             try startOrPlan(request, invocation)
         } orHash: {
@@ -90,12 +95,18 @@ extension Command {
     private static func move(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var request = API.Move(shard: try number(invocation.positionals[0], "SHARD", invocation))
         request.to = try target(invocation, words: ["new"])
+        request.copy = forcesCopy(invocation)
         return try startOrPlan(request, invocation)
     }
 
     private static func merge(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let shard = try number(invocation.positionals[0], "SHARD", invocation)
-        return try startOrPlan(API.Merge(shard: shard), invocation)
+        return try startOrPlan(API.Merge(shard: shard, copy: forcesCopy(invocation)), invocation)
+    }
+
+    /// Nil without the flag, because controllers of earlier releases do not know the argument.
+    private static func forcesCopy(_ invocation: Invocation) -> Bool? {
+        invocation.has("copy") ? true : nil
     }
 
     private static func apply(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -100,6 +100,10 @@ public enum ControllerMain {
             alias: "degraded.after",
             help: "How long a node or disk is degraded before its replicas are replaced."),
         Setting(
+            "moves.handover", .choice(["off", "auto"]), default: "auto",
+            help: "auto: a shard that moves between groups on the same disks changes only its "
+                + "owner. off: every move copies."),
+        Setting(
             "gray.detection", .choice(["off", "auto"]), default: "auto",
             help: "auto: a node that is much slower than its peers is marked "
                 + "degraded, and one that keeps failing is put on probation."),
@@ -265,6 +269,7 @@ extension ControllerServerSettings {
         core.repairs = settings.string("repair") == "auto"
         core.repairAfter = settings.duration("repair.after")
         core.illAfter = settings.duration("ill.after")
+        core.allowsHandovers = settings.string("moves.handover") == "auto"
         core.detectsGrayFailures = settings.string("gray.detection") == "auto"
         checksTraffic = settings.string("traffic.detection") == "auto"
         if settings.isSet("disk.notice.percent") {

@@ -20,6 +20,8 @@ RULES = ("repair", "split.hot", "rebalance")
 NO_GRAY_DETECTION = {"KVCONTROLLERD_GRAY_DETECTION": "off"}
 #: Latency depends on the tests that run alongside, and findings about errors outlast a fault by seconds.
 NO_TRAFFIC_DETECTION = {"KVCONTROLLERD_TRAFFIC_DETECTION": "off"}
+#: Most tests of moves watch, pause or disturb a copy. Released controllers ignore the variable.
+NO_HANDOVERS = {"KVCONTROLLERD_MOVES_HANDOVER": "off"}
 #: A cluster's health must not depend on how full this machine's disk is.
 NO_DISK_NOTICE = {"KVCONTROLLERD_DISK_NOTICE_PERCENT": "95"}
 NO_SYNC = next(Path("/usr/lib").glob(f"{platform.machine()}-*/libeatmydata.so"), None)
@@ -34,6 +36,7 @@ class Tuning:
     real_syncs: bool = True
     gray_detection: bool = True
     traffic_detection: bool = True
+    handovers: bool = True
 
     @property
     def environment(self) -> dict[str, str]:
@@ -50,6 +53,8 @@ class Tuning:
             settings |= NO_GRAY_DETECTION
         if not self.traffic_detection:
             settings |= NO_TRAFFIC_DETECTION
+        if not self.handovers:
+            settings |= NO_HANDOVERS
         if "repair" not in self.rules:
             # Postponed rather than off, which `kvctl doctor` would report.
             settings |= {"KVCONTROLLERD_REPAIR_AFTER": "10m", "KVCONTROLLERD_ILL_AFTER": "10m"}
@@ -74,19 +79,20 @@ def pytest_addoption(parser):
 
 
 def _of(node) -> Tuning:
+    handovers = node.get_closest_marker("handovers") is not None
     if node.config.getoption("untuned"):
-        return Tuning()
+        return Tuning(handovers=handovers)
     gray_detection = node.get_closest_marker("gray_detection") is not None
     traffic_detection = node.get_closest_marker("traffic_detection") is not None
     if node.get_closest_marker("long"):
-        return Tuning(gray_detection=gray_detection, traffic_detection=traffic_detection)
+        return Tuning(gray_detection=gray_detection, traffic_detection=traffic_detection, handovers=handovers)
     rules = tuple(rule for marker in node.iter_markers("rules") for rule in marker.args or RULES)
     if unknown := set(rules) - set(RULES):
         raise ValueError(f"unknown rules {sorted(unknown)}; there are {', '.join(RULES)}")
     markers = {marker.name for marker in node.iter_markers()}
     real_timers = bool(markers & {"real_timers", "timing"})
     real_syncs = "real_syncs" in markers or (real_timers and bool(markers & {"fault", "extended"}))
-    return Tuning(rules, real_timers, real_syncs, gray_detection, traffic_detection)
+    return Tuning(rules, real_timers, real_syncs, gray_detection, traffic_detection, handovers)
 
 
 def _apply(node):

@@ -86,7 +86,8 @@ class ExternalCACluster(Cluster):
     def up(self):
         join = ("--controllers", self.site.address)
         # Tuned as playgrounds are.
-        bootstrap = ("--security-mode=require", "--gray-detection=off", "--traffic-detection=off", "--node-suspect-after=3s")
+        bootstrap = ("--security-mode=require", "--gray-detection=off", "--traffic-detection=off", "--node-suspect-after=3s",
+                     "--moves-handover=off")
         for kind, program, listener, flags in (("controller", "kvcontrollerd", "rpc", bootstrap),
                                                ("node", "kvnode", "rpc", join), ("router", "kvrouter", "resp", join)):
             for daemon in self.info[f"{kind}s"]:

@@ -38,6 +38,9 @@ extension ClusterSimulation {
         switch action {
         case .createReplica, .createLearner:
             faults[index].refusesReplicas ? DatabaseError(.storageFailed, "disk /a failed") : nil
+        case .checkHandover:
+            faults[index].refusesHandovers
+                ? DatabaseError(.refused, "the records are missing") : nil
         default: nil
         }
     }

@@ -19,9 +19,11 @@ final class ClusterSimulation {
         /// By node; a node beyond these has a host of its own.
         var hosts: [String] = []
         var spares = 0
+        var disks = ["/a", "/b"]
         var settings = {
             var settings = ControllerSettings(name: "controller-1")
             settings.releaseAfter = .milliseconds(100)
+            settings.allowsHandovers = false
             return settings
         }()
         /// Of 1,000 frames between node and controller.
@@ -153,7 +155,7 @@ final class ClusterSimulation {
                     isSpare: index >= options.nodes,
                     rpcAddress: "\(options.hosts.dropFirst(index).first ?? name):7000",
                     adminAddress: "\(name):7001",
-                    disks: ["/a", "/b"].map {
+                    disks: options.disks.map {
                         DiskReport(
                             path: $0, state: .healthy, totalBytes: 1 << 40, freeBytes: 1 << 40,
                             dataBytes: 0)

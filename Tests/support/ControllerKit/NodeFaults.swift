@@ -7,6 +7,7 @@ struct NodeFaults {
     /// It runs and reaches its peers, but no controller.
     var isCutOff = false
     var refusesReplicas = false
+    var refusesHandovers = false
     /// It does not respond to requests to create a learner.
     var isStuck = false
     var loopDelay = Nanoseconds.zero

@@ -20,6 +20,8 @@ final class ControllerBench {
         store: SimulatedStore = SimulatedStore()
     ) throws {
         self.store = store
+        var settings = settings
+        settings.allowsHandovers = false
         controller = try Controller(
             settings: settings, snapshot: store.snapshot, lease: LeaseID(1),
             clusterCandidate: 0xC1, now: now)

@@ -21,6 +21,7 @@ struct ShardMoveBench: ShardMoveCluster {
     var level = FormatVersion.sixth
     let formerCopyRetention = Nanoseconds.seconds(60)
     var leaderless: Set<GroupID> = []
+    var downNodes: Set<NodeID> = []
     var report: CopyReport?
     var comparison = DigestComparison.waits("no digest received yet")
     var now = Instant.origin + .seconds(100)
@@ -36,13 +37,16 @@ struct ShardMoveBench: ShardMoveCluster {
     private(set) var backOffs = 0
     /// The command that the latest event asked for.
     private(set) var sent: Sent?
+    /// The nodes that the latest event asked about their disks.
+    private(set) var checked: [NodeID] = []
 
     var record: OperationRecord { operation.record }
 
-    init() {
-        let work = ShardWork(
+    init(method: MoveMethod? = nil) {
+        var work = ShardWork(
             table: TableID(3), shard: Self.id, moving: Self.id, source: Self.source,
             target: Self.target, epoch: Epoch(10))
+        work.method = method
         let record = OperationRecord(
             id: OperationID(5), kind: .move, step: .switching, group: Self.source, old: .nowhere,
             new: .nowhere, work: work)
@@ -61,6 +65,8 @@ struct ShardMoveBench: ShardMoveCluster {
 
     func wallClock(_ now: Instant) -> UInt64 { 1_000 }
     func serving(_ group: GroupID) -> NodeID? { leaderless.contains(group) ? nil : NodeID(1) }
+    func voters(of group: GroupID) -> [NodeID] { [NodeID(1), NodeID(2), NodeID(3)] }
+    func isLive(node: NodeID) -> Bool { !downNodes.contains(node) }
     func leaderApplied(of group: GroupID) -> LogIndex { LogIndex(40) }
     func isEmpty(_ group: GroupID) -> Bool { stored.group != group }
     func shard(_ id: ShardID) -> Shard? { id == stored.id ? stored : nil }
@@ -90,6 +96,13 @@ struct ShardMoveBench: ShardMoveCluster {
     mutating func refuse(_ code: ErrorCode) {
         let cluster = self
         perform(move?.commandRefused(DatabaseError(code, "no"), cluster.record, in: cluster))
+    }
+
+    mutating func respond(from nodes: NodeID.RawValue..., with code: ErrorCode? = nil) {
+        for node in nodes {
+            move?.diskChecked(on: NodeID(node), code.map { DatabaseError($0, "no") })
+        }
+        tick()
     }
 
     mutating func cancel() {
@@ -132,6 +145,8 @@ struct ShardMoveBench: ShardMoveCluster {
             guard let current = move?.step, current != step else { return }
             if current == .copy {
                 copied(2_048, isWhole: true)
+            } else if current == .checkDisks {
+                respond(from: 1, 2, 3)
             } else if sent == nil {
                 digestsAgree()
             } else {
@@ -143,12 +158,13 @@ struct ShardMoveBench: ShardMoveCluster {
     // MARK: Actions
 
     private mutating func perform(_ actions: [OperationAction]?) {
-        sent = nil
+        (sent, checked) = (nil, [])
         for action in actions ?? [] {
             switch action {
             case .send(let command, let group, _):
                 sent = Sent(command: command, group: group)
                 operation.mayHaveSent = true
+            case .checkHandover(_, _, _, _, let node): checked.append(node)
             case .discardCommands: note = ""
             case .backOff: backOffs += 1
             case .holdCopy, .holdAllReplicas: (holds, operation.isHoldDue) = (holds + 1, false)

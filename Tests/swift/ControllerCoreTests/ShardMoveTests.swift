@@ -39,7 +39,8 @@ import Testing
     private func start(at step: ShardMove.Step) throws -> Bench {
         var bench = Bench()
         switch step {
-        case .fenceSource, .activateTarget, .copy, .verify, .finishTarget: break
+        case .fenceSource, .activateTarget, .copy, .verify, .finishTarget, .checkDisks, .takeOver:
+            break
         case .declineTarget, .settleFence, .reactivateSource:
             bench.tick()
             bench.cancel()

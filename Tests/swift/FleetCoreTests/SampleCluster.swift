@@ -14,8 +14,9 @@ enum SampleCluster {
 
     /// One table with eight shards in two groups, on nodes that have a zone each.
     static func fleet(nodes: Int = 3, spares: Int = 1) -> SimulatedFleet {
-        var fleet = SimulatedFleet(
-            settings: ControllerSettings(name: "controller-2"), nodes: nodes, spares: spares)
+        var settings = ControllerSettings(name: "controller-2")
+        settings.allowsHandovers = false
+        var fleet = SimulatedFleet(settings: settings, nodes: nodes, spares: spares)
         precondition(fleet.fill(shards: 8) == 1)
         fleet.pass(milliseconds: 1_000)
         return fleet

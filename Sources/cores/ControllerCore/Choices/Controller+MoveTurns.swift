@@ -1,5 +1,5 @@
 // Which moves may copy at the same time: so many per group, per disk, per node and in all. The others
-// wait in their first step, and say for what.
+// wait in their first step, and say for what. Handovers copy nothing, so these limits ignore them.
 
 import KVBase
 import ShardCore
@@ -20,9 +20,10 @@ extension Controller {
             if groups[group]?.record.state != .active { return "group \(group) is being formed" }
             return "group \(group) has no serving leader"
         }
+        guard !work.isHandover else { return nil }
         let moving = operations.open.filter { status in
             status.record.id != record.id && status.hasBegun
-                && status.record.work.map { $0.moving != .none } == true
+                && status.record.work.map { $0.moving != .none && !$0.isHandover } == true
         }
         guard moving.count < runtime[.movesMax] else {
             return "\(moving.count) shards are already moving, at most \(runtime[.movesMax]) at a "

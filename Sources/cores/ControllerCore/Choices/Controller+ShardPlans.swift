@@ -46,7 +46,8 @@ extension Controller {
                 // Room is needed for all of what may move.
                 let choice = try choose(
                     target, for: table, from: shard.group, bytes: plan.bytes ?? size?.bytes ?? 0,
-                    operations: plan.operations ?? load / 2, isForRelief: true, now: now)
+                    operations: plan.operations ?? load / 2, isForRelief: true,
+                    forcesCopy: split.forcesCopy, now: now)
                 try checkRoom(for: shard.range, in: choice.group)
                 plan.work.target = choice.group
                 plan.formsOn = choice.formsOn
@@ -55,6 +56,7 @@ extension Controller {
                 plan.movesUpper = !movesLower
                 plan.work.moving = movesLower ? shard.id : .none
                 plan.work.bytes = plan.bytes ?? 0
+                chooseMethod(of: &plan, to: choice, forcesCopy: split.forcesCopy)
             } catch {
                 // Asked for by name, it is refused; left to the controller, the halves stay together.
                 guard target == .any else { throw error }
@@ -205,6 +207,12 @@ extension Controller {
     public func plan(
         moveOf id: ShardID, to target: MoveTarget, now: Instant
     ) throws(DatabaseError) -> ShardPlan {
+        try plan(moveOf: id, to: target, forcesCopy: false, now: now)
+    }
+
+    public func plan(
+        moveOf id: ShardID, to target: MoveTarget, forcesCopy: Bool, now: Instant
+    ) throws(DatabaseError) -> ShardPlan {
         let shard = try find(shard: id)
         let table = try activeTable(of: shard)
         try checkFree(shard)
@@ -213,7 +221,7 @@ extension Controller {
         let load = loads.operations(of: id)
         let choice = try choose(
             target, for: table, from: shard.group, bytes: size?.bytes ?? 0, operations: load,
-            now: now)
+            forcesCopy: forcesCopy, now: now)
         try checkRoom(for: shard.range, in: choice.group)
         var plan = ShardPlan(
             kind: .move,
@@ -225,6 +233,7 @@ extension Controller {
             groupsAfter: [],
             nodesBefore: [], nodesAfter: [], skipped: choice.skipped, grounds: choice.grounds,
             choosesLeader: choice.choosesLeader)
+        chooseMethod(of: &plan, to: choice, forcesCopy: forcesCopy)
         forecast(&plan)
         return plan
     }
@@ -233,6 +242,12 @@ extension Controller {
 
     /// What a merge of the shard with its right neighbour would do.
     public func plan(mergeOf id: ShardID, now: Instant) throws(DatabaseError) -> ShardPlan {
+        try plan(mergeOf: id, forcesCopy: false, now: now)
+    }
+
+    public func plan(mergeOf id: ShardID, forcesCopy: Bool, now: Instant) throws(DatabaseError)
+        -> ShardPlan
+    {
         let shard = try find(shard: id)
         let table = try activeTable(of: shard)
         try checkFree(shard)
@@ -261,7 +276,7 @@ extension Controller {
         if moves {
             skipped = try choose(
                 .found(shard.group), for: table, from: right.group, bytes: size?.bytes ?? 0,
-                operations: load, now: now
+                operations: load, forcesCopy: forcesCopy, now: now
             ).skipped
             try checkRoom(for: right.range, in: shard.group)
         }
@@ -277,8 +292,26 @@ extension Controller {
             nodesBefore: [], nodesAfter: [], skipped: skipped,
             grounds: "shards \(id) and \(right.id) meet at "
                 + keyText(end, of: table.id))
+        if moves {
+            chooseMethod(of: &plan, to: TargetChoice(group: shard.group), forcesCopy: forcesCopy)
+        }
         forecast(&plan)
         return plan
+    }
+
+    // MARK: Copy or handover
+
+    private func chooseMethod(of plan: inout ShardPlan, to target: TargetChoice, forcesCopy: Bool) {
+        let policy = HandoverPolicy(self, from: plan.work.source, forcesCopy: forcesCopy)
+        let method = policy.method(for: target)
+        plan.method = method
+        plan.forcesCopy = forcesCopy
+        plan.work.method = storable(method)
+    }
+
+    /// Where all moves copy, records stay as earlier releases wrote them.
+    func storable(_ method: MoveMethod) -> MoveMethod? {
+        level >= .seventh && settings.allowsHandovers ? method : nil
     }
 
     // MARK: What there is
@@ -385,7 +418,8 @@ extension Controller {
             ? "group \(work.target)"
             : "a new group on " + plan.formsOn.map { name($0.node) }.joined(separator: ", ")
         let copied =
-            plan.bytes.map { "\(quantity($0)) to copy" } ?? "size unknown"
+            work.isHandover
+            ? "by handover" : plan.bytes.map { "\(quantity($0)) to copy" } ?? "size unknown"
         var text: String
         switch plan.kind {
         case .split:

@@ -18,27 +18,53 @@ extension Controller {
     /// `source`. `isForRelief`: a group that would be as busy as the source is now does not do.
     func choose(
         _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
-        operations: UInt64, isForRelief: Bool = false, now: Instant
+        operations: UInt64, isForRelief: Bool = false, forcesCopy: Bool = false, now: Instant
     ) throws(DatabaseError) -> TargetChoice {
         let places = places(now: now)
+        let handover = HandoverPolicy(self, from: source, forcesCopy: forcesCopy)
         switch target {
         case .group(let id), .found(let id):
             let room: ReplicaPlacer.Room = target == .group(id) ? .enough : .beyondReserve
-            try check(id, takes: table, from: source, bytes: bytes, room, in: places)
+            try check(id, takes: table, from: source, bytes: bytes, room, handover, in: places)
             return TargetChoice(group: id)
-        case .new:
-            return TargetChoice(
-                group: .none, formsOn: try placesOfNewGroup(for: table, bytes: bytes, in: places))
+        case .new: return try chooseNew(for: table, on: nil, bytes: bytes, handover, in: places)
         case .newOn(let named):
-            return TargetChoice(
-                group: .none,
-                formsOn: try placesOfNewGroup(for: table, on: named, bytes: bytes, in: places),
-                choosesLeader: !named.isEmpty)
+            return try chooseNew(for: table, on: named, bytes: bytes, handover, in: places)
         case .any:
             return try chooseAny(
                 for: table, from: source, bytes: bytes, operations: operations,
-                isForRelief: isForRelief, in: places)
+                isForRelief: isForRelief, handover, in: places)
         }
+    }
+
+    /// Forms the group on the source's disks, unless a copy has room and would spread the data.
+    private func chooseNew(
+        for table: Table, on named: [NodeID]?, bytes: UInt64, _ handover: HandoverPolicy,
+        in places: ReplicaPlacer
+    ) throws(DatabaseError) -> TargetChoice {
+        let sameDisks =
+            (named ?? []).allSatisfy(handover.isOnSource)
+            ? handover.newGroup(ledBy: named?.first, in: places) : nil
+        let chosen: [Placement]
+        do throws(DatabaseError) {
+            if let named {
+                chosen = try placesOfNewGroup(for: table, on: named, bytes: bytes, in: places)
+            } else {
+                chosen = try placesOfNewGroup(for: table, bytes: bytes, in: places)
+            }
+        } catch {
+            guard let sameDisks else { throw error }
+            return sameDisks
+        }
+        if let sameDisks, !handover.spreadsData(to: chosen) { return sameDisks }
+        return TargetChoice(group: .none, formsOn: chosen, choosesLeader: named?.isEmpty == false)
+    }
+
+    /// Why the target's disks cannot take the copy that replaces a handover, or nil.
+    func lackOfRoom(toCopy work: ShardWork, now: Instant) -> String? {
+        guard let group = groups[work.target] else { return nil }
+        // The placer has already set aside the bytes of every open copy, including this one.
+        return lackOfDiskRoom(group, bytes: 0, .enough, in: places(now: now))
     }
 
     private func kind(_ table: Table) -> String {
@@ -48,12 +74,12 @@ extension Controller {
     /// Refuses a group that was asked for where it cannot take the shard.
     private func check(
         _ id: GroupID, takes table: Table, from source: GroupID, bytes: UInt64,
-        _ room: ReplicaPlacer.Room, in places: ReplicaPlacer
+        _ room: ReplicaPlacer.Room, _ handover: HandoverPolicy, in places: ReplicaPlacer
     ) throws(DatabaseError) {
         var advice: String {
             let fitting = groups.elements.filter {
                 $0.kind == GroupKind(table) && $0.record.id != source
-                    && objection(to: $0, bytes: bytes, in: places) == nil
+                    && objection(to: $0, bytes: bytes, handover, in: places) == nil
             }.map { "\($0.record.id)" }
             return fitting.isEmpty
                 ? "no other group is eligible; create one with: --to new"
@@ -79,19 +105,31 @@ extension Controller {
             throw DatabaseError(
                 .unavailable, "group \(id) has no serving leader now; retry, or \(advice)")
         }
-        if let lack = lackOfRoom(group, bytes: bytes, room, in: places) {
+        if let lack = lackOfRoom(group, bytes: bytes, room, handover, in: places) {
             throw DatabaseError(.refused, "group \(id) has no room: \(lack); \(advice)")
         }
     }
 
-    private func lackOfRoom(
+    private func lackOfDiskRoom(
         _ group: GroupStatus, bytes: UInt64, _ room: ReplicaPlacer.Room, in places: ReplicaPlacer
     ) -> String? {
-        let count = shards.count(in: group.record.id)
-        if count >= Limits.groupShardsMax { return "it holds \(count) shards, the maximum" }
         for place in group.record.placements {
             guard let lack = places.lackOfRoom(at: place, for: bytes, room) else { continue }
             return "\(name(place.node)) has \(lack)"
+        }
+        return nil
+    }
+
+    private func lackOfRoom(
+        _ group: GroupStatus, bytes: UInt64, _ room: ReplicaPlacer.Room, _ handover: HandoverPolicy,
+        in places: ReplicaPlacer
+    ) -> String? {
+        let count = shards.count(in: group.record.id)
+        if count >= Limits.groupShardsMax { return "it holds \(count) shards, the maximum" }
+        if let lack = lackOfDiskRoom(group, bytes: bytes, room, in: places),
+            handover.objection(to: group.record.id) != nil
+        {
+            return lack
         }
         if room == .beyondReserve, let capacity = capacity(of: group.record.id),
             !capacity.hasRoom(for: bytes)
@@ -103,16 +141,17 @@ extension Controller {
 
     private func chooseAny(
         for table: Table, from source: GroupID, bytes: UInt64, operations moved: UInt64,
-        isForRelief: Bool, in places: ReplicaPlacer
+        isForRelief: Bool, _ handover: HandoverPolicy, in places: ReplicaPlacer
     ) throws(DatabaseError) -> TargetChoice {
         let sourceLoad = loads.operations(of: source)
         var skipped: [SkippedGroup] = []
         var relief: (rank: [UInt64], group: GroupID)?
+        var sameDisks: (rank: [UInt64], group: GroupID)?
         var other: (rank: [UInt64], group: GroupID)?
         for group in groups.elements
         where group.record.id != source && group.kind == GroupKind(table) {
             let id = group.record.id
-            if let reason = objection(to: group, bytes: bytes, in: places) {
+            if let reason = objection(to: group, bytes: bytes, handover, in: places) {
                 skipped.append(SkippedGroup(group: id, reason: reason))
                 continue
             }
@@ -136,11 +175,37 @@ extension Controller {
                 if other.map({ rank.lexicographicallyPrecedes($0.rank) }) ?? true {
                     other = (rank, id)
                 }
-            } else if relief.map({ rank.lexicographicallyPrecedes($0.rank) }) ?? true {
+                continue
+            }
+            if relief.map({ rank.lexicographicallyPrecedes($0.rank) }) ?? true {
                 relief = (rank, id)
+            }
+            if sameDisks.map({ rank.lexicographicallyPrecedes($0.rank) }) ?? true,
+                handover.objection(to: id) == nil
+            {
+                sameDisks = (rank, id)
             }
         }
         if let relief {
+            if relief.group != sameDisks?.group,
+                !handover.spreadsData(to: groups[relief.group]?.record.placements ?? [])
+            {
+                if let sameDisks {
+                    return TargetChoice(
+                        group: sameDisks.group, skipped: skipped,
+                        grounds:
+                            "group \(sameDisks.group) is on the same disks, so it needs no copy")
+                }
+                // A group for every whole shard that moves would make too many groups.
+                if isForRelief,
+                    var formed = try? chooseNew(
+                        for: table, on: nil, bytes: bytes, handover, in: places),
+                    handover.method(for: formed).isHandover
+                {
+                    formed.skipped = skipped
+                    return formed
+                }
+            }
             return TargetChoice(
                 group: relief.group, skipped: skipped,
                 grounds: "of the groups with room, group \(relief.group) has the lowest load: "
@@ -148,9 +213,9 @@ extension Controller {
         }
         let lack: DatabaseError
         do throws(DatabaseError) {
-            return TargetChoice(
-                group: .none, formsOn: try placesOfNewGroup(for: table, bytes: bytes, in: places),
-                skipped: skipped, grounds: "no other group has room")
+            var formed = try chooseNew(for: table, on: nil, bytes: bytes, handover, in: places)
+            (formed.skipped, formed.grounds) = (skipped, "no other group has room")
+            return formed
         } catch {
             lack = error
         }
@@ -170,7 +235,7 @@ extension Controller {
 
     /// Why the controller does not choose a group, or nil.
     private func objection(
-        to group: GroupStatus, bytes: UInt64, in places: ReplicaPlacer
+        to group: GroupStatus, bytes: UInt64, _ handover: HandoverPolicy, in places: ReplicaPlacer
     ) -> String? {
         guard group.record.state == .active else { return "is being formed" }
         guard serving(group.record.id) != nil else { return "has no serving leader" }
@@ -180,7 +245,7 @@ extension Controller {
         for placement in group.record.placements where nodes[placement.node]?.isLive != true {
             return "is missing its replica on \(name(placement.node))"
         }
-        return lackOfRoom(group, bytes: bytes, .beyondReserve, in: places)
+        return lackOfRoom(group, bytes: bytes, .beyondReserve, handover, in: places)
     }
 
     /// Nodes and disks for a group on the named nodes, completed without spares if possible.

@@ -66,6 +66,7 @@ extension Controller {
                     status.destination ?? record.new,
                     bytes: bytes - min(bytes, status.copied.bytes), isReceiving: true)
             } else if let work = record.work, work.moving != .none, !work.isTurned,
+                !work.isHandover,
                 [.forming, .splitting, .switching, .copying].contains(record.step)
             {
                 let bytes = work.bytes - min(work.bytes, status.copied.bytes)

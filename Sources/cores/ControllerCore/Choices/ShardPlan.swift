@@ -62,7 +62,7 @@ public struct ShardPlan: Hashable, Sendable {
     public var neighbour: Shard?
     /// Nodes and disks of the group to be formed (replica `.none`); empty: none is formed.
     public var formsOn: [Placement]
-    /// To copy, as last counted or about so; nil when not known.
+    /// That move, as last counted or about so; nil when not known.
     public var bytes: UInt64?
     public var records: UInt64?
     /// Requests per second that go to another group, about; nil when not known.
@@ -76,6 +76,10 @@ public struct ShardPlan: Hashable, Sendable {
     public var skipped: [SkippedGroup]
     /// `the key halves 4310 requests/s`, and why nothing moves where that was asked for.
     public var grounds: String
+
+    /// Nil if nothing moves.
+    public internal(set) var method: MoveMethod?
+    public internal(set) var forcesCopy = false
 
     /// The first of `formsOn` is to lead the new group.
     var choosesLeader = false

@@ -4,6 +4,8 @@
 // that they own them: a `verify` goes through the log of each, which is refused in any epoch but the
 // stored one, and all live replicas report the same digest. A shard that is to come back to the
 // group does not wait for the time, only for the proof.
+//
+// A handover leaves only the fenced shard, without records of its own, and that is released at once.
 
 import KVBase
 import ShardCore
@@ -11,7 +13,7 @@ import ShardCore
 extension Controller {
     /// When the time of a former shard has come, on the wall clock in milliseconds since 1970.
     public func releaseTime(of record: FormerShard) -> UInt64 {
-        record.since + runtime[.releaseAfter] / 1_000_000
+        record.since + (record.departure == .handedOver ? 0 : runtime[.releaseAfter] / 1_000_000)
     }
 
     /// What the target of a move still holds of the keys that come to it. Its group refuses them
@@ -37,6 +39,10 @@ extension Controller {
         var underWay = 0
         for status in leftovers.former.elements {
             let id = status.record.operation
+            guard status.record.departure != .handedOver else {
+                pumpFormer(id, now: now, into: &effects)
+                continue
+            }
             if status.moveEnd == nil { noteEnd(ofMove: id) }
             if !wanted.contains(id) {
                 guard isPast(status.record.since, by: runtime.time(.releaseAfter), now: now),
@@ -60,18 +66,30 @@ extension Controller {
         guard groups[record.group] != nil else {
             return forget(status, "was deleted with its group", now: now, into: &effects)
         }
-        // Nobody needs the records of a table that is dropped, nor can anybody prove anything.
-        if tables[record.table]?.state == .active, !prove(status, now: now, into: &effects) {
+        if record.departure == .handedOver {
+            if let group = recoveringGroup(withKeysOf: record) {
+                return note("group \(group) is being recovered from quorum loss", ofFormer: id)
+            }
+        } else if tables[record.table]?.state == .active, !prove(status, now: now, into: &effects) {
+            // Nobody needs the records of a table that is dropped, nor can anybody prove anything.
             return
         }
         guard let leader = serving(record.group) else {
             return note("group \(record.group) has no serving leader", ofFormer: id)
         }
         guard let status = leftovers.former[id], now >= status.sendAgainAt else { return }
-        let sent = outbox.command(
-            leader, .shard(record.group, .release(record.shard, record.epoch)), .former(id))
+        let sent = outbox.command(leader, .shard(record.group, record.release), .former(id))
         keep(sent, of: id, now: now)
         leftovers.update(id) { $0.isReleasing = true }
+    }
+
+    /// An unsafe quorum recovery may have lost the takeover, and then the source has the only records.
+    private func recoveringGroup(withKeysOf record: FormerShard) -> GroupID? {
+        guard operations.quorumRecovery != nil else { return nil }
+        let owners = shards.elements.filter {
+            $0.table == record.table && $0.range.overlaps(record.range)
+        }
+        return ([record.group] + owners.map(\.group)).first { awaitsReconciliation($0) }
     }
 
     // MARK: Members that missed the move
@@ -236,12 +254,15 @@ extension Controller {
         var transaction = MetadataTransaction()
         transaction.changes.append(.delete(key: StoreKey.former(record.operation)))
         decide(
-            "the former copy of shard \(record.shard) in group \(record.group) \(what)",
+            record.departure == .handedOver
+                ? "group \(record.group) has released shard \(record.shard) after its handover"
+                : "the former copy of shard \(record.shard) in group \(record.group) \(what)",
             event: .plain(.retainedCopy),
             group: record.group, operation: record.operation, shard: record.shard, now: now,
             into: &effects)
         store(transaction, then: .nothing, into: &effects)
-        for operation in operations.open where operation.record.step == .forming {
+        for operation in operations.open where [.forming, .merging].contains(operation.record.step)
+        {
             operations.wake(operation.record.id)
         }
     }

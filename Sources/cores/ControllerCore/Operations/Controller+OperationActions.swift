@@ -20,6 +20,11 @@ extension Controller {
             case .send(let command, let group, let isUrgent):
                 guard let status = operations[id] else { continue }
                 tell(status, group, command, isUrgent: isUrgent, now: now)
+            case .checkHandover(let shard, let epoch, let source, let target, let node):
+                let sent = outbox.command(
+                    node, .checkHandover(shard, epoch, from: source, to: target), .handoverCheck(id)
+                )
+                operations.update(id) { $0.shardCommands.append(sent) }
             case .discardCommands: discardCommands(of: id)
             case .backOff:
                 let again = now + settings.commandRetryDelay * 4

@@ -46,11 +46,11 @@ extension Controller {
             case .split(let split):
                 let plan = try plan(split: split, now: now)
                 start(plan, request: request, now: now, into: &effects)
-            case .move(let shard, let target):
-                let plan = try plan(moveOf: shard, to: target, now: now)
+            case .move(let shard, let target, let forcesCopy):
+                let plan = try plan(moveOf: shard, to: target, forcesCopy: forcesCopy, now: now)
                 start(plan, request: request, now: now, into: &effects)
-            case .merge(let shard):
-                let plan = try plan(mergeOf: shard, now: now)
+            case .merge(let shard, let forcesCopy):
+                let plan = try plan(mergeOf: shard, forcesCopy: forcesCopy, now: now)
                 start(plan, request: request, now: now, into: &effects)
             case .cancel(let id): try cancel(id, request)
             case .pause(let id): try pause(id, true, request)

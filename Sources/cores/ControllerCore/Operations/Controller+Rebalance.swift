@@ -171,7 +171,7 @@ extension Controller {
         }
         shards.set(moving)
         loads.move(moving.id, from: plan.work.source, to: moving.group)
-        return shards.size(of: moving.id)?.bytes ?? 0
+        return plan.work.isHandover ? 0 : shards.size(of: moving.id)?.bytes ?? 0
     }
 
     // MARK: Figures

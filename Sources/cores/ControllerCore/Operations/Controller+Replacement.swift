@@ -219,7 +219,7 @@ extension Controller {
                 "\(name(record.new.node)) did not create its replica in \(seconds) s"
                     + (isRefused ? ": \(status.note)" : ""), now: now, into: &effects)
         } else if now >= status.sendAgainAt {
-            if let obstacle = wait(for: record) {
+            if let obstacle = wait(for: record, now: now) {
                 operations.rest(record.id, now: now)
                 return operations.note(obstacle, of: record.id)
             }
@@ -240,7 +240,11 @@ extension Controller {
 
     /// What an operation has to wait for before its new replica is created, whoever asked for it: each disk
     /// takes in one at a time, the cluster `replacements.max`. Older ones go first.
-    private func wait(for record: OperationRecord) -> String? {
+    private func wait(for record: OperationRecord, now: Instant) -> String? {
+        let isRepair = record.origin == RuleName.repair.rawValue
+        if let handover = undecidedHandover(in: record.group, forRepair: isRepair, now: now) {
+            return "waits for operation \(handover), which is handing over a shard"
+        }
         let before = operations.open.filter {
             $0.record.kind.bringsReplica && $0.record.id < record.id
                 && !$0.isProposed && !isHeldUp($0)
@@ -248,7 +252,6 @@ extension Controller {
         if let other = before.first(where: { $0.new.sharesDisk(with: record.new) }) {
             return "waits for operation \(other.id), which is copying a replica to the same disk"
         }
-        let isRepair = record.origin == RuleName.repair.rawValue
         let taken = isRepair ? Repair.turnsTaken(by: before) : before.count
         return taken < runtime[.replacementsMax]
             ? nil : "queued: \(plural(before.count, "new replica")) in progress"

@@ -113,6 +113,9 @@ extension Controller {
                     .stray(replica.replica))
                 continue
             }
+            guard undecidedHandover(in: replica.group, forRepair: true, now: now) == nil else {
+                continue
+            }
             _ = outbox.command(
                 replica.node,
                 .removeReplica(replica.group, replica.replica, reason: replica.reason),

@@ -8,6 +8,9 @@ import KVBase
 import ShardCore
 
 extension Controller {
+    /// How long a planned handover waits for its groups to be ready, before it becomes a copy.
+    private static let handoverPatience = Nanoseconds.seconds(5)
+
     func isWorkedOn(_ what: String, _ running: OperationStatus) -> DatabaseError {
         let id = running.record.id
         if operations.isHeldBack(running.record) {
@@ -161,6 +164,10 @@ extension Controller {
         }
         let choice = try target(ofProposed: work, formations.target(of: record), now: now)
         record.work?.target = choice.group
+        if work.moving != .none {
+            record.work?.method = storable(
+                HandoverPolicy(self, from: work.source).method(for: choice))
+        }
         record.step = .forming
         var change = OperationChange(record: record, usesIDs: true)
         if let engine = tables[work.table]?.engine {
@@ -266,9 +273,38 @@ extension Controller {
                     + "; it stays, and takes shards once it serves", now: now, into: &effects)
         }
         if let obstacle = obstacle(to: record, work) {
+            if work.isHandover, groups[work.target]?.record.state == .active {
+                operations.rest(record.id, now: now)
+            }
             return operations.note(obstacle, of: record.id)
         }
+        if step != .merging, let objection = objection(toHandover: work) {
+            guard now - status.reachedAt >= Self.handoverPatience else {
+                return operations.note(objection, of: record.id)
+            }
+            var copy = record
+            copy.work?.method = MoveMethod(.fallbackCopy, because: objection)
+            decide(
+                "operation \(record.id) copies shard \(work.moving) instead: \(objection)",
+                event: .plain(.operationProgress), group: work.target, operation: record.id,
+                shard: work.shard, now: now, into: &effects)
+            return save(OperationChange(record: copy), now: now, into: &effects)
+        }
+        if step != .merging, let method = work.method, method.kind == .fallbackCopy,
+            let lack = lackOfRoom(toCopy: work, now: now)
+        {
+            return finish(
+                OperationChange(record: record), as: .failed,
+                "\(method.reason), and there is no room for a copy: \(lack)"
+                    + ShardMoveRollback(record, work).remainingSplit(in: self), now: now,
+                into: &effects)
+        }
         advance(record, to: step, now: now, into: &effects)
+    }
+
+    /// Why a planned handover cannot begin now, or nil.
+    private func objection(toHandover work: ShardWork) -> String? {
+        work.isHandover ? HandoverPolicy(self, from: work.source).objection(to: work.target) : nil
     }
 
     private mutating func pumpSplitting(
@@ -306,7 +342,9 @@ extension Controller {
             return finish(change, as: .done, done, event: event, now: now, into: &effects)
         }
         change.record.step = operations.isHeldBack(record) ? .forming : .switching
-        if serving(work.target) == nil { change.record.step = .forming }
+        if serving(work.target) == nil || objection(toHandover: work) != nil {
+            change.record.step = .forming
+        }
         change.record.outcome = done
         decide(
             "operation \(record.id): \(done)", event: event, group: shard.group,
@@ -326,6 +364,14 @@ extension Controller {
                 "shard \(left.id) is no longer next to shard \(right.id) after a quorum recovery",
                 now: now,
                 into: &effects)
+        }
+        // The source releases a shard that it handed over before that shard's ID disappears, unless it cannot.
+        if let former = leftovers.former[status.record.id]?.record, former.departure == .handedOver,
+            serving(former.group) != nil, now - status.reachedAt < settings.stallTimeout
+        {
+            return operations.note(
+                "group \(former.group) must first release shard \(former.shard)",
+                of: status.record.id)
         }
         guard status.isConfirmed else {
             return tell(

@@ -38,6 +38,8 @@ enum OperationAction {
     /// Sends the command to the group's leader, unless it was sent recently. A step returns this until
     /// the command succeeds. An urgent command is repeated sooner, because clients are waiting.
     case send(ShardCommand, to: GroupID, isUrgent: Bool)
+    /// Asks a node whether its disk is ready for the handover of a shard that is fenced at this epoch.
+    case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID, on: NodeID)
     /// Ignores the outcomes of the commands sent so far, and allows the next one at once.
     case discardCommands
     /// Delays the next command, so that steps which are refused in turn do not form a busy loop.

@@ -38,9 +38,10 @@ public enum OperationRequest: Hashable, Sendable {
     /// Compares the replicas of a table and checks its collections; nil: of all tables.
     case verifyTables(String?)
     case split(SplitRequest)
-    case move(ShardID, to: MoveTarget)
+    /// `forcesCopy`: the shard is copied even if it could be handed over.
+    case move(ShardID, to: MoveTarget, forcesCopy: Bool = false)
     /// The shard takes in its right neighbour.
-    case merge(ShardID)
+    case merge(ShardID, forcesCopy: Bool = false)
     case cancel(OperationID)
     case pause(OperationID)
     case resume(OperationID)
@@ -92,8 +93,8 @@ extension OperationRequest {
         case .verifyTables(let name):
             "verification of " + (name.map { "table \($0.prefix(140))" } ?? "all tables")
         case .split(let split): "split of table \(split.table)"
-        case .move(let shard, _): "move of shard \(shard)"
-        case .merge(let shard): "merge of shard \(shard)"
+        case .move(let shard, _, _): "move of shard \(shard)"
+        case .merge(let shard, _): "merge of shard \(shard)"
         case .cancel(let id): "cancel of operation \(id)"
         case .pause(let id): "pause of operation \(id)"
         case .resume(let id): "resumption of operation \(id)"

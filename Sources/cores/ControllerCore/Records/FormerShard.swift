@@ -6,6 +6,15 @@ import ShardCore
 /// A shard that has left a group: fenced there, with the records that it had then. They are of no use
 /// to anybody, but for the time in which a mistake might show; then the group is told to delete them.
 public struct FormerShard: Hashable, Sendable {
+    /// How the shard left. Raw values are in the store, except for `copied`. Format version 7.
+    public enum Departure: UInt8, CaseIterable, Sendable {
+        case copied = 1
+        /// The records now belong to the new owner, so there is no copy to keep or to verify against.
+        case handedOver = 2
+        /// Found by a metadata restore. It is kept and verified like a copy, and released like a handover.
+        case unknown = 3
+    }
+
     /// That moved the shard.
     public var operation: OperationID
     public var shard: ShardID
@@ -20,6 +29,11 @@ public struct FormerShard: Hashable, Sendable {
     public var since: UInt64
     /// Of its records, as counted last before it left; 0 when nothing was known.
     public var bytes: UInt64
+    public var departure = Departure.copied
+
+    var release: ShardCommand {
+        departure == .copied ? .release(shard, epoch) : .releaseHandedOver(shard, epoch)
+    }
 
     func encode(into writer: inout ByteWriter) {
         writer.write(operation)
@@ -30,11 +44,12 @@ public struct FormerShard: Hashable, Sendable {
         writer.write(epoch)
         writer.write(since)
         writer.write(bytes)
+        if departure != .copied { writer.write(departure.rawValue) }
     }
 
     init(
         operation: OperationID, shard: ShardID, table: TableID, range: KeyRange, group: GroupID,
-        epoch: Epoch, since: UInt64, bytes: UInt64
+        epoch: Epoch, since: UInt64, bytes: UInt64, departure: Departure = .copied
     ) {
         self.operation = operation
         self.shard = shard
@@ -44,6 +59,7 @@ public struct FormerShard: Hashable, Sendable {
         self.epoch = epoch
         self.since = since
         self.bytes = bytes
+        self.departure = departure
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -55,6 +71,7 @@ public struct FormerShard: Hashable, Sendable {
         epoch = try reader.read()
         since = try reader.readUInt64()
         bytes = try reader.readUInt64()
+        if !reader.isAtEnd { departure = try reader.readEnum() }
     }
 }
 

@@ -115,9 +115,9 @@ public struct OperationRecord: Hashable, Sendable {
         case forming = 21
         /// The owner cuts the shard.
         case splitting = 22
-        /// The owner is fenced, the target activated: the one moment when clients wait.
+        /// The source is fenced, and the target is activated or takes over. Only here do clients wait.
         case switching = 23
-        /// Cancelled in `switching`: the target is asked to decline, then the owner takes the shard back.
+        /// Cancelled or given up in `switching`: the target is asked to decline, then the owner takes the shard back.
         case declining = 24
         /// The target copies, and answers everything with the owner's help.
         case copying = 25
@@ -235,6 +235,7 @@ public struct OperationRecord: Hashable, Sendable {
         restore?.encode(into: &writer)
         swap?.encode(into: &writer)
         verification?.encode(into: &writer)
+        work?.method?.encode(into: &writer)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -260,7 +261,10 @@ public struct OperationRecord: Hashable, Sendable {
         changedAt = try reader.readUInt64()
         endedAt = try reader.readUInt64()
         guard !reader.isAtEnd else { return }
-        if kind.restoresTable {
+        if work != nil {
+            let method = try MoveMethod(from: &reader)
+            work?.method = method
+        } else if kind.restoresTable {
             restore = try TableRestore(from: &reader)
         } else if kind == .swapTables {
             swap = try TableSwap(from: &reader)

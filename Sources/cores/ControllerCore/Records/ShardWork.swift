@@ -28,6 +28,8 @@ public struct SplitRequest: Hashable, Sendable {
     public var to: MoveTarget?
     /// Which half moves; nil for the one with fewer bytes.
     var movesLower: Bool?
+    /// The half is copied even if it could be handed over.
+    public var forcesCopy = false
 
     public init(table: String, shard: ShardID? = nil, at: Bytes? = nil, to: MoveTarget? = .any) {
         self.table = table
@@ -64,6 +66,12 @@ public struct ShardWork: Hashable, Sendable {
     /// Of `shard` and of `neighbour`, when it was planned.
     public var epoch: Epoch
     public var neighbourEpoch: Epoch
+    /// Nil if nothing moves, and for the copies of a cluster that makes no handovers. It never changes
+    /// during `switching`, because a takeover and an activation must not compete for one epoch.
+    /// `OperationRecord` stores it, at its end.
+    public internal(set) var method: MoveMethod?
+
+    public var isHandover: Bool { method?.isHandover == true }
 
     public init(
         table: TableID, shard: ShardID, cut: Bytes? = nil, upper: ShardID = .none,

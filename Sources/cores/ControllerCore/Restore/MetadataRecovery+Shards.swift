@@ -376,11 +376,12 @@ extension MetadataRecovery {
         guard case .fenced = claim.holding.standing, !owners.isEmpty,
             owners.allSatisfy({ $0.epoch > held.epoch.next() && $0.group != claim.group })
         else { return false }
+        let mayBeHandover = holdings.contains { $0.level >= FormatVersion.seventh.rawValue }
         former.append(
             FormerShard(
                 operation: IDAllocators.take(&nextOperation), shard: held.id, table: held.table,
                 range: held.range, group: claim.group, epoch: held.epoch.next().next(),
-                since: max(1, clock), bytes: 0))
+                since: max(1, clock), bytes: 0, departure: mayBeHandover ? .unknown : .copied))
         note(
             "changed",
             "group \(claim.group) has a former copy of shard \(held.id), epoch \(held.epoch): it "

@@ -67,7 +67,7 @@ protocol ClusterView {
     func plan(mergeOf id: ShardID, now: Instant) throws(DatabaseError) -> ShardPlan
     func choose(
         _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
-        operations: UInt64, isForRelief: Bool, now: Instant
+        operations: UInt64, isForRelief: Bool, forcesCopy: Bool, now: Instant
     ) throws(DatabaseError) -> TargetChoice
     func choose(
         _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,

@@ -74,7 +74,7 @@ struct LargeGroupRule: Rule {
         // Chosen by room alone: the split's own choice would also demand relief from requests.
         let target = try cluster.choose(
             .any, for: table, from: large.group, bytes: size.bytes / 2, operations: 0,
-            isForRelief: false, now: cluster.now)
+            isForRelief: false, forcesCopy: false, now: cluster.now)
         var split = try cluster.plan(
             split: SplitRequest(
                 table: table.name, shard: shard.id,

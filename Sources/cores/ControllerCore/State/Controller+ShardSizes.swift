@@ -49,7 +49,7 @@ extension Controller {
         for status in leftovers.former.elements { take(status.record.group, status.record.bytes) }
         for status in operations.open {
             guard leftovers.former[status.record.id] == nil, status.hasBegun,
-                let work = status.record.work,
+                let work = status.record.work, !work.isHandover,
                 let shard = shards[work.moving], let group = secondHolder(of: shard, work)
             else { continue }
             take(group, shards.size(of: shard.id)?.bytes ?? 0)

@@ -62,9 +62,12 @@ public struct OperationStatus: Sendable {
     /// An aborted swap that only waits for a group must not prevent dropping the tables of a lost group.
     var permitsDrop: Bool { swap != nil && record.step == .declining }
 
+    /// The stored step, or the one that is being stored.
+    var latestStep: OperationRecord.Step { isStoring ? storing : record.step }
+
     /// Whether an operation on shards has left its first step, or is leaving it.
     var hasBegun: Bool {
-        switch isStoring ? storing : record.step {
+        switch latestStep {
         case .proposed, .forming, .done, .cancelled, .failed: false
         default: true
         }
@@ -73,8 +76,7 @@ public struct OperationStatus: Sendable {
     /// Where it brings or brought a replica; nil if it has given up. A record that is being stored counts already:
     /// the parts of one operation end, or choose another node, in the same step.
     var destination: Placement? {
-        let step = isStoring ? storing : record.step
-        return step == .cancelled || step == .failed ? nil : storingNew ?? record.new
+        latestStep == .cancelled || latestStep == .failed ? nil : storingNew ?? record.new
     }
 
     var isProposed: Bool { record.step == .proposed }

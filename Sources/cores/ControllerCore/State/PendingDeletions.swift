@@ -37,6 +37,7 @@ public struct PendingDeletions: Sendable {
 
     mutating func keep(_ shard: FormerShard) {
         former.set(FormerShardStatus(record: shard), for: shard.operation)
+        if shard.departure == .handedOver { formerLookAt = .origin }
     }
 
     mutating func update(_ id: OperationID, _ body: (inout FormerShardStatus) -> Void) {

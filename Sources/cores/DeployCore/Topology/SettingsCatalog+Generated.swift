@@ -89,6 +89,7 @@ extension SettingsCatalog {
         Setting("repair", .choice(["off", "auto"]), default: "auto", help: ""),
         Setting("repair.after", .duration(Nanoseconds(0)...Nanoseconds(86400000000000)), default: "5s", help: ""),
         Setting("ill.after", .duration(Nanoseconds(1000000000)...Nanoseconds(86400000000000)), default: "30s", alias: "degraded.after", help: ""),
+        Setting("moves.handover", .choice(["off", "auto"]), default: "auto", help: ""),
         Setting("gray.detection", .choice(["off", "auto"]), default: "auto", help: ""),
         Setting("disk.notice.percent", .integer(1...95), help: ""),
         Setting("traffic.detection", .choice(["off", "auto"]), default: "auto", help: ""),

@@ -67,6 +67,13 @@ extension Fleet {
             groups.update(id) { $0.append() }
             apply(command, in: id)
         case .mark(let id): try mark(id, on: node)
+        case .checkHandover(_, _, let source, let target):
+            guard let from = nodes[node].replica(of: source),
+                let to = nodes[node].replica(of: target),
+                from.disk == to.disk
+            else {
+                throw DatabaseError(.refused, "groups \(source) and \(target) share no disk here")
+            }
         // These concern records, quorum tables, backups and throttling, which are not modelled.
         case .holdCopy, .setAside, .write, .renewPages, .hold, .refill, .tellShards, .holdFill,
             .fillFrom, .readFrom, .probeSource, .checkSplit:
@@ -146,7 +153,9 @@ extension Fleet {
                 if case .inspect = command { digest.collections = CollectionReport() }
                 nodes[node].updateReplica(of: id) { $0.keep(digest) }
             }
-        case .split, .merge, .advance, .release, .decline, .raiseEpoch, .flush: break
+        case .split, .merge, .advance, .release, .takeOver, .releaseHandedOver, .decline,
+            .raiseEpoch, .flush:
+            break
         }
     }
 

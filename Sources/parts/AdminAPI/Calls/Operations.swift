@@ -225,6 +225,18 @@ public struct FormerCopyView: Codable, Sendable {
     }
 }
 
+/// How a shard's records get to another group.
+public struct MoveMethodView: Codable, Sendable {
+    /// `handover`, which copies nothing, or `copy`.
+    public var kind: String
+    public var reason: String
+
+    public init(kind: String, reason: String) {
+        self.kind = kind
+        self.reason = reason
+    }
+}
+
 /// What an operation on a shard works on.
 public struct WorkView: Codable, Sendable {
     public var table: String
@@ -239,11 +251,13 @@ public struct WorkView: Codable, Sendable {
     public var target: UInt32?
     /// The move is being rolled back.
     public var turned: Bool
+    /// Absent if nothing moves, and in a cluster in which all moves copy.
+    public var method: MoveMethodView?
 
     public init(
         table: String, shard: UInt32, cut: String? = nil, upper: UInt32? = nil,
         neighbour: UInt32? = nil, moving: UInt32? = nil, source: UInt32, target: UInt32? = nil,
-        turned: Bool
+        turned: Bool, method: MoveMethodView? = nil
     ) {
         self.table = table
         self.shard = shard
@@ -254,5 +268,6 @@ public struct WorkView: Codable, Sendable {
         self.source = source
         self.target = target
         self.turned = turned
+        self.method = method
     }
 }

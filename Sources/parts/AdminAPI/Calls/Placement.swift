@@ -135,11 +135,14 @@ extension API {
         public var to: String?
         /// Set in plans: the controller chose the target, not the operator.
         public var chosen: Bool?
+        /// Copy the records even if the groups share their disks.
+        public var copy: Bool?
 
         public init(
             table: String, shard: UInt32? = nil, at: String? = nil, to: String? = nil,
-            chosen: Bool? = nil
+            chosen: Bool? = nil, copy: Bool? = nil
         ) {
+            self.copy = copy
             self.table = table
             self.shard = shard
             self.at = at
@@ -159,8 +162,11 @@ extension API {
         public var to: String?
         /// Set in plans: the controller chose the target, not the operator.
         public var chosen: Bool?
+        /// Copy the records even if the groups share their disks.
+        public var copy: Bool?
 
-        public init(shard: UInt32, to: String? = nil, chosen: Bool? = nil) {
+        public init(shard: UInt32, to: String? = nil, chosen: Bool? = nil, copy: Bool? = nil) {
+            self.copy = copy
             self.shard = shard
             self.to = to
             self.chosen = chosen
@@ -174,8 +180,11 @@ extension API {
             "merge", .operator, .plans, "Merge a shard with the next shard of its table")
 
         public var shard: UInt32
+        /// Copy the records even if the groups share their disks.
+        public var copy: Bool?
 
-        public init(shard: UInt32) {
+        public init(shard: UInt32, copy: Bool? = nil) {
+            self.copy = copy
             self.shard = shard
         }
     }

@@ -45,6 +45,8 @@ public struct PlanDocument: Codable, Sendable {
     public var steps: [String]
     /// What clients notice.
     public var pause: String
+    /// Set if a shard changes its group.
+    public var method: MoveMethodView?
     /// Estimated data to copy; null if unknown.
     public var bytes: Nullable<UInt64>
     public var records: UInt64?

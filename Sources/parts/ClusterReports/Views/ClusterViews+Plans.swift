@@ -53,10 +53,13 @@ extension ClusterViews {
         case .rebalance: return document(try controller.planRebalance(now: now))
         case .split(let split):
             return document(try controller.plan(split: split, now: now), to: split.to)
-        case .move(let shard, let target):
-            return document(try controller.plan(moveOf: shard, to: target, now: now), to: target)
-        case .merge(let shard):
-            return document(try controller.plan(mergeOf: shard, now: now), to: nil)
+        case .move(let shard, let target, let forcesCopy):
+            let plan = try controller.plan(
+                moveOf: shard, to: target, forcesCopy: forcesCopy, now: now)
+            return document(plan, to: target)
+        case .merge(let shard, let forcesCopy):
+            let plan = try controller.plan(mergeOf: shard, forcesCopy: forcesCopy, now: now)
+            return document(plan, to: nil)
         case .swapTables(let name, let other):
             return document(try SwapPlan(name, with: other, in: controller))
         default: preconditionFailure("internal error: cannot plan \(request)")

@@ -19,7 +19,7 @@ extension ClusterViews {
         basis.places = plan.formsOn.map {
             PlanBasis.Place(node: nodeName($0.node), disk: $0.disk)
         }
-        return PlanDocument(
+        var document = PlanDocument(
             request: call(for: plan, to: target), basis: basis,
             madeAt: wallClock, summary: summary(plan),
             grounds: plan.grounds.isEmpty ? nil : plan.grounds,
@@ -33,6 +33,11 @@ extension ClusterViews {
             skipped: plan.skipped.map {
                 SkippedView(group: $0.group.rawValue, reason: $0.reason)
             })
+        document.method = plan.method.map { MoveMethodView(of: $0) }
+        if plan.work.isHandover {
+            (document.bytes.value, document.records, document.seconds.value) = (0, 0, 1)
+        }
+        return document
     }
 
     private func warning(_ plan: ShardPlan) -> String? {
@@ -45,14 +50,17 @@ extension ClusterViews {
     /// The request with everything chosen.
     private func call(for plan: ShardPlan, to target: MoveTarget?) -> any PlannableRequest {
         let shard = plan.work.shard.rawValue
-        if plan.kind == .merge { return API.Merge(shard: shard) }
+        let copy: Bool? = plan.forcesCopy ? true : nil
+        if plan.kind == .merge { return API.Merge(shard: shard, copy: copy) }
         let to = !plan.moves ? "none" : plan.formsOn.isEmpty ? "\(plan.work.target)" : "new"
         let chosen = plan.work.target != .none && target != .group(plan.work.target) ? true : nil
-        guard plan.kind == .split else { return API.Move(shard: shard, to: to, chosen: chosen) }
+        guard plan.kind == .split else {
+            return API.Move(shard: shard, to: to, chosen: chosen, copy: copy)
+        }
         return API.Split(
             table: plan.table.name, shard: shard,
             at: plan.work.cut.map { KeyText.bound($0, of: plan.table.partitioning) }, to: to,
-            chosen: chosen)
+            chosen: chosen, copy: copy)
     }
 
     private func summary(_ plan: ShardPlan) -> String {
@@ -84,8 +92,13 @@ extension ClusterViews {
         if work.cut != nil {
             steps.append("group \(plan.shard.group) splits the shard; no record moves")
         }
-        if plan.moves {
-            let target = plan.formsOn.isEmpty ? "group \(work.target)" : "the new group"
+        let target = plan.formsOn.isEmpty ? "group \(work.target)" : "the new group"
+        if work.isHandover {
+            steps += [
+                "group \(work.source) stops serving the keys that move",
+                "each replica of \(target) takes over the records on its disk",
+            ]
+        } else if plan.moves {
             steps += [
                 "group \(work.source) hands reads and writes over to \(target)",
                 "the records are copied; reads query both groups meanwhile",

@@ -29,6 +29,12 @@ extension OperationView {
     }
 }
 
+extension MoveMethodView {
+    init(of method: MoveMethod) {
+        self.init(kind: method.isHandover ? "handover" : "copy", reason: method.reason)
+    }
+}
+
 extension ClusterViews {
     var openOperations: [OperationStatus] {
         controller.storedOperations.filter { !$0.record.isFinished }
@@ -53,10 +59,12 @@ extension ClusterViews {
             work: record.work.map(view), paused: record.isPaused, cancelled: record.isCancelled,
             percent: 0, startedAt: record.startedAt, changedAt: record.changedAt,
             endedAt: record.endedAt == 0 ? nil : record.endedAt,
-            formerCopy: controller.leftovers.former[record.id].map { former in
-                FormerCopyView(
-                    group: former.record.group.rawValue,
-                    until: controller.releaseTime(of: former.record), note: former.note)
+            formerCopy: controller.leftovers.former[record.id].flatMap { former in
+                former.record.departure == .handedOver && former.note.isEmpty
+                    ? nil
+                    : FormerCopyView(
+                        group: former.record.group.rawValue,
+                        until: controller.releaseTime(of: former.record), note: former.note)
             })
         view.findings = DataFindingsView(of: record, withLists: listsFindings)
         view.undo = controller.wayBack(of: record.id)
@@ -151,13 +159,20 @@ extension ClusterViews {
             cut: work.cut.map { controller.cutText($0, of: work.table) },
             upper: number(work.upper), neighbour: number(work.neighbour),
             moving: number(work.moving), source: work.source.rawValue,
-            target: work.target == .none ? nil : work.target.rawValue, turned: work.isTurned)
+            target: work.target == .none ? nil : work.target.rawValue, turned: work.isTurned,
+            method: work.method.map { MoveMethodView(of: $0) })
     }
 
     /// Bytes and records that the target of a shard has.
     private func addCopy(_ status: OperationStatus, to view: inout OperationView) {
         let record = status.record
         guard let work = record.work, work.moving != .none || work.bytes > 0 else { return }
+        guard !work.isHandover else {
+            (view.bytesDone, view.bytesTotal) = (0, 0)
+            if record.step == .switching { view.percent = 50 }
+            if record.step == .merging { view.percent = 99 }
+            return
+        }
         let isKnown = work.bytes > 0
         view.bytesTotal = isKnown ? work.bytes : nil
         switch record.step {

@@ -49,7 +49,7 @@ extension API.TransferLeader: PlacementRequest {
 
 extension API.Move: PlacementRequest {
     func operation(in server: ControllerServer) throws(DatabaseError) -> OperationRequest {
-        .move(ShardID(shard), to: try moveTarget(to, chosen: chosen))
+        .move(ShardID(shard), to: try moveTarget(to, chosen: chosen), forcesCopy: copy == true)
     }
 }
 
@@ -61,7 +61,7 @@ extension API.SwapTables: PlacementRequest {
 
 extension API.Merge: PlacementRequest {
     func operation(in server: ControllerServer) -> OperationRequest {
-        .merge(ShardID(shard))
+        .merge(ShardID(shard), forcesCopy: copy == true)
     }
 }
 
@@ -71,6 +71,7 @@ extension API.Split: PlacementRequest {
         var split = SplitRequest(table: table.name, shard: shard.map { ShardID($0) })
         if let at { split.at = try KeyText.cut(at, of: table.partitioning) }
         split.to = to == "none" ? nil : try moveTarget(to, chosen: chosen)
+        split.forcesCopy = copy == true
         return .split(split)
     }
 }

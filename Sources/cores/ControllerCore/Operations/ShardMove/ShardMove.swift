@@ -4,10 +4,13 @@ import ShardCore
 /// Moves a shard from a source group to a target group (docs/internals/migration.md). It is the whole
 /// of a `move` operation, and the middle part of a split or merge that changes a shard's group.
 ///
-/// The stored shard says which group serves it: the source at epoch e until the handover, the target
+/// The stored shard says which group serves it: the source at epoch e until the activation, the target
 /// at e+1 while it copies, and the target at e+2 once it is the sole owner. A cancellation before the
-/// handover returns the shard to the source. A later one reverses the move: source and target exchange
+/// activation returns the shard to the source. A later one reverses the move: source and target exchange
 /// their roles, and the same steps run again at higher epochs.
+///
+/// A *handover* copies nothing, and goes from e to e+2 within the stored step `switching`. If it cannot
+/// be completed soon, the shard returns to the source, and the operation starts again as a copy.
 ///
 /// This type decides which command comes next. `ShardMoveChanges` and `ShardMoveRollback` build what is
 /// stored. A value lives for one stored step, and none of its state is durable. Every command is
@@ -15,7 +18,7 @@ import ShardCore
 struct ShardMove: Sendable {
     enum Step: Hashable, Sendable {
         /// The source stops serving the shard, and returns its sequencer floor. Clients wait from here
-        /// until the handover is stored.
+        /// until the new owner is stored.
         case fenceSource
         /// The target starts to serve the shard above that floor.
         case activateTarget
@@ -26,17 +29,25 @@ struct ShardMove: Sendable {
         /// The target becomes the sole owner.
         case finishTarget
 
+        /// In a handover, the nodes confirm that their disks hold the frozen records.
+        case checkDisks
+        /// In a handover, the target becomes the sole owner of those records.
+        case takeOver
+
         /// The fence of a reversal was refused, perhaps because the original move had just finished.
         /// Repeating its `finish` shows whether it had.
         case confirmOriginalFinish
 
-        /// The move was aborted before the handover. The target promises to refuse a late activation.
+        /// The move was aborted in `switching`. The target promises to refuse a late activation or takeover.
         case declineTarget
         /// The first fence may still be in flight. Once this one is applied, it can have no effect.
         case settleFence
         /// The source serves the shard again, at an epoch above the declined one.
         case reactivateSource
     }
+
+    /// How long a handover may stay in `switching`, where clients and membership changes wait for it.
+    private static let handoverTimeout = Nanoseconds.seconds(5)
 
     private(set) var step: Step
     private let firstStep: Step
@@ -46,6 +57,10 @@ struct ShardMove: Sendable {
     /// The highest sequencer that the source applied before its fence.
     private var floor = Sequencer.zero
     private var verification = ShardMoveVerification()
+    private var diskCheck = HandoverCheck()
+
+    /// Whether the target has promised to refuse the shard.
+    var isDeclined: Bool { step == .settleFence || step == .reactivateSource }
 
     /// Starts or resumes a stored step. Fails if that step is not part of a move.
     init?(at stored: OperationRecord.Step) {
@@ -68,16 +83,24 @@ struct ShardMove: Sendable {
     ) -> [OperationAction] {
         guard let changes = ShardMoveChanges(operation.record, in: cluster) else { return [] }
         let (work, shard) = (changes.work, changes.shard)
+        if work.isHandover, firstStep == .fenceSource, !isConfirmed,
+            now - operation.progressedAt >= Self.handoverTimeout
+        {
+            // Without a command in flight, the operation can wait for its groups in `forming`.
+            guard operation.mayHaveSent else { return [changes.advance(to: .forming)] }
+            let seconds = Self.handoverTimeout.count / 1_000_000_000
+            return changes.rollback.abandonHandover("the handover took more than \(seconds) s")
+        }
         switch step {
         case .fenceSource:
-            if isConfirmed { return begin(.activateTarget) }
+            if isConfirmed { return begin(work.isHandover ? .checkDisks : .activateTarget) }
             // Clients must not wait behind a fence for a target that cannot take over.
             if !operation.mayHaveSent, cluster.serving(work.target) == nil {
                 return [.noLeader(of: work.target)]
             }
             return [urgent(.fence(shard.id, shard.epoch, to: work.target), to: work.source)]
         case .activateTarget:
-            if isConfirmed { return changes.handOver(at: cluster.level) }
+            if isConfirmed { return changes.publishActivation(at: cluster.level) }
             guard let partitioning = cluster.partitioning(of: work.table) else { return [] }
             let activate = ShardCommand.activate(
                 changes.shardInTarget, partitioning, from: work.source, floor: floor)
@@ -89,6 +112,25 @@ struct ShardMove: Sendable {
                 return changes.complete(isPaused: operation.isPaused, in: cluster, now: now)
             }
             return [.send(.finish(shard.id, shard.epoch), to: work.target, isUrgent: false)]
+        case .checkDisks:
+            let voters = cluster.voters(of: work.target)
+            switch diskCheck.advance(voters: voters, isLive: cluster.isLive(node:), now: now) {
+            case .passed: return begin(.takeOver)
+            case .failed(let reason): return changes.rollback.abandonHandover(reason)
+            case .pending(let nodes):
+                return nodes.map {
+                    .checkHandover(
+                        shard.id, shard.epoch, from: work.source, to: work.target, on: $0)
+                }
+            }
+        case .takeOver:
+            if isConfirmed {
+                return changes.complete(isPaused: operation.isPaused, in: cluster, now: now)
+            }
+            guard let partitioning = cluster.partitioning(of: work.table) else { return [] }
+            let takeOver = ShardCommand.takeOver(
+                changes.shardInTarget, partitioning, from: work.source, floor: floor)
+            return [urgent(takeOver, to: work.target)]
         case .confirmOriginalFinish:
             if isConfirmed {
                 return changes.withoutReversal.complete(
@@ -102,6 +144,9 @@ struct ShardMove: Sendable {
             if isConfirmed { return begin(.reactivateSource) }
             return [urgent(.fence(shard.id, shard.epoch, to: work.target), to: work.source)]
         case .reactivateSource:
+            if isConfirmed, work.isHandover, !operation.record.isCancelled {
+                return changes.rollback.restartAsCopy(storing: changes.shardBackInSource)
+            }
             if isConfirmed {
                 return changes.rollback.endAbort(storing: changes.shardBackInSource, in: cluster)
             }
@@ -121,6 +166,11 @@ struct ShardMove: Sendable {
         if step == .fenceSource { floor = outcome.floor }
     }
 
+    /// Records a node's response to `checkHandover`. The next `advance` acts on it.
+    mutating func diskChecked(on node: NodeID, _ error: DatabaseError?) {
+        diskCheck.observe(error, from: node)
+    }
+
     /// Handles a refusal by a group's log. If it returns no action, the command is repeated.
     mutating func commandRefused(
         _ error: DatabaseError, _ record: OperationRecord, in cluster: some ShardMoveCluster
@@ -134,6 +184,13 @@ struct ShardMove: Sendable {
         case .activateTarget where !isReversal:
             // The source is already fenced, so waiting for this target would keep clients waiting too.
             return changes.rollback.abort(refusal: error)
+        case .takeOver:
+            return changes.rollback.abandonHandover(
+                "group \(changes.work.target) refused the handover: \(error.message)")
+        case .declineTarget where error.code == .refused && changes.work.isHandover:
+            // The takeover arrived first, so the target is the sole owner already.
+            (step, isConfirmed) = (.takeOver, true)
+            return [.discardCommands, .runAgain]
         case .declineTarget where error.code == .refused:
             // The activation arrived first, so the target may have accepted writes.
             return changes.rollback.reverse(storing: [changes.shardInTarget])
@@ -152,6 +209,7 @@ struct ShardMove: Sendable {
     mutating func forgetConfirmations() {
         (step, isConfirmed) = (firstStep, false)
         verification.forgetRequest()
+        diskCheck = HandoverCheck()
     }
 
     // MARK: Cancellation
@@ -163,7 +221,9 @@ struct ShardMove: Sendable {
         guard let work = record.work else { return [] }
         let rollback = ShardMoveRollback(record, work)
         switch step {
-        case .fenceSource, .activateTarget, .confirmOriginalFinish:
+        case _ where work.isHandover && firstStep == .declineTarget:
+            return rollback.cancelAbandonedHandover()
+        case .fenceSource, .activateTarget, .checkDisks, .takeOver, .confirmOriginalFinish:
             return mayHaveSent || work.isTurned
                 ? rollback.abortOnRequest() : rollback.cancelUnstarted(in: cluster)
         case .copy, .verify, .finishTarget: return rollback.reverse()

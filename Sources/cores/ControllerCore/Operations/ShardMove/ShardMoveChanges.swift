@@ -31,14 +31,18 @@ struct ShardMoveChanges {
     }
 
     /// Publishes the target as the group that serves the shard.
-    func handOver(at formatVersion: FormatVersion) -> [OperationAction] {
+    func publishActivation(at formatVersion: FormatVersion) -> [OperationAction] {
         var change = OperationChange(record: record, shards: [shardInTarget])
         change.record.step = .copying
+        return [logNewOwner(at: shard.epoch.next(), formatVersion), .store(change)]
+    }
+
+    private func logNewOwner(at epoch: Epoch, _ formatVersion: FormatVersion) -> OperationAction {
         let event = ClusterEvent.shardHandedOver(
-            shard: shard.id, from: work.source, to: work.target, epoch: shard.epoch.next(),
+            shard: shard.id, from: work.source, to: work.target, epoch: epoch,
             isRollback: work.isTurned)
         let text = "operation \(record.id): \(event.text(at: formatVersion))"
-        return [.log(text, event, group: work.target, shard: shard.id), .store(change)]
+        return .log(text, event, group: work.target, shard: shard.id)
     }
 
     /// An empty `outcome` keeps that of the previous step.
@@ -71,17 +75,24 @@ struct ShardMoveChanges {
     func complete(isPaused: Bool, in cluster: some ShardMoveCluster, now: Instant)
         -> [OperationAction]
     {
-        let owned = shardInTarget
+        let isHandover = work.isHandover
+        // A takeover has the effect of an activation and a finish, each of which takes an epoch.
+        let owned =
+            isHandover ? shard(in: work.target, at: shard.epoch.next().next()) : shardInTarget
         var change = OperationChange(record: record, shards: [owned])
         change.former = FormerShard(
             operation: record.id, shard: owned.id, table: owned.table, range: owned.range,
             group: work.source, epoch: owned.epoch, since: max(1, cluster.wallClock(now)),
-            bytes: cluster.size(of: shard.id) ?? work.bytes)
+            bytes: isHandover ? 0 : cluster.size(of: shard.id) ?? work.bytes,
+            departure: isHandover ? .handedOver : .copied)
         let remark = record.isCancelled && !work.isTurned ? "; the cancellation came too late" : ""
-        let log = OperationAction.log(
-            "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
-                + "\(owned.epoch), \(record.outcome)" + remark,
-            .plain(.operationProgress), group: work.target, shard: shard.id)
+        let log =
+            isHandover
+            ? logNewOwner(at: owned.epoch, cluster.level)
+            : OperationAction.log(
+                "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
+                    + "\(owned.epoch), \(record.outcome)" + remark,
+                .plain(.operationProgress), group: work.target, shard: shard.id)
         if work.isTurned {
             let outcome =
                 "rolled back: shard \(shard.id) is in group \(work.target) again, including all "
@@ -90,7 +101,7 @@ struct ShardMoveChanges {
         }
         let moved =
             "shard \(shard.id) moved from group \(work.source) to group \(work.target)"
-            + (work.bytes > 0 ? " (\(quantity(work.bytes)))" : "")
+            + methodText
         if work.neighbour != .none, !record.isCancelled {
             // A merge cannot be paused once it has begun, so a paused one waits in `forming`.
             change.record.step = isPaused ? .forming : .merging
@@ -99,11 +110,17 @@ struct ShardMoveChanges {
         }
         let retention = cluster.formerCopyRetention.count
         let kept =
-            retention == 0
+            retention == 0 || isHandover
             ? ""
             : "; group \(work.source) keeps its copy for "
                 + RuntimeSetting.releaseAfter.write(retention)
         return [log, .finish(change, as: .done, outcome: moved + remark + kept)]
+    }
+
+    private var methodText: String {
+        if work.isHandover { return " by handover, without copying" }
+        return (work.bytes > 0 ? " (\(quantity(work.bytes)))" : "")
+            + (work.method.map { " by copying, because \($0.reason)" } ?? "")
     }
 
     private func shard(in group: GroupID, at epoch: Epoch) -> Shard {

@@ -16,6 +16,9 @@ protocol ShardMoveCluster {
 
     /// Returns the group's leader if it is live and serving.
     func serving(_ group: GroupID) -> NodeID?
+    /// Returns the nodes of the group's voters.
+    func voters(of group: GroupID) -> [NodeID]
+    func isLive(node: NodeID) -> Bool
     /// Returns the last applied index that the group's leader reported.
     func leaderApplied(of group: GroupID) -> LogIndex
     /// Returns whether the group exists and has no shards.

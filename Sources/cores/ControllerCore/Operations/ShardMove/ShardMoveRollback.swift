@@ -9,7 +9,7 @@ struct ShardMoveRollback {
 
     init(_ record: OperationRecord, _ work: ShardWork) { (self.record, self.work) = (record, work) }
 
-    // MARK: Before the handover
+    // MARK: Before the activation
 
     /// Ends an operation that has no command in flight.
     func cancelUnstarted(in cluster: some ShardMoveCluster) -> [OperationAction] {
@@ -50,7 +50,35 @@ struct ShardMoveRollback {
         return OperationChange(record: next)
     }
 
-    // MARK: After the handover
+    // MARK: Handovers that fail
+
+    /// Aborts the handover without cancelling the operation. The stored outcome keeps the reason.
+    func abandonHandover(_ reason: String) -> [OperationAction] {
+        var next = record
+        (next.step, next.outcome) = (.declining, reason)
+        return [
+            log("is aborting its handover: \(reason)", about: work.target),
+            .store(OperationChange(record: next)),
+        ]
+    }
+
+    /// The abort goes on, but no copy follows it.
+    func cancelAbandonedHandover() -> [OperationAction] { [.store(declining(outcome: ""))] }
+
+    /// Lets a copy wait for its turn, once the source serves `shard` again.
+    func restartAsCopy(storing shard: Shard) -> [OperationAction] {
+        var change = OperationChange(record: record, shards: [shard])
+        change.record.step = .forming
+        change.record.outcome = ""
+        change.record.work?.method = MoveMethod(.fallbackCopy, because: record.outcome)
+        let text = "operation \(record.id) copies shard \(shard.id) instead: \(record.outcome)"
+        return [
+            .log(text, .plain(.operationProgress), group: work.target, shard: shard.id),
+            .store(change),
+        ]
+    }
+
+    // MARK: After the activation
 
     /// Starts the same move in the other direction. `shards` is stored in the same transaction.
     func reverse(storing shards: [Shard] = []) -> [OperationAction] {

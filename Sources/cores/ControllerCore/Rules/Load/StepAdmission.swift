@@ -13,7 +13,7 @@ struct StepAdmission {
     {
         let copy: (change: LayoutChange, bytes: UInt64, targets: [Placement])
         switch step {
-        case .shard(let plan, _) where plan.moves:
+        case .shard(let plan, _) where plan.moves && !plan.work.isHandover:
             copy = (
                 .shard(plan.shard.id, to: plan.work.target), plan.work.bytes,
                 cluster.groups[plan.work.target]?.record.placements ?? plan.formsOn

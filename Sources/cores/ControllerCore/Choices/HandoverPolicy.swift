@@ -1,0 +1,125 @@
+// Decides whether a move can be a handover, which copies nothing (docs/internals/operations.md).
+
+import KVBase
+import ShardCore
+
+/// A view of the cluster for the moves out of one group.
+struct HandoverPolicy {
+    private let cluster: Controller
+    private let source: GroupID
+    /// Why no move out of the source can be a handover, whatever its target.
+    private let generalObjection: String?
+
+    init(_ cluster: Controller, from source: GroupID, forcesCopy: Bool = false) {
+        (self.cluster, self.source) = (cluster, source)
+        if forcesCopy {
+            generalObjection = "a copy was requested"
+        } else if !cluster.settings.allowsHandovers {
+            generalObjection = "the controller setting moves.handover is off"
+        } else if cluster.level < .seventh {
+            generalObjection = "a handover needs format version 7"
+        } else {
+            generalObjection = nil
+        }
+    }
+
+    private var sourceDisks: [Placement] { cluster.groups[source]?.record.placements ?? [] }
+
+    // MARK: The method
+
+    func method(for target: TargetChoice) -> MoveMethod {
+        let objection =
+            target.formsOn.isEmpty
+            ? objection(to: target.group) : objection(toNewGroupOn: target.formsOn)
+        return objection.map { MoveMethod(.copy, because: $0) }
+            ?? MoveMethod(.handover, because: "both groups have their replicas on the same disks")
+    }
+
+    /// Returns why a move to the group must copy now, or nil.
+    func objection(to target: GroupID) -> String? {
+        guard let group = cluster.groups[target] else { return "there is no group \(target)" }
+        if let objection = objection(toNewGroupOn: group.record.placements) { return objection }
+        guard group.record.engine == cluster.groups[source]?.record.engine else {
+            return "the groups use different storage engines"
+        }
+        return instability(of: target)
+    }
+
+    private func objection(toNewGroupOn places: [Placement]) -> String? {
+        if let generalObjection { return generalObjection }
+        guard hasSourceNodes(places) else { return "the groups are not on the same nodes" }
+        guard places.allSatisfy({ sourceDisks.contains(where: $0.sharesDisk) }) else {
+            return "the groups are on different disks of their nodes"
+        }
+        return instability(of: source)
+    }
+
+    /// A replica that cannot take part needs a snapshot of its whole group afterwards. That is
+    /// accepted only for nodes that are down.
+    private func instability(of id: GroupID) -> String? {
+        guard let group = cluster.groups[id] else { return "there is no group \(id)" }
+        let change = cluster.operations.open.first {
+            $0.record.group == id && !$0.isProposed
+                && ($0.record.kind.bringsReplica || $0.record.kind == .revive)
+        }
+        if let change {
+            return "operation \(change.record.id) is changing the replicas of group \(id)"
+        }
+        var liveCount = 0
+        for (place, report) in zip(group.record.placements, group.reports)
+        where cluster.nodes[place.node]?.isLive == true {
+            guard let report, report.state == .active, !cluster.isLagging(place.replica) else {
+                return "the replica of group \(id) on \(cluster.name(place.node)) is not up to date"
+            }
+            guard report.members.allSatisfy({ $0.role == .voter }) else {
+                return "the members of group \(id) are changing"
+            }
+            liveCount += 1
+        }
+        return liveCount > group.record.placements.count / 2
+            ? nil : "group \(id) has no live majority"
+    }
+
+    // MARK: Targets
+
+    /// Whether a copy to these disks would achieve something that a handover cannot: it reaches
+    /// another node, or a disk that is emptier than the source's by a tenth of its size.
+    func spreadsData(to places: [Placement]) -> Bool {
+        guard hasSourceNodes(places) else { return true }
+        return sourceDisks.contains { old in
+            guard let new = places.first(where: { $0.node == old.node }),
+                let disks = cluster.nodes[old.node]?.disks,
+                Int(max(old.disk, new.disk)) < disks.count
+            else { return false }
+            let (from, to) = (disks[Int(old.disk)], disks[Int(new.disk)])
+            return to.freeBytes > from.freeBytes + to.totalBytes / 10
+        }
+    }
+
+    /// Returns a new group on the source's disks, or nil if a move to it would not be a handover.
+    /// By default, it is led from another node than the source.
+    func newGroup(ledBy wanted: NodeID? = nil, in placer: ReplicaPlacer) -> TargetChoice? {
+        let places = sourceDisks.map { Placement(replica: .none, node: $0.node, disk: $0.disk) }
+        guard cluster.groups[source]?.lacking == 0, objection(toNewGroupOn: places) == nil
+        else { return nil }
+        for place in places {
+            let wish = ReplicaPlacer.Wish(
+                bytes: 0, preference: .share, only: place.node, room: .enough)
+            guard placer.best(for: wish).place != nil,
+                placer.lackOfRoom(at: place, for: 0, .enough) == nil
+            else { return nil }
+        }
+        let others = places.map(\.node).filter { $0 != cluster.serving(source) }
+        let leader = wanted ?? cluster.likelyLeader(on: others)
+        return TargetChoice(
+            group: .none,
+            formsOn: places.filter { $0.node == leader } + places.filter { $0.node != leader },
+            grounds: "a new group on the same disks needs no copy", choosesLeader: true)
+    }
+
+    func isOnSource(_ node: NodeID) -> Bool { sourceDisks.contains { $0.node == node } }
+
+    private func hasSourceNodes(_ places: [Placement]) -> Bool {
+        places.count == sourceDisks.count && places.allSatisfy { isOnSource($0.node) }
+    }
+}

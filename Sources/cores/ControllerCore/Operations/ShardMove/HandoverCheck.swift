@@ -1,0 +1,55 @@
+import KVBase
+import ShardCore
+
+/// The `checkDisks` step of a `ShardMove`. A handover copies nothing, so the frozen records must be
+/// on a majority of the disks before the target takes them. Otherwise, losing a minority could lose them.
+struct HandoverCheck: Sendable {
+    enum Verdict: Equatable {
+        case pending(ask: [NodeID])
+        case passed
+        case failed(String)
+    }
+
+    /// How long a majority waits for the other live nodes, which would need a snapshot if left behind.
+    private static let minorityPatience = Nanoseconds.seconds(1)
+    /// Clients are waiting, so a copy is better than a longer wait for a majority.
+    private static let majorityPatience = Nanoseconds.seconds(2)
+
+    private var startedAt: Instant?
+    private var ready: Set<NodeID> = []
+    private var refused: Set<NodeID> = []
+    /// When the requests without a response were sent. For look-up only.
+    private var askedAt: [NodeID: Instant] = [:]
+    private var lastError: String?
+
+    mutating func observe(_ error: DatabaseError?, from node: NodeID) {
+        askedAt[node] = nil
+        guard let error else {
+            ready.insert(node)
+            return
+        }
+        lastError = error.message
+        if error.code == .refused { refused.insert(node) }
+    }
+
+    mutating func advance(voters: [NodeID], isLive: (NodeID) -> Bool, now: Instant) -> Verdict {
+        let start = startedAt ?? now
+        startedAt = start
+        let majority = voters.count / 2 + 1
+        let readyCount = voters.count { ready.contains($0) }
+        let undecided = voters.filter { !ready.contains($0) && !refused.contains($0) }
+        let awaited = undecided.filter(isLive)
+        if readyCount >= majority {
+            if awaited.isEmpty || now - start >= Self.minorityPatience { return .passed }
+        } else if readyCount + undecided.count < majority || now - start >= Self.majorityPatience {
+            return .failed(
+                "only \(readyCount) of \(voters.count) nodes were ready for a handover"
+                    + (lastError.map { ": \($0)" } ?? ""))
+        }
+        let due = awaited.filter { node in
+            askedAt[node].map { now - $0 > NodeCommand.handoverCheckTime } ?? true
+        }
+        for node in due { askedAt[node] = now }
+        return .pending(ask: due)
+    }
+}

@@ -1,0 +1,31 @@
+import KVBase
+
+/// How a shard's records get to the target group, and why.
+public struct MoveMethod: Hashable, Sendable {
+    /// Raw values are in the store. Format version 7.
+    public enum Kind: UInt8, CaseIterable, Sendable {
+        /// The target copies the records, and serves dual reads meanwhile.
+        case copy = 1
+        /// Each replica of the target takes over the records that are already on its disk.
+        case handover = 2
+        /// A copy in place of a planned handover. The plan has not checked that the disks have room for it.
+        case fallbackCopy = 3
+    }
+
+    public let kind: Kind
+    public let reason: String
+
+    public var isHandover: Bool { kind == .handover }
+
+    init(_ kind: Kind, because reason: String) { (self.kind, self.reason) = (kind, reason) }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(kind.rawValue)
+        writer.write(reason)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        kind = try reader.readEnum()
+        reason = try reader.readString()
+    }
+}

@@ -1,0 +1,66 @@
+"""Moves between groups that share their disks change only ownership, unless a copy is requested."""
+
+import pytest
+from test_former_copies import do
+from test_split import Traffic, assert_tiled, shards
+
+pytestmark = pytest.mark.handovers
+
+
+def write_every_type(client):
+    """The large values are stored in pages."""
+    for size in (3, 2_000):
+        names = [f"element-{number:032}" for number in range(size)]
+        client.set(f"string:{size}", "x" * size, ex=3_600)
+        client.hset(f"hash:{size}", mapping=dict.fromkeys(names, "value"))
+        client.rpush(f"list:{size}", *names)
+        client.sadd(f"set:{size}", *names)
+        client.zadd(f"zset:{size}", {name: score for score, name in enumerate(names)})
+        for name in names[:200]:
+            client.xadd(f"stream:{size}", {"field": name})
+
+
+def read_every_type(client):
+    return [(client.get(f"string:{size}"), client.ttl(f"string:{size}") > 0, client.hgetall(f"hash:{size}"),
+             client.lrange(f"list:{size}", 0, -1), client.smembers(f"set:{size}"),
+             client.zrange(f"zset:{size}", 0, -1, withscores=True), client.xrange(f"stream:{size}"))
+            for size in (3, 2_000)]
+
+
+def finish(cluster, *words):
+    """Runs an operation, and returns it with the kind of its move."""
+    do(cluster, *words, "--wait")
+    operation = cluster.json("ops", "list")["operations"][-1]
+    return operation, operation["work"]["method"]["kind"]
+
+
+def test_split_move_and_merge_copy_only_on_request(fresh_cluster):
+    cluster = fresh_cluster
+    cluster.wait_until_risen()
+    client = cluster.redis(db=1)
+    write_every_type(client)
+    written = read_every_type(client)
+    with Traffic(cluster, records=2_000) as traffic:
+        plan = cluster.json("split", "table", "--at", "k012", "--dry-run")
+        assert plan["method"]["kind"] == "handover" and plan["bytes"] == 0
+        assert "  method   copy: " in do(cluster, "split", "table", "--at", "k012", "--copy", "--dry-run")
+
+        split, method = finish(cluster, "split", "table", "--at", "k012")
+        assert method == "handover" and split["bytesDone"] == 0
+        assert len({shard["group"] for shard in shards(cluster)}) == 2
+        traffic.go_on()
+        assert finish(cluster, "ops", "reverse", split["id"])[1] == "handover"
+        traffic.go_on()
+        copy, method = finish(cluster, "move", split["work"]["upper"], "--copy")
+        assert method == "copy" and copy["formerCopy"]
+        traffic.go_on()
+        assert finish(cluster, "merge", split["work"]["shard"])[1] == "handover"
+        traffic.go_on()
+
+        [keys] = shards(cluster, "_db1")
+        assert finish(cluster, "move", keys["id"])[1] == "handover"
+        assert shards(cluster, "_db1")[0]["group"] != keys["group"]
+    traffic.check()
+    traffic.assert_no_errors()
+    assert_tiled(cluster)
+    assert read_every_type(client) == written

@@ -1,0 +1,145 @@
+// Moves without copying, against simulated nodes whose groups keep their shards as real ones do.
+
+import FleetCore
+import KVBase
+import NodeCore
+import ShardCore
+import Testing
+
+@testable import ControllerCore
+@testable import ControllerKit
+
+@Suite(.simulation) struct HandoverOperationTests {
+    private typealias Base = ShardOperationTests
+
+    private static let move = OperationRequest.move(ShardID(1), to: .group(GroupID(2)))
+
+    private func cluster(
+        seed: UInt64 = 1, nodes: Int = 3, spares: Int = 0, disks: [String] = ["/a"],
+        allowsHandovers: Bool = true
+    ) throws -> ClusterSimulation {
+        var options = Base.options(nodes: nodes, spares: spares)
+        options.disks = disks
+        options.raisesLevels = true
+        options.settings.allowsHandovers = allowsHandovers
+        options.settings.releaseAfter = .seconds(60)
+        let simulation = Base.cluster(seed: seed, options)
+        simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
+        try #require(simulation.controller?.level == .highest)
+        return simulation
+    }
+
+    private func methods(_ simulation: ClusterSimulation) -> [MoveMethod.Kind?] {
+        simulation.store.durable.operations.map { $0.work?.method?.kind }
+    }
+
+    @Test func aSplitItsReversalAndAMergeLeaveNoFormerCopy() throws {
+        let simulation = try cluster()
+        let split = SplitRequest(table: "t", at: Bytes("f".utf8), to: .group(GroupID(2)))
+        let requests: [OperationRequest] = [
+            .split(split), .reverse(OperationID(1)), .merge(ShardID(3)),
+        ]
+        for (number, request) in requests.enumerated() {
+            simulation.operate(UInt64(number + 1), request)
+            simulation.run(for: .seconds(1))
+        }
+        #expect(Base.steps(simulation) == [.done, .done, .done], "\(simulation.log.suffix(40))")
+        #expect(methods(simulation) == [.handover, .handover, .handover])
+        #expect(Base.shards(simulation).map(\.group) == [GroupID(1), GroupID(1)])
+        ControllerSimulationTests.expectConverged(simulation, "handovers")
+    }
+
+    @Test func aCopyCanBeRequested() throws {
+        let simulation = try cluster()
+        simulation.operate(1, .move(ShardID(1), to: .any, forcesCopy: true))
+        simulation.run(for: .seconds(2))
+        #expect(Base.steps(simulation) == [.done] && methods(simulation) == [.copy])
+        #expect(simulation.store.durable.former.map(\.departure) == [.copied])
+    }
+
+    @Test func theSettingMakesAllMovesCopy() throws {
+        let simulation = try cluster(allowsHandovers: false)
+        simulation.operate(1, Self.move)
+        simulation.run(for: .seconds(2))
+        #expect(Base.steps(simulation) == [.done] && methods(simulation) == [nil])
+        #expect(simulation.store.durable.former.map(\.departure) == [.copied])
+    }
+
+    @Test(arguments: [3, 6])
+    func aNewGroupSharesTheDisksUnlessOtherNodesAreFree(nodes: Int) throws {
+        let simulation = try cluster(nodes: nodes)
+        let controller = try #require(simulation.controller)
+        let target: MoveTarget = nodes == 3 ? .new : .any
+        let plan = try controller.plan(moveOf: ShardID(1), to: target, now: simulation.now)
+        #expect(plan.method?.kind == (nodes == 3 ? .handover : .copy))
+        #expect(plan.formsOn.first?.node != simulation.leader(of: GroupID(1)))
+    }
+
+    @Test func aSplitFormsAGroupOnTheSameDisksInsteadOfCopyingToOthers() throws {
+        let simulation = try cluster(disks: ["/a", "/b"])
+        let controller = try #require(simulation.controller)
+        let named = try controller.plan(
+            moveOf: ShardID(1), to: .group(GroupID(2)), now: simulation.now)
+        try #require(named.method?.kind == .copy)
+        simulation.operate(1, .split(SplitRequest(table: "t", at: Bytes("f".utf8))))
+        simulation.run(for: .seconds(3))
+        #expect(Base.steps(simulation) == [.done] && methods(simulation) == [.handover])
+        #expect(Base.shards(simulation).last?.group == GroupID(3))
+        #expect(simulation.leader(of: GroupID(3)) != simulation.leader(of: GroupID(1)))
+    }
+
+    @Test func aFullDiskHoldsBackOnlyACopy() throws {
+        let simulation = try cluster()
+        simulation.faults[0].freeBytes = 200 << 20
+        simulation.run(for: .seconds(2))
+        let controller = try #require(simulation.controller)
+        func plan(forcesCopy: Bool) -> ShardPlan? {
+            try? controller.plan(
+                moveOf: ShardID(1), to: .group(GroupID(2)), forcesCopy: forcesCopy,
+                now: simulation.now)
+        }
+        #expect(plan(forcesCopy: true) == nil)
+        #expect(plan(forcesCopy: false)?.work.isHandover == true)
+    }
+
+    @Test(arguments: [1, 2])
+    func theMoveCopiesIfAMajorityRefuses(refusals: Int) throws {
+        let simulation = try cluster()
+        for index in 0..<refusals { simulation.faults[index].refusesHandovers = true }
+        simulation.operate(1, Self.move)
+        simulation.run(for: .seconds(3))
+        #expect(Base.steps(simulation) == [.done], "\(simulation.log.suffix(40))")
+        #expect(methods(simulation) == [refusals == 1 ? .handover : .fallbackCopy])
+        #expect(Base.shards(simulation).map(\.group) == [GroupID(2), GroupID(2)])
+        #expect(simulation.violations == [])
+    }
+
+    @Test func aReplacementWaitsForAHandoverThatHasBegun() throws {
+        let simulation = try cluster(spares: 1)
+        simulation.latePerMille = 1_000
+        simulation.operate(1, Self.move)
+        simulation.run(for: .seconds(2)) { Base.steps(simulation) == [.switching] }
+        simulation.operate(2, .replace(node: "node-1", group: GroupID(2), with: nil))
+        simulation.run(for: .seconds(10)) { Base.steps(simulation).first == .done }
+        #expect(Base.steps(simulation) == [.done, .creating], "\(simulation.log.suffix(40))")
+        simulation.run(for: .seconds(20))
+        #expect(Base.steps(simulation) == [.done, .done])
+    }
+
+    @Test(arguments: 1...20 as ClosedRange<UInt64>)
+    func lateCommandsAFailoverAndACancellationLeaveOneOwner(seed: UInt64) throws {
+        let simulation = try cluster(seed: seed)
+        (simulation.latePerMille, simulation.repeatedPerMille) = (500, 500)
+        simulation.operate(1, Self.move)
+        simulation.run(for: .milliseconds(seed * 20))
+        if seed % 2 == 0 { simulation.operate(2, .cancel(OperationID(1))) }
+        simulation.run(for: .milliseconds(seed))
+        if seed % 3 != 0 { simulation.crashController() }
+        simulation.run(for: .seconds(10))
+        (simulation.latePerMille, simulation.repeatedPerMille) = (0, 0)
+        simulation.operate(3, .configure(name: "release.after", value: "0s"))
+        simulation.run(for: .seconds(10))
+        #expect(simulation.store.durable.operations.allSatisfy { $0.isFinished })
+        ControllerSimulationTests.expectConverged(simulation, "seed \(seed)")
+    }
+}
