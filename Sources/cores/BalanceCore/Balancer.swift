@@ -28,7 +28,7 @@ public struct Balancer: Sendable {
     /// Of the busiest node, in thousandths; 1,000 in an idle cluster.
     public var imbalance: Int { layout.imbalance(of: layout.eligible) }
     /// Bytes of the hourly budget that are in use.
-    public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.bytes } }
+    public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
     /// Whether a round has steps that have not finished.
     public var isActive: Bool { round?.phase == .acting }
 

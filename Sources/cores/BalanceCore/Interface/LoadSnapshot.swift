@@ -48,6 +48,9 @@ public struct LoadSnapshot: Sendable {
         public var mayMoveReplica = true
         /// Bytes of shards that it can take; nil if it may take none.
         public var room: Int? = .max
+        /// Groups with the same number share their disks, so shards move between them without copying.
+        /// Nil if every move of this group copies.
+        public var diskSet: Int?
 
         public init(
             id: GroupID, kind: Int, members: [NodeID], leader: NodeID?, bytes: Int, load: Load?

@@ -185,13 +185,15 @@ struct Layout: Sendable {
             change(source) {
                 $0.members = $0.members.filter { $0 != from && $0 != to } + [to]
                 $0.facts.mayMoveReplica = false
+                $0.facts.diskSet = nil
             }
         case .moveShard(_, let destination), .splitAndMove(_, _, _, let destination):
             guard let target = resolve(destination, kind: groups[source].facts.kind) else { return }
             // The load may have fallen since a running step was planned.
             let load =
                 step.load.leader > groups[source].load.leader ? groups[source].load : step.load
-            for node in groups[target].members { nodes[node].facts.room -= step.bytes }
+            for node in groups[target].members { nodes[node].facts.room -= step.copiedBytes }
+            if step.isHandover { groups[target].facts.diskSet = groups[source].facts.diskSet }
             change(source) {
                 $0.load = $0.load - load
                 $0.facts.bytes = max(0, $0.facts.bytes - step.bytes)

@@ -6,9 +6,11 @@ struct PlannedStep: Sendable {
     var action: BalanceStep.Action
     var group: GroupID
     var load: Load
-    /// That it copies.
+    /// That it moves.
     var bytes = 0
+    var isHandover = false
 
+    var copiedBytes: Int { isHandover ? 0 : bytes }
     var destination: BalanceStep.Destination? { action.destination }
 
     /// The existing groups that it involves.

@@ -24,10 +24,11 @@ struct PieceSearch {
                 }
                 let surplus = shard.isTail(piece.range) ? 0 : max(0, piece.cost - wanted)
                 let useful = isAtom ? 2 * piece.cost : piece.cost - 2 * surplus
+                let copied =
+                    shard.isHotKey(piece) ? piece.bytes / 8 : Self.rankedBytes(of: piece, in: whole)
                 let merit = price.merit(
                     relief: max(1, useful.scaled(-effect(of: shard.load(of: piece), on: node))),
-                    bytes: shard.isHotKey(piece)
-                        ? piece.bytes / 8 : Self.rankedBytes(of: piece, in: whole),
+                    bytes: receiver.isHandover ? 0 : copied,
                     operations: 1 + 4 * splits(for: piece, of: shard))
                 if merit > best?.merit ?? -1, isWorthMoving(piece, of: shard, wanted) {
                     best = (merit, piece)
@@ -128,7 +129,7 @@ struct PieceSearch {
     private func isWorthMoving(_ piece: Piece, of shard: ShardModel, _ wanted: Int) -> Bool {
         let load = shard.load(of: piece)
         guard permits.splits || splits(for: piece, of: shard) == 0,
-            piece.bytes <= min(receiver.bytesMax, permits.bytes),
+            piece.bytes <= receiver.bytesMax, receiver.isHandover || piece.bytes <= permits.bytes,
             load.requests <= receiver.requestsMax
         else { return false }
         let (shift, level) = (shift(load), layout.level(node))
@@ -167,7 +168,7 @@ struct PieceSearch {
         steps += actions(for: piece, of: shard, to: destination).map {
             PlannedStep(
                 action: $0, group: source.id, load: load,
-                bytes: $0.destination == nil ? 0 : piece.bytes)
+                bytes: $0.destination == nil ? 0 : piece.bytes, isHandover: receiver.isHandover)
         }
         return Move(
             node: layout.load(of: node), steps: steps,

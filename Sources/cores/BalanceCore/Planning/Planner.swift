@@ -70,7 +70,7 @@ struct Planner {
     private mutating func apply(_ move: Move) {
         for step in permits.horizon == .next ? move.executable : move.steps {
             layout.apply(step, occupies: permits.horizon == .next)
-            permits.bytes -= step.bytes
+            permits.bytes -= step.copiedBytes
             if case .group(let receiver) = step.destination { catalog.resting.insert(receiver) }
         }
         if let piece = move.piece {
@@ -178,7 +178,10 @@ struct Planner {
         let price = CopyPrice(relieving: node, in: layout)
         let search = ReceiverSearch(
             layout: layout, node: node, source: source, filling: filling, permits: permits)
-        for receiver in search.receivers().prefix(Self.receiversMax) {
+        let receivers =
+            Array(search.receivers().prefix(Self.receiversMax))
+            + (filling == .lastResort ? search.newGroupsOnSourceDisks() : [])
+        for receiver in receivers {
             let pieces = PieceSearch(
                 layout: layout, node: node, source: source, receiver: receiver, filling: filling,
                 permits: permits, price: price)

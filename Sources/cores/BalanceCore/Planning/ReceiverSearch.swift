@@ -22,6 +22,8 @@ struct Receiver {
     var wanted = 0
     var bytesMax: Int
     var requestsMax: Int
+    /// It shares the source's disks, so a move to it copies nothing.
+    var isHandover = false
 }
 
 struct ReceiverSearch {
@@ -35,12 +37,13 @@ struct ReceiverSearch {
     let filling: Filling
     let permits: Permits
 
-    /// Best first. Groups that are busy come last, as they would have to be waited for.
+    /// Best first. Groups that are busy come last, as they would have to be waited for. Of the
+    /// others, those that need no copy come first.
     func receivers() -> [Receiver] {
         let rooms = layout.eligible.map { (node: $0, room: room(on: $0)) }
             .filter { $0.node != node && $0.room > 0 && layout.nodes[$0.node].facts.mayLead }
             .sorted { ($1.room, $0.node) < ($0.room, $1.node) }
-        var ranked: [(rank: (Int, Int), receiver: Receiver)] = []
+        var ranked: [(rank: (Int, Int, Int), receiver: Receiver)] = []
         var leaders = 0
         var followers: Followers?
         for (leader, room) in rooms where leaders < Self.leadersMax {
@@ -51,11 +54,38 @@ struct ReceiverSearch {
                 guard receiver.wanted > 0 else { continue }
                 let gain = shift(receiver.wanted, to: receiver).gain(in: layout)
                 // Every busy group makes the batches of the others smaller.
-                ranked.append(
-                    ((isBusy(receiver) ? 0 : 1, receiver.group == nil ? gain / 2 : gain), receiver))
+                let rank = (
+                    isBusy(receiver) ? 0 : 1, receiver.isHandover ? 1 : 0,
+                    receiver.group == nil ? gain / 2 : gain
+                )
+                ranked.append((rank, receiver))
             }
         }
         return ranked.sorted { $0.rank > $1.rank }.map(\.receiver)
+    }
+
+    /// New groups that would relieve the source's leader when no copy is possible, best first. They
+    /// leave the follower cost where it is, so they are the last resort. A node gets at most one.
+    func newGroupsOnSourceDisks() -> [Receiver] {
+        guard permits.splits, source.leader == node, source.facts.diskSet != nil,
+            source.members.allSatisfy({ layout.accepts($0, bytes: 0) })
+        else { return [] }
+        let siblings = layout.nodes[node].groups.filter { sharesDisks(layout.groups[$0]) }
+        guard !siblings.contains(where: layout.isIdle) else { return [] }
+        let leaders = source.members.filter { member in
+            room(on: member) > 0 && !siblings.contains { layout.groups[$0].leader == member }
+        }
+        return leaders.sorted { room(on: $0) > room(on: $1) }.compactMap { leader in
+            var receiver = Receiver(
+                members: source.members, leader: leader, bytesMax: .max,
+                requestsMax: permits.groupRateMax, isHandover: true)
+            receiver.wanted = wanted(by: receiver, room: room(on: leader))
+            return receiver.wanted > 0 ? receiver : nil
+        }
+    }
+
+    private func sharesDisks(_ group: Layout.Group) -> Bool {
+        source.facts.diskSet != nil && group.facts.diskSet == source.facts.diskSet
     }
 
     private func isBusy(_ receiver: Receiver) -> Bool {
@@ -160,7 +190,7 @@ struct ReceiverSearch {
         guard requests > permits.groupRateMax / 10 else { return nil }
         return Receiver(
             group: index, members: group.members, leader: leader, bytesMax: room,
-            requestsMax: requests)
+            requestsMax: requests, isHandover: sharesDisks(group))
     }
 
     /// Spreads over failure domains first, then over load. `followers` caches what is the same for all leaders.
@@ -184,7 +214,8 @@ struct ReceiverSearch {
         return Receiver(
             members: members, leader: leader,
             bytesMax: members.map { layout.nodes[$0].facts.room }.min() ?? 0,
-            requestsMax: permits.groupRateMax)
+            requestsMax: permits.groupRateMax,
+            isHandover: source.facts.diskSet != nil && members.sorted() == source.members.sorted())
     }
 
     private func followers(accepting bytes: Int) -> Followers {

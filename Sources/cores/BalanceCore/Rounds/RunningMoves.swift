@@ -129,7 +129,7 @@ struct RunningMoves: Sendable {
             guard succeeded || now - entry.lastSeen >= Self.patience else { continue }
             outcomes.append(
                 Outcome(
-                    step: step, bytes: entry.steps[0].bytes, succeeded: succeeded))
+                    step: step, bytes: entry.steps[0].copiedBytes, succeeded: succeeded))
             entries[index].started = nil
             // A moved replica may have been elected without our help.
             entries[index].steps = entry.steps.dropFirst().filter {

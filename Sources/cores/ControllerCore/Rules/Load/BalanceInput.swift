@@ -110,6 +110,9 @@ struct BalanceInput {
         let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
         let quiet = requested == nil ? cluster.runtime.time(.rebalanceQuiet) : .zero
         var kinds: [GroupKind] = []
+        let allowsHandovers = cluster.settings.allowsHandovers && cluster.level >= .seventh
+        // For look-up only.
+        var diskSets: [[Placement]: Int] = [:]
         return cluster.groups.elements.map { status in
             let id = status.record.id
             let kind = kinds.firstIndex(of: status.kind) ?? kinds.count
@@ -131,6 +134,13 @@ struct BalanceInput {
                 isHealthy && !fixedReplicas.contains(id)
                 && cluster.unrest(in: status, within: quiet) == nil
             group.room = isHealthy && status.lacking == 0 ? cluster.roomForShards(in: status) : nil
+            if allowsHandovers, isHealthy, status.record.isLed, status.lacking == 0 {
+                let disks = status.record.placements.sorted { $0.node < $1.node }.map {
+                    Placement(replica: .none, node: $0.node, disk: $0.disk)
+                }
+                group.diskSet = diskSets[disks] ?? diskSets.count
+                diskSets[disks] = group.diskSet
+            }
             return group
         }
     }

@@ -88,7 +88,7 @@ struct LoadBalanceRule: Rule {
             let record = status.record
             guard record.rule == .hotShard || record.rule == .rebalance, record.parent == .none,
                 record.step == .done || !record.isFinished,
-                let work = record.work, work.moving != .none
+                let work = record.work, work.moving != .none, !work.isHandover
             else { continue }
             balancer.charge(Int(clamping: work.bytes), age: cluster.age(status, now: now), now: now)
         }
