@@ -102,6 +102,12 @@ public struct ChangeTap: Sendable {
         groups.set(held, for: group)
     }
 
+    /// As `begin`, for a running replica whose cluster has just reached the format version of backups.
+    public mutating func beginFirstCapture(_ group: GroupID, at position: LogPosition) {
+        begin(group, at: position)
+        groups.update(group) { $0.isFirstCapture = true }
+    }
+
     /// The last entry of the group whose changes are held or known to be stored; nil when nothing is known of it.
     public func end(of group: GroupID) -> LogPosition? { groups[group]?.end }
 
@@ -347,9 +353,10 @@ public struct ChangeTap: Sendable {
     public func neededLog(at now: Instant) -> [GroupID: LogPosition] {
         var needed: [GroupID: LogPosition] = [:]
         for held in groups.elements {
-            // What the disk has not taken by then is given up, not the log's bound.
+            // What the disk has not taken by then is given up, not the log's bound. Changes count even if they are not
+            // known to join the stored ones, because a crash can lose that knowledge on all nodes.
             let first = held.pieces.first {
-                held.isJoined && $0.spooled == nil && now - $0.since < bounds.memoryTime * 2
+                $0.spooled == nil && now - $0.since < bounds.memoryTime * 2
             }
             needed[held.group] = first?.run.before ?? held.end
         }

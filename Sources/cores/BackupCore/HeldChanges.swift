@@ -34,6 +34,8 @@ struct HeldChanges: Sendable {
     private(set) var duty: UInt64?
     /// The replica was removed: what is left is stored, and then nothing more is known of the group.
     var isGone = false
+    /// `base` is where the cluster's format version first allowed backups, so no other node has earlier changes.
+    var isFirstCapture = false
     /// `lacks` since then; nil while it does not.
     private(set) var lacksSince: Instant?
 
@@ -46,9 +48,9 @@ struct HeldChanges: Sendable {
     var isJoined: Bool { base.index <= stored.index }
 
     /// This node is to store the changes and has not all that are missing: another one may have them, and would let go of them
-    /// once later ones are stored. That holds also if nothing is known to be stored: a new replica on this node learns
-    /// that from the controller, and a new controller only from a node with a duty.
-    var lacks: Bool { duty != nil && !isJoined }
+    /// once later ones are stored. That holds also if nothing is known to be stored: a new replica learns that from the
+    /// controller, and a new controller only from a node with a duty.
+    var lacks: Bool { duty != nil && !isJoined && !(isFirstCapture && stored == LogPosition()) }
 
     mutating func noteLack(at now: Instant) { lacksSince = lacks ? lacksSince ?? now : nil }
 
@@ -118,7 +120,7 @@ struct HeldChanges: Sendable {
     /// Drops everything: what comes next goes on from `position`.
     mutating func begin(at position: LogPosition) {
         pieces.removeAll()
-        (base, end) = (position, position)
+        (base, end, isFirstCapture) = (position, position, false)
     }
 
     /// Drops what was applied before `time`.

@@ -78,6 +78,23 @@ import Testing
         #expect(tap.report("", at: start).duties.map(\.gap) == [LogIndex(10)])
     }
 
+    @Test func theFirstChangesAfterAnUpgradeAreSentAtOnce() {
+        var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
+        tap.beginFirstCapture(GroupID(1), at: position(10))
+        tap.follow([duty(stored: 0)])
+        tap.hold(run(10, 20), at: start) { _ in }
+        let next = tap.nextToSend(at: start)
+        #expect(next?.parts.map(\.run) == [run(10, 20)])
+    }
+
+    /// All nodes crashed before any had noted the first upload.
+    @Test func theLogIsKeptForChangesThatMayJoinTheStoredOnes() {
+        var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
+        tap.hold(run(10, 20), at: start) { _ in }
+        #expect(tap.neededLog(at: start)[GroupID(1)] == position(10))
+        #expect(tap.neededLog(at: start + .seconds(120))[GroupID(1)] == position(20))
+    }
+
     /// The controller knows of a new group before its first entry is applied.
     @Test func aDutyHoldsThatCameBeforeTheFirstEntry() {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))

@@ -150,8 +150,8 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    func begin(_ group: GroupID, at position: LogPosition) {
-        edit { $0.tap.begin(group, at: position) }
+    func beginFirstCapture(_ group: GroupID, at position: LogPosition) {
+        edit { $0.tap.beginFirstCapture(group, at: position) }
     }
 
     func forget(_ group: GroupID) { edit { $0.tap.forget(group) } }

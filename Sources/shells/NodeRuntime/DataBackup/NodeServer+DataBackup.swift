@@ -29,7 +29,7 @@ extension NodeServer {
             capture = ChangeCapture(keeper, changes, loop, completions: surveys)
             for disk in disks { disk.checkpointGate = capture?.checkpointGate }
             for replica in replicas.elements {
-                keeper.begin(replica.backedUpGroup, at: replica.store.state.applied)
+                keeper.beginFirstCapture(replica.backedUpGroup, at: replica.store.state.applied)
             }
         } catch {
             log.warning("cannot start the data backup", [LogField("reason", error.message)])
