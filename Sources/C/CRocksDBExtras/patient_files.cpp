@@ -6,8 +6,11 @@
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
 #include <rocksdb/options.h>
+#include <signal.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <cstring>
@@ -16,6 +19,7 @@
 #include <string>
 
 #include "files_opened.h"
+#include "paced_files.h"
 #include "split_key.h"
 
 thread_local uint64_t rangekeeper_files_opened = 0;
@@ -100,6 +104,16 @@ class Patience {
         return true;
     }
 
+    /// All null unless the files are paced.
+    rangekeeper_pacing pacing{};
+    std::atomic<uint64_t> table_opens{0};
+
+    /// A file that is split for a slice counts as part of that slice, which waits for it.
+    void *pacer_of(const std::string &path) const {
+        if (pacing.pacer_of == nullptr) return nullptr;
+        return pacing.pacer_of(pacing.context, path.c_str(), runs_on("rocksdb:"));
+    }
+
     void end() { ended_ = true; }
     int lack() const { return lack_; }
 
@@ -129,7 +143,8 @@ class PatientFile final : public rocksdb::FSWritableFile {
           size_(size),
           path_(std::move(path)),
           patience_(patience),
-          is_compacted_(patience != nullptr && Patience::compacts(path_)) {}
+          is_compacted_(patience != nullptr && Patience::compacts(path_)),
+          pacer_(patience == nullptr ? nullptr : patience->pacer_of(path_)) {}
 
     ~PatientFile() override {
         if (file_ >= 0) close(file_);
@@ -139,10 +154,17 @@ class PatientFile final : public rocksdb::FSWritableFile {
     IOStatus Append(const rocksdb::Slice &data, const IOOptions &, IODebugContext *) override {
         size_t done = 0;
         while (failure_ == 0 && done < data.size()) {
-            ssize_t written =
-                pwrite(file_, data.data() + done, data.size() - done, off_t(size_ + done));
+            const size_t step = pacer_ == nullptr ? 0 : patience_->pacing.step_bytes(pacer_);
+            if (step != 0 && unsynced_ >= step) {
+                end_step();
+                continue;
+            }
+            const size_t left = data.size() - done;
+            const size_t count = step == 0 ? left : std::min(left, step - unsynced_);
+            ssize_t written = pwrite(file_, data.data() + done, count, off_t(size_ + done));
             if (written > 0) {
                 done += size_t(written);
+                unsynced_ += size_t(written);
             } else if (patience_ == nullptr) {
                 break;
             } else if (written < 0 && is_compacted_ && (errno == ENOSPC || errno == EDQUOT)) {
@@ -192,6 +214,15 @@ class PatientFile final : public rocksdb::FSWritableFile {
     bool IsSyncThreadSafe() const override { return true; }
 
   private:
+    /// The kernel reports a failed write only once, so the error is kept for the final sync.
+    void end_step() {
+        const auto began = std::chrono::steady_clock::now();
+        if (fdatasync(file_) != 0) failure_ = errno;
+        const std::chrono::nanoseconds duration = std::chrono::steady_clock::now() - began;
+        patience_->pacing.did_sync(pacer_, unsynced_, duration.count());
+        unsynced_ = 0;
+    }
+
     /// Nobody may wait for room and hold what others wait for. What is compacted is still there: it can be
     /// compacted again.
     void give_back(int code) {
@@ -210,6 +241,9 @@ class PatientFile final : public rocksdb::FSWritableFile {
     std::string path_;
     Patience *patience_;
     bool is_compacted_;
+    void *pacer_;
+    /// Bytes written since the last step ended.
+    size_t unsynced_ = 0;
     std::atomic<int> failure_{0};
     std::atomic<bool> has_given_back_{false};
 };
@@ -243,6 +277,7 @@ class PatientFileSystem final : public rocksdb::FileSystemWrapper {
                                  std::unique_ptr<rocksdb::FSRandomAccessFile> *result,
                                  IODebugContext *debug) override {
         rangekeeper_files_opened++;
+        if (patience_ != nullptr && is_table(path)) patience_->table_opens++;
         return opened([&] { return target()->NewRandomAccessFile(path, options, result, debug); });
     }
 
@@ -250,6 +285,15 @@ class PatientFileSystem final : public rocksdb::FileSystemWrapper {
                                std::unique_ptr<rocksdb::FSSequentialFile> *result,
                                IODebugContext *debug) override {
         return opened([&] { return target()->NewSequentialFile(path, options, result, debug); });
+    }
+
+    IOStatus DeleteFile(const std::string &path, const IOOptions &options,
+                        IODebugContext *debug) override {
+        if (patience_ != nullptr && patience_->pacing.unlink_table != nullptr && is_table(path) &&
+            patience_->pacing.unlink_table(patience_->pacing.context, path.c_str()) != 0) {
+            return IOStatus::OK();
+        }
+        return target()->DeleteFile(path, options, debug);
     }
 
   private:
@@ -314,6 +358,24 @@ rangekeeper_patience *rangekeeper_patience_create(void) {
 void rangekeeper_patience_use(rangekeeper_patience *patience, void *options) {
     // What the C interface hands out begins with RocksDB's own options.
     static_cast<rocksdb::Options *>(options)->env = patience->environment.get();
+}
+
+void rangekeeper_pace_files(rangekeeper_patience *patience, rangekeeper_pacing pacing) {
+    patience->patience.pacing = pacing;
+}
+
+int rangekeeper_is_last_reference(int file) {
+    struct stat status;
+    if (fstat(file, &status) != 0 || status.st_nlink != 0) return 0;
+    // The kernel grants a write lease only on a file that nobody else has open. Breaking the lease sends a
+    // signal, so one is chosen that is ignored by default.
+    if (fcntl(file, F_SETSIG, SIGURG) != 0 || fcntl(file, F_SETLEASE, F_WRLCK) != 0) return 0;
+    fcntl(file, F_SETLEASE, F_UNLCK);
+    return 1;
+}
+
+uint64_t rangekeeper_table_opens(const rangekeeper_patience *patience) {
+    return patience->patience.table_opens;
 }
 
 void rangekeeper_patience_has_thread(int waits) { is_patient = waits != 0; }

@@ -4,8 +4,15 @@ import KVBase
 
 /// Every reason counts from the last checkpoint, whatever that was made for. Each checkpoint is a file of the LSM
 /// engine, and a small one brings the next compaction as much nearer as a large one.
+///
+/// The replicas of a group log the same entries, so fixed limits would make them all checkpoint at once. Each
+/// checkpoint is therefore due at a random share of the limits. A new share is drawn every time, so an event that
+/// brings disks into step does not keep them there.
 public struct CheckpointSchedule: Sendable {
     public static let interval = Nanoseconds.seconds(30)
+
+    /// Checkpoints that follow each other sooner are so frequent that smaller files would cost throughput.
+    private static let busyInterval = Nanoseconds.seconds(4)
 
     /// What the engines ask for.
     public enum Demand: Sendable {
@@ -20,24 +27,47 @@ public struct CheckpointSchedule: Sendable {
     private var intervalEnd = Instant.origin
     public private(set) var isUnderWay = false
 
-    public init() {}
+    private var random: SeededRandom
+    private let spreadPermille: UInt64
+    /// Of each limit, at which the next one is due.
+    private var sharePermille: UInt64 = 1_000
+    private var lastBegan: Instant?
+
+    /// A checkpoint comes up to `spreadPermille` before a limit is reached.
+    public init(seed: UInt64, spreadPermille: UInt64 = 250) {
+        random = SeededRandom(seed: seed)
+        self.spreadPermille = spreadPermille
+        sharePermille -= random.below(spreadPermille + 1)
+    }
 
     public mutating func didLog(bytes: Int) { loggedBytes += bytes }
 
     /// Whether one is to begin. An interval that ends without a reason for one is followed by the next.
-    public mutating func look(at now: Instant, loggedBytesMax: Int, engines: Demand) -> Bool {
+    /// `memtablePercent`: of the size at which a memtable must be written.
+    public mutating func look(
+        at now: Instant, loggedBytesMax: Int, memtablePercent: Int = 0, engines: Demand
+    ) -> Bool {
         guard !isUnderWay else { return false }
-        if loggedBytes >= loggedBytesMax || engines == .now { return true }
+        let earlyBytes = loggedBytesMax / 1_000 * Int(1_000 - sharePermille)
+        if loggedBytes >= loggedBytesMax - earlyBytes || engines == .now { return true }
+        if 10 * memtablePercent >= Int(sharePermille) { return true }
         guard now >= intervalEnd else { return false }
         let isFirstLook = intervalEnd == .origin
-        intervalEnd = now + Self.interval
+        intervalEnd = now + shortenedInterval
         return !isFirstLook && (loggedBytes > 0 || engines == .eventually)
     }
 
     public mutating func begin(at now: Instant) {
         isUnderWay = true
         loggedBytes = 0
-        intervalEnd = now + Self.interval
+        let isBusy = lastBegan.map { now - $0 < Self.busyInterval } ?? false
+        lastBegan = now
+        sharePermille = 1_000 - random.below((isBusy ? spreadPermille / 5 : spreadPermille) + 1)
+        intervalEnd = now + shortenedInterval
+    }
+
+    private var shortenedInterval: Nanoseconds {
+        Nanoseconds(Self.interval.count / 1_000 * sharePermille)
     }
 
     public mutating func end() { isUnderWay = false }

@@ -126,7 +126,14 @@ final class TreeStore: BaseStore, @unchecked Sendable {
 
     /// LMDB keeps the memory of all pages that its largest transaction changed.
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool {
-        tree.changedBytes(by: writes, behind: earlier) >= options.transactionBytesMax
+        tree.changedBytes(by: writes, behind: earlier) >= transactionBytes(behind: earlier.count)
+    }
+
+    /// LMDB writes and syncs a transaction in one go, so only a small one is a small step. The size doubles with each
+    /// memtable that waits, because every read has to search them all.
+    private func transactionBytes(behind waiting: Int) -> Int {
+        guard let step = options.pacer?.stepBytes else { return options.transactionBytesMax }
+        return min((4 * step) << min(waiting, 8), options.transactionBytesMax)
     }
 
     /// A write never waits.

@@ -1,5 +1,7 @@
 // What can be set of the B+ tree engine.
 
+import StorageAPI
+
 public struct BTreeOptions: Sendable {
     /// Refuse to start without the files of an earlier run.
     public var expectExisting = false
@@ -12,6 +14,8 @@ public struct BTreeOptions: Sendable {
     /// Pages that one transaction changes, in bytes: LMDB keeps as much memory. About, and but for a batch
     /// that changes more by itself.
     public var transactionBytesMax = 64 << 20
+    /// While it has a pace, transactions are small, and rests follow them.
+    public var pacer: WritePacer?
     /// Snapshots open at once.
     public var snapshotsMax = 500
     /// With less of the file system free, the pages of deleted ranges are returned to it.

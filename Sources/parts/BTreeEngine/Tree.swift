@@ -13,12 +13,14 @@ final class Tree: @unchecked Sendable {
     let path: String
     let environment: OpaquePointer
     let database: MDB_dbi
+    let pacer: WritePacer?
     /// Memory that LMDB gives back only when the tree is closed, at most: of the pages that its largest
     /// transaction changed.
     let keptBytes = Atomic<Int>(0)
 
     init(path: String, options: BTreeOptions) throws(DatabaseError) {
         self.path = path
+        pacer = options.pacer
         var mapBytes =
             options.mapBytes
             ?? BTreeOptions.mapBytes(forFileSystemOf: FileSystemSize(at: path)?.totalBytes ?? 0)

@@ -15,6 +15,7 @@ extension Tree {
             for range in writes.deleted.ranges { try deleteRange(range, transaction) }
             let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
             while records.isValid { try writeNext(of: records, transaction) }
+            return changedBytes(by: writes.size)
         }
     }
 
@@ -28,34 +29,38 @@ extension Tree {
         let keysMax = max(1, changedBytesMax / Int(getpagesize()))
         var cleared = slice.cleared
         while records.isValid || !cleared.isEmpty {
+            let bytesMax = min(pacer?.stepBytes ?? .max, Self.sliceTransactionBytes)
             try commit { (transaction) throws(DatabaseError) in
                 while let range = cleared.popLast() { try deleteRange(range, transaction) }
                 var size = RecentSize()
-                while records.isValid, size.keys < keysMax,
-                    size.byteCount < Self.sliceTransactionBytes
-                {
+                while records.isValid, size.keys < keysMax, size.byteCount < bytesMax {
                     size.keys += 1
                     size.byteCount += records.key.count + (records.value?.count ?? 0)
                     try writeNext(of: records, transaction)
                 }
                 keptBytes.max(changedBytes(by: size), ordering: .relaxed)
+                return size.byteCount
             }
         }
     }
 
+    /// `body` returns the bytes that count towards the pacer's minimum rate.
     private func commit(
-        _ body: (_ transaction: OpaquePointer) throws(DatabaseError) -> Void
+        _ body: (_ transaction: OpaquePointer) throws(DatabaseError) -> Int
     ) throws(DatabaseError) {
         var begun: OpaquePointer?
         try check(mdb_txn_begin(environment, nil, 0, &begun), "write to")
         let transaction = begun!
+        let bytes: Int
         do throws(DatabaseError) {
-            try body(transaction)
+            bytes = try body(transaction)
         } catch {
             mdb_txn_abort(transaction)
             throw error
         }
+        let began = ContinuousClock.now
         try check(mdb_txn_commit(transaction), "commit to")
+        pacer?.rest(afterSyncing: bytes, in: began.duration(to: .now))
     }
 
     /// Writes the current change, or all changes of its bucket, and moves on.

@@ -23,8 +23,8 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
     /// What the `readers` came across.
     public var countsOfReaders: LSMReadCounts { store.countsOfOthers.withLock { $0 } }
 
-    /// Recent writes are enough for a table file. Cheap, unlike `statistics`.
-    public var hasTableOfWrites: Bool { unflushedBytes >= store.options.tableBytesDue }
+    /// Recent writes, in percent of what is enough for a table file. Cheap, unlike `statistics`.
+    public var tableFillPercent: Int { 100 * unflushedBytes / store.options.tableBytesDue }
 
     /// Defers compactions for a while. A slice in the key range of a running compaction goes to level 0, where every fourth
     /// one would start the next compaction. For any thread.

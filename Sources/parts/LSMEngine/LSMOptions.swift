@@ -3,6 +3,7 @@
 import CRocksDB
 import CRocksDBExtras
 import KVBase
+import StorageAPI
 
 /// The memory of decompressed blocks, indexes and filters. Engines that share one are bounded
 /// together.
@@ -40,6 +41,19 @@ struct CompactionDeferral: Sendable {
     var sliceInterval = Nanoseconds.seconds(15)
 }
 
+/// What the background writes of an engine follow.
+public struct LSMPacers: Sendable {
+    /// For checkpoints and slices.
+    let tableFiles: WritePacer
+    /// Also for the deletion of table files.
+    let compactions: WritePacer
+
+    public init(tableFiles: WritePacer, compactions: WritePacer) {
+        self.tableFiles = tableFiles
+        self.compactions = compactions
+    }
+}
+
 /// The defaults keep an engine's own memory near 100 MiB, plus the caches.
 public struct LSMOptions: Sendable {
     /// Refuse to start without the files of an earlier run.
@@ -65,6 +79,17 @@ public struct LSMOptions: Sendable {
     /// Files of level 0 at which writes are slowed down, and at which they stop.
     public var levelZeroSlowdownFiles = 40
     public var levelZeroStopFiles = 60
+    /// Without them everything is written at full speed.
+    public var pacers: LSMPacers?
+    /// A thread samples RocksDB's figures, so that `statistics` and `isHeldUp` never wait for RocksDB. Those figures
+    /// are then as old as the previous call.
+    public var samplesStatistics = false
 
     public init() {}
+
+    /// The `openFilesMax` of each of a process's engines. Together they leave half of its descriptors to connections
+    /// and logs. The upper bound limits the memory of open files, and suffices for 4 TiB of compacted ones.
+    public static func openFilesMax(descriptorLimit: UInt64, engines: Int) -> Int {
+        min(max(Int(descriptorLimit / 2) / engines, 32), 1 << 16)
+    }
 }

@@ -17,6 +17,7 @@ extension LSMStore {
     private var expectsSlices: Bool { Instant.monotonic < slicesExpectedUntil.withLock { $0 } }
 
     func didCheckpoint(bytes: Int) throws(DatabaseError) {
+        resample()
         let bounds = options.deferral
         let isTransfer = expectsSlices
         let isHeavy =
@@ -42,7 +43,7 @@ extension LSMStore {
         property("rocksdb.block-cache-pinned-usage") > property("rocksdb.block-cache-capacity") / 2
     }
 
-    private func set(_ settings: KeyValuePairs<String, Int>) throws(DatabaseError) {
+    func set(_ settings: KeyValuePairs<String, Int>) throws(DatabaseError) {
         let names: [UnsafePointer<CChar>?] = settings.map { UnsafePointer(strdup($0.key)) }
         let values: [UnsafePointer<CChar>?] = settings.map { UnsafePointer(strdup("\($0.value)")) }
         defer { for text in names + values { free(UnsafeMutablePointer(mutating: text)) } }

@@ -1,11 +1,12 @@
 // Checking table files at rest.
 //
 // A scan would read less: it passes over what range deletions cover and takes blocks from caches. So
-// each file is read by itself and whole, with its index and filters, past the caches. Every file is
-// one that the database names when its turn comes; compaction may replace it meanwhile.
+// each file is read by itself and whole, with its index and filters, past the caches. Compaction may
+// replace a file meanwhile, so an error counts only if the database still names the file.
 
 import CRocksDB
 import CRocksDBExtras
+import Glibc
 import KVBase
 import StorageAPI
 
@@ -13,8 +14,11 @@ extension LSMStore {
     func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         // Files that are made while this runs are left to the next time.
         for name in liveFiles() {
-            // The database is long done with many of them when their turn comes.
-            guard liveFiles().contains(name) else { continue }
+            // The database is long done with many of them when their turn comes. Listing its files takes its global
+            // lock, so that is done only for a missing one.
+            guard access(path + "/" + name, F_OK) == 0 || liveFiles().contains(name) else {
+                continue
+            }
             guard try check(name, pace) else { return false }
         }
         return true

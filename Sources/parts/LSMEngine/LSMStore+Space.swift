@@ -60,6 +60,7 @@ extension LSMStore {
         patiently { compact(ranges) }
         rangekeeper_patience_set_urgent(patience, 0)
         try removeReplacedFiles()
+        resample()
         guard rangekeeper_patience_failed_compactions(patience) == failed else {
             throw DatabaseError(StorageFault.full, "cannot compact \(path): not enough disk space")
         }

@@ -14,7 +14,7 @@ import Synchronization
 /// One RocksDB database, which is thread-safe.
 final class LSMStore: BaseStore, @unchecked Sendable {
     /// A table file that RocksDB has not taken yet. Its own files have other names, and it leaves this one alone.
-    private static let unfinishedName = "incoming"
+    static let unfinishedName = "incoming"
 
     let path: String
     let database: OpaquePointer
@@ -24,6 +24,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let settings: OpaquePointer
     /// What writers of table files wait for when the disk is full.
     let patience: OpaquePointer
+    private let pacedFiles: PacedFiles?
+    private let sampler: StatisticsSampler?
     private let readOptions: OpaquePointer
     private let isEnding = Atomic<Bool>(false)
     /// The place in RocksDB's order of the last table file that deleted a range.
@@ -45,19 +47,33 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         cache = options.cache ?? LSMCache(bytes: options.cacheBytes)
         patience = rangekeeper_patience_create()
         settings = Self.makeSettings(options, cache, patience)
+        var pacedFiles: PacedFiles?
+        var sampler: StatisticsSampler?
         do throws(DatabaseError) {
+            if let pacers = options.pacers {
+                pacedFiles = try PacedFiles(pacers, descriptorsMax: options.openFilesMax / 4)
+                pacedFiles?.attach(to: patience)
+            }
+            if options.samplesStatistics { sampler = try StatisticsSampler() }
             database = try Self.open(path, settings)
         } catch {
+            sampler?.close()
+            pacedFiles?.close()
             rocksdb_options_destroy(settings)
             rangekeeper_patience_destroy(patience)
             throw error
         }
+        self.pacedFiles = pacedFiles
+        self.sampler = sampler
         readOptions = Self.makeReadOptions()
+        sampler?.take { self.measure() }
     }
 
     func close() {
         endWaiting()
+        sampler?.close()
         rocksdb_close(database)
+        pacedFiles?.close()
         rocksdb_options_destroy(settings)
         rangekeeper_patience_destroy(patience)
         rocksdb_readoptions_destroy(readOptions)
@@ -181,6 +197,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     ) throws(DatabaseError) -> String? {
         while records.isValid, records.isInDeletedRange { records.next() }
         guard records.isValid || !deleted.isEmpty else { return nil }
+        let starts = deleted.map(\.start) + (records.isValid ? [Bytes(records.key)] : [])
         let file = path + "/" + Self.unfinishedName
         // Never written over: it may be a second name of a file that RocksDB has.
         unlink(file)
@@ -193,7 +210,16 @@ final class LSMStore: BaseStore, @unchecked Sendable {
             unlink(file)
             throw error
         }
+        if let first = starts.min(by: { compareBytes($0, $1) < 0 }) { cacheBlocks(at: first) }
         return file
+    }
+
+    /// To choose the level of a new file, RocksDB seeks to its first key in every level, under its global lock. This
+    /// makes the same seeks first, so that those find their blocks in the cache. RocksDB reports any error itself.
+    private func cacheBlocks(at key: Bytes) {
+        let options = Self.makeReadOptions()
+        rocksdb_readoptions_set_ignore_range_deletions(options, 1)
+        key.withUnsafeBytes { _ = try? LSMCursor(self, options, to: nil, passing: 1).seek($0) }
     }
 
     /// A file that overlaps stored keys is always hidden from open snapshots.
@@ -282,8 +308,10 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private var isStopped: Bool { property("rocksdb.is-write-stopped") > 0 }
 
     var obstacle: WriteStallReason? {
-        guard isSlowed || isStopped else { return nil }
-        return levelZeroFiles >= options.levelZeroSlowdownFiles ? .level0 : .pendingCompaction
+        let statistics = statistics
+        guard statistics.isSlowed || statistics.isStopped else { return nil }
+        return statistics.levelZeroFiles >= options.levelZeroSlowdownFiles
+            ? .level0 : .pendingCompaction
     }
 
     var levelZeroFiles: Int { Int(text("rocksdb.num-files-at-level0")) ?? 0 }
@@ -297,7 +325,12 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     // MARK: Sizes
 
-    var statistics: EngineStatistics {
+    var statistics: EngineStatistics { sampler?.latest { self.measure() } ?? measure() }
+
+    /// The files have changed, which the next `statistics` should show.
+    func resample() { sampler?.request { self.measure() } }
+
+    private func measure() -> EngineStatistics {
         var statistics = EngineStatistics()
         statistics.liveBytes = property("rocksdb.estimate-live-data-size")
         statistics.diskBytes = property("rocksdb.total-sst-files-size")
@@ -307,6 +340,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
             + property("rocksdb.estimate-table-readers-mem")
             + property("rocksdb.block-cache-usage")
         statistics.compactionPendingBytes = property("rocksdb.estimate-pending-compaction-bytes")
+        statistics.levelZeroFiles = levelZeroFiles
+        statistics.fileOpens = rangekeeper_table_opens(patience)
         statistics.isSlowed = isSlowed
         statistics.isStopped = isStopped
         statistics.compactionsRunning = property("rocksdb.num-running-compactions")

@@ -162,10 +162,18 @@ public struct EngineStatistics: Hashable, Sendable {
     public var memoryBytes: UInt64 = 0
     /// Bytes applied and not yet on disk: what a checkpoint would write.
     public var unflushedBytes: UInt64 = 0
+    /// The same in percent of the amount at which the engine is held up; of several engines, the highest.
+    public var memtablePercent = 0
+    /// Operations in the batches applied since the engine was opened.
+    public var appliedChanges: UInt64 = 0
     /// What waits for a checkpoint makes reads slower.
     public var isCheckpointDue = false
     /// Bytes that wait for compaction; 0 where there is none.
     public var compactionPendingBytes: UInt64 = 0
+    /// Table files in level 0.
+    public var levelZeroFiles = 0
+    /// How often a table file was opened for reading since the engine was opened.
+    public var fileOpens: UInt64 = 0
     /// Writes are being slowed down because the disk does not keep up.
     public var isSlowed = false
     /// Writes stand still because the disk does not keep up.
@@ -192,6 +200,10 @@ public struct EngineStatistics: Hashable, Sendable {
         scrubBytes += other.scrubBytes
         memoryBytes += other.memoryBytes
         unflushedBytes += other.unflushedBytes
+        memtablePercent = max(memtablePercent, other.memtablePercent)
+        appliedChanges += other.appliedChanges
+        levelZeroFiles += other.levelZeroFiles
+        fileOpens += other.fileOpens
         isCheckpointDue = isCheckpointDue || other.isCheckpointDue
         compactionPendingBytes += other.compactionPendingBytes
         isSlowed = isSlowed || other.isSlowed

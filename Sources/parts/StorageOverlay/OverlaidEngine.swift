@@ -39,6 +39,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         var stalls = StallClock()
         /// How many closed layers the store has taken since the engine was opened.
         var writtenCount = 0
+        var appliedChanges: UInt64 = 0
 
         var memoryBytes: Int { recent.memoryBytes }
         var closed: RecentLayers.Closed { recent.closed }
@@ -81,6 +82,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         let outcome: Result<Int, DatabaseError> = layers.withLock { layers in
             if let failure = layers.failure { return .failure(failure) }
             layers.recent.active.apply(batch)
+            layers.appliedChanges += UInt64(batch.count)
             if base.isFull(layers.recent.active.size, behind: layers.closed.map(\.size)) {
                 layers.closeActive()
             }
@@ -383,6 +385,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
                 $0 + $1.size.byteCount
             }
             statistics.unflushedBytes = UInt64(bytes)
+            statistics.memtablePercent = 100 * bytes / max(1, bounds.heldUpBytes)
+            statistics.appliedChanges = layers.appliedChanges
             statistics.isCheckpointDue = !layers.closed.isEmpty || bytes > bounds.heldUpBytes
             statistics.memoryBytes += UInt64(bytes)
             statistics.liveBytes += UInt64(liveBytes)

@@ -21,6 +21,7 @@ struct NodeMetrics: Sendable {
     let proposedOperations: Counter
     let appliedEntries: Counter
     let engineBatches: Counter
+    let engineFileOpens: Counter
     let readsAhead: Counter
     let laneReads: Counter
     let peerMessages: Counter
@@ -110,6 +111,9 @@ struct NodeMetrics: Sendable {
             "kvnode_applied_entries_total", "Log entries applied to storage engines.")
         engineBatches = registry.counter(
             "kvnode_engine_batches_total", "Atomic batches written to storage engines.")
+        engineFileOpens = registry.counter(
+            "kvnode_engine_file_opens_total", "Times that an LSM table file was opened for reading."
+        )
         readsAhead = registry.counter(
             "kvnode_engine_reads_ahead_total",
             "Keys looked up in parallel because many had to be read from disk."

@@ -10,7 +10,7 @@ import Testing
         lasting: UInt64 = 1, logs: (UInt64) -> Int = { _ in 0 },
         engines: (UInt64) -> CheckpointSchedule.Demand = { _ in .nothing }
     ) -> [UInt64] {
-        var schedule = CheckpointSchedule()
+        var schedule = CheckpointSchedule(seed: 1, spreadPermille: 0)
         var begun: [UInt64] = []
         for second in 0..<100 as Range<UInt64> {
             let now = Instant(nanoseconds: (1_000 + second) * 1_000_000_000)
@@ -44,5 +44,42 @@ import Testing
 
     @Test func anEngineGetsOneWithoutWrites() {
         #expect(beginnings(engines: { $0 <= 30 ? .eventually : .nothing }) == [30])
+    }
+
+    enum Limit: CaseIterable { case log, memtable, interval }
+
+    /// The tenths of a second at which 200 checkpoints begin, if `limit` is reached `period` tenths after each.
+    private func staggered(seed: UInt64, by limit: Limit, period: Int = 300) -> [Int] {
+        var schedule = CheckpointSchedule(seed: seed)
+        var (begun, tenth) = ([0], 0)
+        _ = schedule.look(at: .origin + .seconds(1), loggedBytesMax: .max, engines: .nothing)
+        while begun.count <= 200 {
+            tenth += 1
+            let now = Instant.origin + .milliseconds(1_000 + 100 * UInt64(tenth))
+            schedule.didLog(bytes: 1_000)
+            let isDue = schedule.look(
+                at: now, loggedBytesMax: limit == .log ? 1_000 * period : .max,
+                memtablePercent: limit == .memtable ? 100 * (tenth - begun.last!) / period : 0,
+                engines: .nothing)
+            guard isDue else { continue }
+            schedule.begin(at: now)
+            schedule.end()
+            begun.append(tenth)
+        }
+        return begun
+    }
+
+    @Test(arguments: Limit.allCases)
+    func replicasWithTheSameWritesRarelyCheckpointTogetherAndNeverLate(limit: Limit) {
+        let (first, second) = (staggered(seed: 1, by: limit), staggered(seed: 2, by: limit))
+        let together = first.count { time in second.contains { abs($0 - time) <= 5 } }
+        #expect(together < 40)
+        let gaps = zip(first, first.dropFirst()).map { $1 - $0 }
+        #expect(gaps.allSatisfy { (225...300).contains($0) })
+    }
+
+    @Test func aHeavyLoadKeepsItsFilesLarge() {
+        let begun = staggered(seed: 1, by: .log, period: 20).dropFirst(2)
+        #expect(zip(begun, begun.dropFirst()).allSatisfy { $1 - $0 >= 19 })
     }
 }

@@ -116,7 +116,7 @@ import Testing
         defer { engine.close() }
         let value = Bytes(repeating: 1, count: valueBytes)
         var number = 1_000_000_000
-        while !engine.hasTableOfWrites {
+        while engine.tableFillPercent < 100 {
             var batch = EngineBatch()
             for _ in 0..<100 {
                 number += 1

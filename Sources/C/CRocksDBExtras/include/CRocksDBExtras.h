@@ -2,6 +2,7 @@
 #pragma once
 #include "block_cache.h"
 #include "compatibility.h"
+#include "paced_files.h"
 #include "patient_files.h"
 #include "table_check.h"
 #include "table_files.h"

@@ -49,7 +49,9 @@ final class Disk {
     weak var checkpointGate: CheckpointGate?
     /// A store below this was handed out before.
     private(set) var nextStore = StoreID(1)
-    private(set) var schedule = CheckpointSchedule()
+    private(set) var schedule = CheckpointSchedule(seed: Host.randomSeed())
+    private var pacing = WritePacing()
+    private let pacers: DiskPacers?
     @exclusivity(unchecked) private(set) var allowance = LogAllowance()
     private var isRelieving = false
     private var reclaims = Reclaims()
@@ -89,6 +91,7 @@ final class Disk {
         self.metrics = metrics
         volume = storage.volume
         log = storage.log
+        pacers = storage.pacers
         lsm = storage.lsm as? LSMEngine
         engines = [
             (.lsm, try RemappedEngine(storage.lsm)), (.btree, try RemappedEngine(storage.btree)),
@@ -172,6 +175,7 @@ final class Disk {
         log.stage(group: replica.group, replica: replica.id, persist: persist)
         for entry in persist.entries {
             schedule.didLog(bytes: entry.payload.count)
+            pacing.didLogEntry(bytes: entry.payload.count)
             space.didLog(bytes: entry.payload.count)
             allowance.didStage(bytes: entry.payload.count)
         }
@@ -224,9 +228,33 @@ final class Disk {
 
     // MARK: Checkpoints
 
-    /// Makes one engine durable off the loop, then calls back on it unless that failed.
-    func checkpoint(_ engine: any StorageEngine, completion: @escaping () -> Void) {
-        checkpoint([engine], completion: completion)
+    /// Makes one engine durable off the loop, then calls back on it unless that failed. Pass `isAwaited: false`
+    /// if a delay of a second or two does no harm: the checkpoint is then paced like a regular one.
+    func checkpoint(
+        _ engine: any StorageEngine, isAwaited: Bool = true, completion: @escaping () -> Void
+    ) {
+        guard isAwaited else { return checkpoint([engine], completion: completion) }
+        pacing.beginAwaitedCheckpoint(at: EventLoop.runningNow())
+        updatePaces()
+        checkpoint([engine]) { [unowned self] in
+            pacing.endAwaitedCheckpoint()
+            completion()
+        }
+    }
+
+    /// Called at every tick.
+    func paceWrites() {
+        // A paced tree closes small memtables, which must not pile up.
+        if updatePaces()?.tree != nil { relieveTree() }
+    }
+
+    @discardableResult
+    private func updatePaces() -> WritePacing.Paces? {
+        guard failure == nil, let pacers else { return nil }
+        let conditions = WritePacing.Conditions(of: self)
+        let paces = pacing.decide(conditions, now: EventLoop.runningNow())
+        pacers.follow(paces)
+        return paces
     }
 
     /// Whether it is time for a checkpoint of all engines. Asked at every tick.
@@ -234,7 +262,8 @@ final class Disk {
         schedule.look(
             at: EventLoop.runningNow(),
             loggedBytesMax: min(loggedBytesMax, space.checkpointBytesMax),
-            engines: wantsLogTrimmed || lsm?.hasTableOfWrites == true
+            memtablePercent: lsm?.tableFillPercent ?? 0,
+            engines: wantsLogTrimmed
                 ? .now : lsm?.defersCompactions == true ? .eventually : .nothing)
     }
 
@@ -244,7 +273,7 @@ final class Disk {
         let tree = engine(.btree)
         guard !isRelieving, tree.statistics.isCheckpointDue else { return }
         isRelieving = true
-        checkpoint(tree) { [unowned self] in isRelieving = false }
+        checkpoint(tree, isAwaited: false) { [unowned self] in isRelieving = false }
     }
 
     /// Makes every engine durable up to what `replicas` have applied now, and lets go of their log up
@@ -414,12 +443,15 @@ final class Disk {
         }
         size.fileSystem = volume.fileSystem ?? size.fileSystem
         size.dataBytes = log.totalBytes
+        let countedOpens = engineFigures.fileOpens
         engineFigures = EngineStatistics()
         for engine in allEngines {
             let statistics = engine.statistics
             size.dataBytes += statistics.diskBytes
             engineFigures.add(statistics)
         }
+        metrics.engineFileOpens.increment(
+            by: max(engineFigures.fileOpens, countedOpens) - countedOpens)
         size.freeBytes = min(size.freeBytes, engineFigures.roomBytes)
         keepReserve()
     }
@@ -438,6 +470,7 @@ final class Disk {
     /// Ends threads and closes files; what was submitted is written first.
     func close() {
         isClosing.set()
+        pacers?.follow(WritePacing.Paces())
         for engine in allEngines { engine.endWaiting() }
         scheduler.close()
         scrub.close()

@@ -1,6 +1,7 @@
 // The storage behind one data directory: its file system, its log and its engines.
 
 import BTreeEngine
+import Glibc
 import KVBase
 import LSMEngine
 import NodeCore
@@ -26,29 +27,43 @@ struct DiskStorage {
     var log: any DiskLog
     /// What the log held when it was opened.
     var recovered: [RecoveredGroup]
+    /// What the engines follow. Nil in a simulation, where no thread may sleep.
+    var pacers: DiskPacers?
 
-    /// Opens the files of a data directory; blocking.
+    /// Opens the files of one of the node's `diskCount` data directories; blocking.
     static func open(
-        _ request: Request, cache: LSMCache, recordCacheBytes: Int, progress: Progress
+        _ request: Request, cache: LSMCache, recordCacheBytes: Int, diskCount: Int,
+        progress: Progress
     ) throws(DatabaseError) -> DiskStorage {
         let (path, readers) = (request.path, request.readers)
         let volume = try DirectoryVolume(path: path)
         // Opening needs a little free space.
         if volume.lacks(DiskSpace.reserveBytesMax / 4) { volume.removeFirstReserve() }
         if volume.lacks(1 << 20) { volume.removeReserves() }
+        let pacers = DiskPacers()
         var lsmOptions = LSMOptions()
         lsmOptions.expectExisting = request.expectExisting
         lsmOptions.cache = cache
         lsmOptions.recordCacheBytes = recordCacheBytes
+        lsmOptions.pacers = LSMPacers(
+            tableFiles: pacers.tableFiles, compactions: pacers.compactions)
+        lsmOptions.samplesStatistics = true
+        var descriptors = rlimit()
+        if getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &descriptors) == 0 {
+            lsmOptions.openFilesMax = LSMOptions.openFilesMax(
+                descriptorLimit: UInt64(descriptors.rlim_cur), engines: diskCount)
+        }
         let lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions, readers: readers)
         var btreeOptions = BTreeOptions()
         btreeOptions.expectExisting = request.expectExisting
+        btreeOptions.pacer = pacers.tree
         let btree = try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
         var logOptions = LogOptions()
         logOptions.expectExisting = request.expectExisting
         logOptions.waitsForRoom = true
         let (log, recovered) = try ReplicatedLog.open(
             directory: "\(path)/log", options: logOptions, progress: progress)
-        return DiskStorage(volume: volume, lsm: lsm, btree: btree, log: log, recovered: recovered)
+        return DiskStorage(
+            volume: volume, lsm: lsm, btree: btree, log: log, recovered: recovered, pacers: pacers)
     }
 }

@@ -111,6 +111,6 @@ final class FillSource {
         checkpointAt = .distantFuture
         // Its file, however small, could start a compaction on every replica while the group lacks one.
         disk.expectSlices(in: store.engine)
-        disk.checkpoint(store.engine) {}
+        disk.checkpoint(store.engine, isAwaited: false) {}
     }
 }

@@ -82,7 +82,7 @@ final class ShardTransfer {
         case .pull(let query): puller.pull(query) { [weak self] in self?.didPull($0) }
         case .checkpoint:
             replica.disk.expectSlices(in: replica.store.engine)
-            replica.disk.checkpoint(replica.store.engine) { [weak self] in
+            replica.disk.checkpoint(replica.store.engine, isAwaited: false) { [weak self] in
                 guard let self else { return }
                 core.didCheckpoint()
                 replica.shardTransfers.poll()

@@ -24,7 +24,7 @@ struct NodeEnvironment {
             try DiskStorage.open(
                 request, cache: cache,
                 recordCacheBytes: recordCacheBytes / settings.dataDirectories.count,
-                progress: progress)
+                diskCount: settings.dataDirectories.count, progress: progress)
         }
     }
 }

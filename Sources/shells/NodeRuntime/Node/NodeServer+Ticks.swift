@@ -26,6 +26,7 @@ extension NodeServer {
         for disk in disks where disk.wantsCheckpoint(loggedBytesMax: settings.checkpointBytes) {
             checkpoint(disk)
         }
+        for disk in disks { disk.paceWrites() }
         keepRanges()
         collectGarbage()
         tickTimer?.restart(after: ticks.end(work: nextWork) - self.now)

@@ -1,0 +1,141 @@
+// How fast the engines of a disk write in the background (docs/internals/engines.md#pacing).
+
+import KVBase
+
+/// A writer syncs after every `stepBytes`, and then rests for `restPercent` of the time that the sync took.
+public struct WritePace: Hashable, Sendable {
+    public let stepBytes: Int
+    public let restPercent: Int
+
+    /// `urgency`: 0 is the gentlest pace. Nil from 100 on, which is full speed.
+    init?(urgency: Int, mayRest: Bool = true) {
+        guard urgency < 100 else { return nil }
+        stepBytes = (512 << 10) + (3_584 << 10) * urgency * urgency / 10_000
+        restPercent = mayRest ? 3 * (100 - urgency) : 0
+    }
+}
+
+/// Each resource that can run short gives an urgency from 0 to 100, and a writer follows the highest one that it can
+/// relieve. Every urgency reaches 100 well before the limit at which the engine would stall.
+public struct WritePacing: Sendable {
+    /// The state of the disk and its engines.
+    public struct Conditions: Sendable {
+        /// Clients send requests to this node, or to the other end of one of its copies.
+        public var hasRequests = false
+        /// Of the memory at which the engine stops applying.
+        public var lsmMemtablePercent = 0
+        public var treeMemtablePercent = 0
+        /// Applied to the B+ tree since it was opened.
+        public var treeChanges: UInt64 = 0
+        public var levelZeroFiles = 0
+        public var compactionPendingBytes: UInt64 = 0
+        public var freeBytes: UInt64 = 0
+        /// 0 if unknown.
+        public var totalBytes: UInt64 = 0
+
+        public init() {}
+    }
+
+    /// Nil is full speed.
+    public struct Paces: Hashable, Sendable {
+        /// Checkpoints and slices of the LSM engine.
+        public var tableFiles: WritePace?
+        /// Also the deletion of table files.
+        public var compactions: WritePace?
+        /// Checkpoints and slices of the B+ tree.
+        public var tree: WritePace?
+
+        public init() {}
+    }
+
+    private static let memtablePercents = 60...85
+    /// Compactions may be deferred up to the lower bound, and slices wait from the upper one.
+    private static let levelZeroFiles = 24...32
+    private static let compactionPendingBytes = (2 << 30)...(16 << 30)
+    /// Under such a load the extra syncs would cost throughput.
+    private static let loggedBytesPerSecond = (8 << 20)...(32 << 20)
+    /// Small transactions share fewer pages, which costs the B+ tree throughput even with small records.
+    private static let treeChangesPerSecond = 5_000...15_000
+    private static let awaitedMilliseconds = 0...500
+    /// A follower gets no requests, but clients wait for its log. A copy alone logs fewer entries than this.
+    private static let clientEntriesPerSecond = 20
+    private static let window = Nanoseconds.milliseconds(500)
+
+    private struct Load {
+        var entries = 0
+        var loggedBytes = 0
+        var treeChanges = 0
+    }
+
+    private var windowStart: (time: Instant, treeChanges: UInt64)?
+    private var inWindow = Load()
+    /// In the last complete window.
+    private var perSecond = Load()
+    /// When each checkpoint that somebody waits for was requested, oldest first.
+    private var awaited: [Instant] = []
+
+    public init() {}
+
+    public mutating func didLogEntry(bytes: Int) {
+        inWindow.entries += 1
+        inWindow.loggedBytes += bytes
+    }
+
+    public mutating func beginAwaitedCheckpoint(at now: Instant) { awaited.append(now) }
+
+    /// Checkpoints end in the order of their requests.
+    public mutating func endAwaitedCheckpoint() { awaited.removeFirst() }
+
+    /// To be called several times a second.
+    public mutating func decide(_ conditions: Conditions, now: Instant) -> Paces {
+        measureLoad(treeChanges: conditions.treeChanges, now: now)
+        var paces = Paces()
+        guard conditions.hasRequests || perSecond.entries >= Self.clientEntriesPerSecond else {
+            return paces
+        }
+        let shared = max(
+            Self.spaceUrgency(conditions),
+            Self.urgency(perSecond.loggedBytes, in: Self.loggedBytesPerSecond))
+        paces.compactions = WritePace(
+            urgency: max(
+                shared, Self.urgency(conditions.levelZeroFiles, in: Self.levelZeroFiles),
+                Self.urgency(conditions.compactionPendingBytes, in: Self.compactionPendingBytes)))
+        // One thread writes the checkpoints of both engines, so each may be queued behind the other.
+        let waited = awaited.first.map { (now - $0).millisecondsRoundedUp } ?? 0
+        let checkpoints = max(
+            shared, Self.urgency(waited, in: Self.awaitedMilliseconds),
+            Self.urgency(conditions.lsmMemtablePercent, in: Self.memtablePercents),
+            Self.urgency(conditions.treeMemtablePercent, in: Self.memtablePercents))
+        paces.tableFiles = WritePace(urgency: checkpoints, mayRest: awaited.isEmpty)
+        paces.tree = WritePace(
+            urgency: max(
+                checkpoints, Self.urgency(perSecond.treeChanges, in: Self.treeChangesPerSecond)),
+            mayRest: awaited.isEmpty)
+        return paces
+    }
+
+    private mutating func measureLoad(treeChanges: UInt64, now: Instant) {
+        if let start = windowStart {
+            guard now - start.time >= Self.window else { return }
+            let milliseconds = Int((now - start.time).millisecondsRoundedUp)
+            perSecond = Load(
+                entries: inWindow.entries * 1_000 / milliseconds,
+                loggedBytes: inWindow.loggedBytes * 1_000 / milliseconds,
+                treeChanges: Int(treeChanges - start.treeChanges) * 1_000 / milliseconds)
+        }
+        windowStart = (now, treeChanges)
+        inWindow = Load()
+    }
+
+    /// Reaches 100 where the disk begins to refuse work that can wait.
+    private static func spaceUrgency(_ conditions: Conditions) -> Int {
+        let spare = Int(DiskSpace.spare(of: conditions.totalBytes))
+        return spare == 0 ? 0 : 100 - urgency(conditions.freeBytes, in: spare...(2 * spare))
+    }
+
+    /// Rises linearly from 0 to 100 over `range`.
+    private static func urgency(_ value: some BinaryInteger, in range: ClosedRange<Int>) -> Int {
+        let value = min(max(Int(clamping: value), range.lowerBound), range.upperBound)
+        return 100 * (value - range.lowerBound) / (range.upperBound - range.lowerBound)
+    }
+}

@@ -1,0 +1,52 @@
+// Keeps RocksDB's properties off the event loop: they take its global lock, and some visit every file.
+
+import KVBase
+import StorageAPI
+import Synchronization
+import Threads
+
+/// Takes samples on its own thread, when they are asked for. For any thread.
+final class StatisticsSampler: Sendable {
+    typealias Measure = @Sendable () -> EngineStatistics
+
+    /// A sample stays fresh for this many times as long as it took, within the bounds below.
+    private static let costFactor = 50
+    private static let lifetimeMin = Duration.milliseconds(200)
+    private static let lifetimeMax = Duration.milliseconds(900)
+
+    private struct State {
+        var sample = EngineStatistics()
+        var expiry = ContinuousClock.now
+        var isRequested = false
+    }
+
+    private let state = Mutex(State())
+    private let worker: WorkerThread
+
+    init() throws(DatabaseError) { worker = try WorkerThread(name: "lsm-sample") }
+
+    /// Returns the last sample without waiting, and requests a new one if it has expired.
+    func latest(renewingWith measure: @escaping Measure) -> EngineStatistics {
+        let (sample, expiry) = state.withLock { ($0.sample, $0.expiry) }
+        if expiry <= .now { request(measure) }
+        return sample
+    }
+
+    /// Has the thread take a sample, unless one is requested already.
+    func request(_ measure: @escaping Measure) {
+        guard !state.withLock({ exchange(&$0.isRequested, with: true) }) else { return }
+        worker.submit { [self] in take(measure) }
+    }
+
+    /// Takes a sample on the calling thread.
+    func take(_ measure: Measure) {
+        let began = ContinuousClock.now
+        let sample = measure()
+        let lifetime = began.duration(to: .now) * Self.costFactor
+        let expiry = began + min(max(lifetime, Self.lifetimeMin), Self.lifetimeMax)
+        state.withLock { $0 = State(sample: sample, expiry: expiry) }
+    }
+
+    /// No sample is taken after it has returned.
+    func close() { worker.close() }
+}

@@ -1,0 +1,73 @@
+// Spreads out background writes, so that a sync of the log never queues behind a large one.
+
+import Glibc
+import Synchronization
+
+/// A paced writer syncs after every `stepBytes`, and then rests in proportion to the time that the sync took. The event
+/// loop sets the pace, and any number of threads follow it. A new pacer paces nothing.
+///
+/// It really sleeps, by the real clock, so a simulation must never set a pace.
+public final class WritePacer: Sendable {
+    /// Steps grow and rests shrink on a slow device, so that syncs and rests alone never hold a writer below this rate.
+    private static let bytesPerSecondMin = Double(48 << 20)
+    private static let grownStepBytesMax = 4 << 20
+    /// A resting writer notices a new pace after this time at the latest.
+    private static let restMax = Duration.milliseconds(20)
+
+    private struct Pace {
+        var stepBytes: Int
+        var restPercent: Int
+        var expiry: ContinuousClock.Instant
+    }
+
+    private struct State {
+        var pace: Pace?
+        var lastSync = Duration.zero
+        var syncCount = 0
+
+        var validPace: Pace? { pace.flatMap { .now < $0.expiry ? $0 : nil } }
+    }
+
+    private let state = Mutex(State())
+
+    public init() {}
+
+    /// The pace expires unless it is set again, because the event loop may itself be waiting for a paced writer.
+    public func set(stepBytes: Int, restPercent: Int, lifetime: Duration = .milliseconds(250)) {
+        precondition(stepBytes > 0 && restPercent >= 0)
+        let pace = Pace(stepBytes: stepBytes, restPercent: restPercent, expiry: .now + lifetime)
+        state.withLock { $0.pace = pace }
+    }
+
+    /// Writers run at full speed until the next `set`.
+    public func clear() { state.withLock { $0.pace = nil } }
+
+    /// How much to write before the next sync; nil at full speed.
+    public var stepBytes: Int? {
+        state.withLock { state in
+            guard let pace = state.validPace else { return nil }
+            let needed = Int(state.lastSync / .seconds(1) * Self.bytesPerSecondMin)
+            return max(pace.stepBytes, min(needed, Self.grownStepBytesMax))
+        }
+    }
+
+    /// How many steps have been paced.
+    public var syncCount: Int { state.withLock { $0.syncCount } }
+
+    /// Blocks the calling writer, which has just synced `bytes` in `duration`.
+    public func rest(afterSyncing bytes: Int, in duration: Duration) {
+        let rest = recordSync(of: bytes, in: duration)
+        if rest > .zero { usleep(useconds_t(rest / .microseconds(1))) }
+    }
+
+    /// Returns the rest that is due.
+    func recordSync(of bytes: Int, in duration: Duration) -> Duration {
+        state.withLock { state in
+            guard let pace = state.validPace else { return .zero }
+            state.lastSync = duration
+            state.syncCount += 1
+            let allowed = Duration.seconds(Double(bytes) / Self.bytesPerSecondMin) - duration
+            return max(.zero, min(duration * pace.restPercent / 100, allowed, Self.restMax))
+        }
+    }
+}

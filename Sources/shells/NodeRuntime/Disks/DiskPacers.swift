@@ -1,0 +1,42 @@
+// Connects a disk's `WritePacing` to the threads of its engines.
+
+import NodeCore
+import ShardCore
+import StorageAPI
+
+/// One pacer for each of `WritePacing.Paces`.
+struct DiskPacers {
+    let tableFiles = WritePacer()
+    let compactions = WritePacer()
+    let tree = WritePacer()
+
+    func follow(_ paces: WritePacing.Paces) {
+        tableFiles.follow(paces.tableFiles)
+        compactions.follow(paces.compactions)
+        tree.follow(paces.tree)
+    }
+}
+
+extension WritePacer {
+    fileprivate func follow(_ pace: WritePace?) {
+        guard let pace else { return clear() }
+        set(stepBytes: pace.stepBytes, restPercent: pace.restPercent)
+    }
+}
+
+extension WritePacing.Conditions {
+    init(of disk: Disk) {
+        self.init()
+        let (lsm, tree) = (disk.engine(.lsm).statistics, disk.engine(.btree).statistics)
+        let load = disk.scheduler.load
+        // The target of a copy may have no clients itself. Its rate is then limited for those of the source.
+        hasRequests = load.strain > 0 || disk.scheduler.rate(of: .repair) < min(load.limit, 1 << 30)
+        lsmMemtablePercent = lsm.memtablePercent
+        treeMemtablePercent = tree.memtablePercent
+        treeChanges = tree.appliedChanges
+        levelZeroFiles = lsm.levelZeroFiles
+        compactionPendingBytes = lsm.compactionPendingBytes
+        totalBytes = disk.size.totalBytes
+        freeBytes = disk.lackOfRoom == nil ? disk.size.freeBytes : 0
+    }
+}
