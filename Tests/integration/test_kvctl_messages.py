@@ -16,7 +16,9 @@ def test_settings_say_what_applies(cluster):
     assert config("set", "split.rate", "2000").stdout == "split.rate = 2000 (was off)\n"
     assert config("set", "split.rate", "off").stdout == "split.rate = off (was 2000)\n"
     assert config("set", "hold.cancel", "1h30m").stdout == "hold.cancel = 90m (was 10m)\n"
-    misplaced = config("set", "copy.rate", "50MiB")
+    assert config("set", "copy.rate", "50MiB").stdout == "copy.rate = 50MiB (was off)\n"
+    assert config("set", "copy.rate", "off").stdout == "copy.rate = off (was 50MiB)\n"
+    misplaced = config("set", "scrub.rate", "50MiB")
     assert misplaced.returncode == 7 and "settings.node" in misplaced.stderr
 
 

@@ -34,7 +34,8 @@ extension Controller {
         case .released(let node, let request, let operation):
             nodes.update(node) { $0.isHeld = false }
             outbox.answer(request, .success(operation))
-        case .configured(let settings, let request): configurationStored(settings, request)
+        case .configured(let settings, let request):
+            configurationStored(settings, request, into: &effects)
         case .api(let tokens, let request):
             api.tokens.didStore(tokens)
             outbox.answer(request, .success(.none))

@@ -37,7 +37,7 @@ public enum ControllerEffect: Hashable, Sendable {
     case verifyData(OperationID)
     /// That verification is not wanted any more.
     case verifyNoMore(OperationID)
-    /// Announce the cluster format version again, and whether a newer one is being finalized.
+    /// Announce the cluster format version again, whether a newer one is being finalized, and `copy.rate`.
     case levels
     /// Tell every daemon that this is the cluster's security now.
     case security(SecurityState)

@@ -73,7 +73,7 @@ public struct ForegroundLatency: Sendable {
         window.add(microseconds: microseconds, count: count)
     }
 
-    /// Called every `LatencyWindow.slice`. `isDisturbed`: a copy runs here, and not at its slowest.
+    /// Called every `LatencyWindow.slice`. `isDisturbed`: background work may be slowing the requests.
     public mutating func advance(isDisturbed: Bool) {
         current = window.percentile99(requestsMin: Self.requestsMin)
         window.advance()
@@ -89,6 +89,7 @@ public struct ForegroundLatency: Sendable {
     /// The present p99 in percent of the bound; 0 when hardly anything is asked for.
     public var strain: UInt32 {
         guard let current else { return 0 }
-        return UInt32(clamping: current.count * 100 / bound.count)
+        // Very fast requests must not look like no clients.
+        return max(1, UInt32(clamping: current.count * 100 / bound.count))
     }
 }

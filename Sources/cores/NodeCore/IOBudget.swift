@@ -1,15 +1,17 @@
 // Divides a disk's background I/O among the classes, and decides when each may take its next step.
 
 import KVBase
+import ShardCore
 
 /// Work is paid for afterwards, by waiting. Each class waits for its own bytes only, so a slow move never delays a repair.
-/// Rates are in bytes per second.
+/// Rates are per second. Limits count bytes, whereas the adaptive rate and its floors count `CopyCost`.
 public struct IOBudget: Sendable {
     /// The highest `copy.rate`, which stands for no limit.
     public static let unlimited: UInt64 = 16 << 30
-    /// 1 GiB in 43 s: with the 10 s until repair starts, such a group is whole within a minute however busy its nodes are.
+    /// 1 GiB of large records in 43 s: with the 10 s until repair starts, such a group is whole within a minute however
+    /// busy its nodes are.
     static let repairFloor: UInt64 = 24 << 20
-    /// No `copy.rate` slows a repair below this.
+    /// In bytes. Neither `copy.rate` nor small records slow a repair below this.
     static let repairLimitMin: UInt64 = 8 << 20
     /// Backups recur and nobody waits for them, so they give way further than moves.
     static let backupFloor: UInt64 = 1 << 20
@@ -19,8 +21,6 @@ public struct IOBudget: Sendable {
     )
     /// About 20,000 small records a second.
     private static let expiryRateMax: UInt64 = 64 << 20
-    /// A record costs about as much CPU time as so many bytes. That counts for client latency, not for `copy.rate`.
-    private static let recordCost = 96
     /// A class that may go this fast is not reported as throttled.
     private static let fullSpeed: UInt64 = 64 << 20
     /// Two calls of `advance`, allowing for jitter: a change of rate takes that long to show in the p99.
@@ -28,7 +28,7 @@ public struct IOBudget: Sendable {
     private static let grantTime = Nanoseconds(1_000_000_000 / IOGrant.perSecond)
     /// A peer's load is remembered across gaps between its answers up to this long.
     private static let peerMemory = Nanoseconds.seconds(2)
-    /// Requests that stay slow for this long at the lowest rate are slow for another reason.
+    /// Requests that stay slow for this long, whatever the rate, are slow for another reason.
     private static let blameTime = Nanoseconds.seconds(30)
 
     /// A moving average of throughput.
@@ -48,6 +48,10 @@ public struct IOBudget: Sendable {
         /// Spaces grants that are not charged yet. It expires, so an abandoned grant leaks nothing.
         var reservedUntil = Instant.origin
         var used = Meter()
+        /// The same work in `CopyCost`.
+        var cost = Meter()
+        /// Of the last step, in percent. It predicts the next one.
+        var costPerByte: UInt64 = 100
         var isActive = false
         var peerLimit = IOBudget.unlimited
     }
@@ -59,7 +63,7 @@ public struct IOBudget: Sendable {
     private var served = Meter()
     private var lastPeer = (strain: UInt32(0), until: Instant.origin)
     private var adjustedAt = Instant.origin
-    private var aboveFloorAt = Instant.origin
+    private var headroomAt = Instant.origin
     private var expiringWrites = SweepWork()
     private let scrubLimit: UInt64
 
@@ -77,7 +81,7 @@ public struct IOBudget: Sendable {
     public mutating func setLimit(_ limit: UInt64) {
         guard limit != load.limit else { return }
         load = PeerLoad(strain: load.strain, limit: limit)
-        for kind in IOClass.allCases where kind.isCopy { self[kind] = Account() }
+        for kind in IOClass.allCases where kind.obeysCopyRate { self[kind] = Account() }
     }
 
     /// Called every `LatencyWindow.slice` with this node's strain.
@@ -90,12 +94,13 @@ public struct IOBudget: Sendable {
             var account = self[kind]
             account.isActive = account.used.bytes > 0 || account.paidAt > now
             account.used.sample(over: elapsed)
+            account.cost.sample(over: elapsed)
             if now - account.paidAt > Self.peerMemory { account.peerLimit = Self.unlimited }
             self[kind] = account
         }
         served.sample(over: elapsed)
-        pace.adjust(used: total(\.rate))
-        if pace.rate > IORateController.floor { aboveFloorAt = now }
+        if pace.hasHeadroom { headroomAt = now }
+        pace.adjust(used: totalCost(\.rate))
         adjustedAt = now
     }
 
@@ -124,15 +129,14 @@ public struct IOBudget: Sendable {
         self[kind].reservedUntil = .origin
         guard bytes > 0 else { return }
         self[kind].peerLimit = peer?.limit ?? Self.unlimited
+        // A record has at least one byte, whatever a peer reports.
+        let cost = CopyCost.of(bytes: UInt64(bytes), records: UInt64(clamping: min(records, bytes)))
         self[kind].used.bytes += UInt64(bytes)
+        self[kind].cost.bytes += cost
+        self[kind].costPerByte = cost * 100 / UInt64(bytes)
         // The step itself took time, and timers fire late. Longer idle time earns no credit.
         let start = max(self[kind].paidAt, Instant.origin + (now - Instant.origin - Self.grantTime))
-        var duration = Self.duration(bytes, at: rate(of: kind))
-        if records > 0 {
-            let work = bytes + records * Self.recordCost
-            duration = max(duration, Self.duration(work, at: pace.rate * kind.discount))
-        }
-        self[kind].paidAt = start + duration
+        self[kind].paidAt = start + Self.duration(bytes, at: rate(of: kind))
     }
 
     /// Records bytes read for a copy that its receiver paces. They delay nothing here: a disk is often both ends of a copy.
@@ -140,7 +144,10 @@ public struct IOBudget: Sendable {
 
     /// Records log entries read for a follower. Lower classes give way to them, but no repair waits for them, nor they for a
     /// grant: the follower has to outrun the clients' writes, and a commit may depend on it.
-    public mutating func didCatchUp(bytes: Int) { self[.repair].used.bytes += UInt64(bytes) }
+    public mutating func didCatchUp(bytes: Int) {
+        self[.repair].used.bytes += UInt64(bytes)
+        self[.repair].cost.bytes += UInt64(bytes)
+    }
 
     // MARK: Decisions
 
@@ -148,20 +155,22 @@ public struct IOBudget: Sendable {
         max(self[kind].paidAt, self[kind].reservedUntil)
     }
 
-    /// Above zero.
+    /// In bytes, for records like those of the class's last step. Above zero.
     public func rate(of kind: IOClass) -> UInt64 {
         let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
         // A share of the pace would keep the scrub of a large disk from ending within its period.
-        if kind == .scrub { return limit }
-        let paced =
-            kind == .backup ? pace.rate - IORateController.floor + Self.backupFloor : pace.rate
-        var rate = share(of: paced, for: kind) { $0 != .scrub }
-        if kind.isCopy { rate = min(rate, share(of: load.limit, for: kind) { $0.isCopy }) }
+        if kind == .scrub { return max(1, bytes(costing: limit, in: kind)) }
+        let paced = share(of: adaptiveRate(for: kind), in: \.cost, for: kind) { $0 != .scrub }
+        var rate = bytes(costing: paced, in: kind)
+        if kind.obeysCopyRate {
+            rate = min(rate, share(of: load.limit, in: \.used, for: kind, among: \.obeysCopyRate))
+        }
+        let repairing = use(\.used, of: .repair)
         if kind == .repair {
-            rate = max(rate, Self.repairFloor)
-        } else if use(of: .repair) >= Self.repairFloor {
+            rate = max(rate, bytes(costing: Self.repairFloor, in: kind), Self.repairLimitMin)
+        } else if repairing >= Self.repairFloor {
             // Without clients the budget is unlimited, but the device is not.
-            rate = min(rate, use(of: .repair) / 4)
+            rate = min(rate, repairing / 4)
         }
         return max(1, min(limit, rate * kind.discount), rateToKeepUp(kind))
     }
@@ -180,18 +189,31 @@ public struct IOBudget: Sendable {
 
     /// Background I/O may be slowing requests, so their latency must not become the baseline.
     public var disturbsClients: Bool {
-        max(total(\.rate), total(\.bytes), served.rate, served.bytes) > IORateController.negligible
-            && adjustedAt - aboveFloorAt < Self.blameTime
+        max(totalCost(\.rate), totalCost(\.bytes), served.rate, served.bytes)
+            > IORateController.negligible && adjustedAt - headroomAt < Self.blameTime
+    }
+
+    /// The adaptive rate as it applies to a class, before it is shared.
+    private func adaptiveRate(for kind: IOClass) -> UInt64 {
+        let moderate = IORateController.moderate
+        if kind == .backup { return max(pace.rate, moderate) - moderate + Self.backupFloor }
+        // Routine work is part of the baseline, so slowing it further would not relieve the strain.
+        return kind.isRoutine ? max(pace.rate, moderate) : pace.rate
+    }
+
+    /// How many of the class's bytes have this cost. Without clients, CPU time is free.
+    private func bytes(costing cost: UInt64, in kind: IOClass) -> UInt64 {
+        pace.rate == Self.unlimited ? cost : cost * 100 / self[kind].costPerByte
     }
 
     private func limit(of kind: IOClass, peerLimit: UInt64) -> UInt64 {
         switch kind {
         case .repair: max(Self.repairLimitMin, min(load.limit, peerLimit))
         case .move, .backup: min(load.limit, peerLimit)
-        case .verify: Self.unlimited
+        case .verify: min(Self.unlimited, load.limit * kind.discount)
         case .scan where load.strain == 0: Self.scanRateMax.idle
         case .scan:
-            total(\.rate) > IORateController.negligible
+            totalCost(\.rate) > IORateController.negligible
                 ? Self.scanRateMax.copying : Self.scanRateMax.busy
         case .expiry: load.isStrained ? Self.expiryRateMax / 4 : Self.expiryRateMax
         case .scrub: load.isStrained || isMovingData ? scrubLimit / 4 : scrubLimit
@@ -199,7 +221,8 @@ public struct IOBudget: Sendable {
     }
 
     private var isMovingData: Bool {
-        use(of: .repair) + use(of: .verify) + use(of: .move) > IORateController.negligible
+        use(\.cost, of: .repair) + use(\.cost, of: .verify) + use(\.cost, of: .move)
+            > IORateController.negligible
     }
 
     /// Expired records would fill the disk unless scans find them, and sweeps remove them, faster than they are written.
@@ -212,26 +235,27 @@ public struct IOBudget: Sendable {
     }
 
     /// What higher classes leave of `whole`. Every class is entitled to an eighth, so none starves.
-    private func share(of whole: UInt64, for kind: IOClass, among competes: (IOClass) -> Bool)
-        -> UInt64
-    {
+    private func share(
+        of whole: UInt64, in meter: (Account) -> Meter, for kind: IOClass,
+        among competes: (IOClass) -> Bool
+    ) -> UInt64 {
         let guaranteed = whole / 8
         var taken: UInt64 = 0
         for other in IOClass.allCases where other != kind && competes(other) {
-            let used = use(of: other)
+            let used = use(meter, of: other)
             taken += other.rawValue < kind.rawValue ? used : min(used, guaranteed)
         }
         return max(guaranteed, whole - min(whole, taken))
     }
 
-    private func use(of kind: IOClass) -> UInt64 {
-        self[kind].isActive ? self[kind].used.rate / kind.discount : 0
+    private func use(_ meter: (Account) -> Meter, of kind: IOClass) -> UInt64 {
+        self[kind].isActive ? meter(self[kind]).rate / kind.discount : 0
     }
 
-    private func total(_ figure: (Meter) -> UInt64) -> UInt64 {
+    private func totalCost(_ figure: (Meter) -> UInt64) -> UInt64 {
         var sum: UInt64 = 0
         for kind in IOClass.allCases where !kind.isRoutine {
-            sum += figure(self[kind].used) / kind.discount
+            sum += figure(self[kind].cost) / kind.discount
         }
         return sum
     }

@@ -31,13 +31,13 @@ public enum IOClass: Int, CaseIterable, Sendable {
     }
 
     /// `copy.rate` applies to it.
-    var isCopy: Bool { self == .repair || self == .move || self == .backup }
+    var obeysCopyRate: Bool { !isRoutine }
 
     /// Part of a node's normal state: it has a fixed cap, and the latency that it causes counts as the baseline.
     var isRoutine: Bool { self == .scan || self == .expiry || self == .scrub }
 
     /// How many of its bytes cost about as much as one copied byte.
-    var discount: UInt64 { isCopy ? 1 : self == .verify ? 2 : 4 }
+    var discount: UInt64 { isRoutine ? 4 : self == .verify ? 2 : 1 }
 }
 
 /// Records that a sweep reads and removes, now or when they expire.

@@ -1,21 +1,35 @@
-// How much background I/O a disk can do before clients notice.
+// How much background work a disk can do before clients notice.
 
 import KVBase
 
-/// Adapts the background I/O rate, in bytes per second: small increases while client requests are
-/// fast, a large decrease otherwise. A minimum rate ensures that every copy finishes.
+/// Adapts the rate of background work: small increases while client requests are fast, and a large decrease otherwise.
+/// A minimum rate ensures that every copy finishes. Rates are in `CopyCost` per second.
 struct IORateController: Sendable {
-    static let floor: UInt64 = 16 << 20
+    /// Takes a few percent of a core, so latency that remains at this rate has another cause.
+    static let floor: UInt64 = 4 << 20
+    /// Latency that background work does not cause lowers the rate no further than this.
+    static let moderate: UInt64 = 16 << 20
     /// Where a copy starts when there are client requests.
     static let cautious: UInt64 = 24 << 20
-    /// Background I/O up to this rate does not show in client latency.
+    /// Background work up to this rate does not show in client latency.
     static let negligible: UInt64 = 2 << 20
     /// Above this strain the rate stops rising.
     private static let steadyStrain: UInt32 = 80
+    /// After so many adjustments near the floor, the p99 no longer includes requests from the time of a higher rate.
+    private static let probeLength = 4
+    /// For how many adjustments the result of a probe holds.
+    private static let exemptionLength = 20
 
     private(set) var rate = IOBudget.unlimited
     /// Since the last adjustment.
     private var worstStrain: UInt32 = 0
+    /// Consecutive adjustments at which work ran near the floor.
+    private var slowAdjustments = 0
+    /// Slowing down did not help clients, so the rate stays at least `moderate` for so many more adjustments.
+    private var exemptAdjustments = 0
+
+    /// The next adjustment will not lower or hold the rate, unless a higher strain is observed first.
+    var hasHeadroom: Bool { worstStrain <= Self.steadyStrain }
 
     /// `strain`: `ForegroundLatency.strain` of a node that is involved.
     mutating func observe(strain: UInt32) {
@@ -26,15 +40,21 @@ struct IORateController: Sendable {
     /// `used`: the recent throughput. A rate far above it is untested, so the new rate stays near it while there are clients.
     mutating func adjust(used: UInt64) {
         defer { worstStrain = 0 }
+        let isWorking = used > Self.negligible
+        slowAdjustments = isWorking && used <= 2 * Self.floor ? slowAdjustments + 1 : 0
+        exemptAdjustments = max(0, exemptAdjustments - 1)
         switch worstStrain {
         case 0:
             // Clients that a copy has stalled look like no clients, so a running copy does not jump to full speed.
-            rate = used <= Self.negligible ? IOBudget.unlimited : min(IOBudget.unlimited, rate * 4)
+            rate = isWorking ? min(IOBudget.unlimited, rate * 4) : IOBudget.unlimited
         case ...100:
-            let step = worstStrain <= Self.steadyStrain ? rate / 8 : 0
+            let step = hasHeadroom ? rate / 8 : 0
             rate = min(rate + step, Self.cautious + 2 * used, IOBudget.unlimited - 1)
         default:
-            rate = max(Self.floor, min(rate, Self.floor + used) / 10 * 6)
+            if slowAdjustments >= Self.probeLength { exemptAdjustments = Self.exemptionLength }
+            var lowest = isWorking ? Self.floor : min(rate, Self.moderate)
+            if exemptAdjustments > 0 { lowest = Self.moderate }
+            rate = max(lowest, min(rate, Self.moderate + used) / 10 * 6)
         }
     }
 }

@@ -11,7 +11,7 @@ public enum SliceSize {
     /// `rate`: bytes per second.
     public static func bytes(rate: UInt64, copied: UInt64) -> Int {
         let wanted = max(
-            rate >= IORateController.floor * 3 / 4 ? initialBytesMax : rate / 4, copied / 16)
+            rate >= IORateController.moderate * 3 / 4 ? initialBytesMax : rate / 4, copied / 16)
         return min(bytesMax, max(bytesMin, Int(clamping: wanted)))
     }
 }

@@ -12,6 +12,9 @@ public struct ControllerStanding: Hashable, Sendable {
     public var levels: Levels?
     /// Routers are to send `clientHeat`. It stands behind the levels, and is false where it is missing.
     public var takesClientHeat = false
+    /// The cluster's `copy.rate` in bytes per second, for nodes, from format version 7. It is sent last, and only
+    /// with `levels` and while it is set.
+    public var copyRate: UInt64?
 
     public struct Levels: Hashable, Sendable {
         /// Of the controller: what one of an earlier term says does not count any more.
@@ -44,6 +47,7 @@ public struct ControllerStanding: Hashable, Sendable {
         writer.write(levels.inForce.rawValue)
         writer.write(levels.closing)
         writer.write(takesClientHeat)
+        if let copyRate { writer.write(copyRate) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -56,6 +60,11 @@ public struct ControllerStanding: Hashable, Sendable {
                 closing: try reader.readUInt64())
         }
         if !reader.isAtEnd { takesClientHeat = try reader.readBool() }
+        if !reader.isAtEnd { copyRate = try reader.readUInt64() }
+        guard copyRate != 0 else {
+            throw DatabaseError(
+                .malformed, "protocol error: the controller sent a copy rate limit of zero")
+        }
     }
 }
 

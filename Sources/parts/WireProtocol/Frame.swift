@@ -102,6 +102,8 @@ public enum FrameKind: UInt8, Sendable {
     case quotaUsage = 63
     /// Node or router to each controller whose hello supports it: a `TelemetryMessage`.
     case telemetry = 64
+    /// Node to node, from format version 7: client latency at a leader, or background work at a follower (`StrainReport`).
+    case strain = 65
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70
     case hubEvent = 71

@@ -20,7 +20,7 @@ public enum FramePermissions {
         case .peerMessages, .snapshotChunk, .snapshotAck:
             way == (.node, .node) || way == (.controller, .controller)
         case .shardRead, .shardRecords, .backupProgress: way == (.node, .node)
-        case .pullRequest, .pullAnswer, .transferNotice: way == (.node, .node)
+        case .pullRequest, .pullAnswer, .transferNotice, .strain: way == (.node, .node)
         case .quorumRequests: receiver == .node && (sender == .router || sender == .node)
         case .quorumAnswers: sender == .node && (receiver == .router || receiver == .node)
         case .register, .nodeHeartbeat, .commandOutcomes: way == (.node, .controller)

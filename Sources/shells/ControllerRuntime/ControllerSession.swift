@@ -186,6 +186,7 @@ final class ControllerSession: RPCConnectionDelegate {
         var standing = standing
         if !knowsLevels { standing.levels = nil }
         standing.takesClientHeat = role == .router
+        if role == .node { standing.copyRate = server.controller?.copyRateLimit }
         if !standing.isActing {
             (followsMap, waitsForMap) = (false, false)
             for (_, _, token) in takeHeld() { answer(token, server.notActing) }

@@ -68,10 +68,10 @@ public enum NodeMain {
             "copy.rate", .bytes(4 << 10...16 << 30), reloads: true,
             help:
                 "Maximum bytes per second per disk for copies: repair, split, move, restore and"
-                + " backup. Unlimited if not set. Copies slow down when requests get slow, but a"
-                + " new replica gets at least 24 MiB/s, or this setting if it is lower; never"
-                + " less than 8 MiB/s. Concurrent client writes to its group do not count against"
-                + " the limit."),
+                + " backup. Bytes that are only read to verify a copy count half. Unlimited if not"
+                + " set. If the runtime setting copy.rate is lower, that applies. A new replica"
+                + " always gets 8 MiB/s, and concurrent client writes to its group do not count"
+                + " against the limit."),
         Setting(
             "cache", .bytes(1 << 20...1 << 40), default: "128MiB",
             help: "Size of the LSM block and record cache, shared by all disks."),

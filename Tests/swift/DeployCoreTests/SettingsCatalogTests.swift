@@ -5,8 +5,8 @@ import Testing
 
 @Suite struct SettingsCatalogTests {
     @Test func adviceNamesTheDaemonAndThePlaces() throws {
-        let rate = try #require(SettingsCatalog.whereToSet("copy.rate"))
-        #expect(["kvnode", "settings.node", "reload"].allSatisfy { rate.contains($0) })
+        let advice = try #require(SettingsCatalog.whereToSet("log.checkpoint"))
+        #expect(["kvnode", "settings.node", "reload"].allSatisfy { advice.contains($0) })
         #expect(SettingsCatalog.whereToSet("cache")?.contains("restart") == true)
         let secret = try #require(SettingsCatalog.whereToSet("auth.password"))
         #expect(secret.contains("credstore") && !secret.contains("cluster.yaml"))

@@ -39,6 +39,8 @@ import Testing
                 foreground.advance(isDisturbed: isDisturbed)
             }
         }
+        second(20, isDisturbed: false)
+        #expect(foreground.strain == 1, "zero stands for no clients")
         // Fast requests: the allowance is the bound.
         second(1_000, isDisturbed: false)
         #expect(foreground.bound == ForegroundLatency.allowance)

@@ -25,12 +25,49 @@ private let mebibyte: UInt64 = 1 << 20
         adjust(90)
         #expect(pace.rate == IORateController.floor)
         adjust(70)
+        #expect(pace.rate == IORateController.floor / 8 * 9)
+        adjust(0)
         #expect(pace.rate == 18 * mebibyte)
         // One bad moment between two changes counts.
         adjust(200, 10)
-        #expect(pace.rate == IORateController.floor)
-        adjust(0)
-        #expect(pace.rate == 4 * IORateController.floor)
+        #expect(pace.rate < 11 * mebibyte)
+    }
+
+    /// The rates of two minutes in which the work uses all that it may. Strain follows the rate a second late.
+    private func rates(strain: (_ rate: UInt64, _ step: Int) -> UInt32) -> [UInt64] {
+        var pace = IORateController()
+        pace.observe(strain: 1)
+        var rates = [pace.rate, pace.rate]
+        for step in 0..<240 {
+            pace.observe(strain: strain(rates.suffix(2).max() ?? 0, step))
+            pace.adjust(used: pace.rate)
+            rates.append(pace.rate)
+        }
+        return Array(rates.dropFirst(10))
+    }
+
+    @Test func aCopyThatSlowsClientsStaysBelowTheRateThatHurts() {
+        let rates = rates { rate, _ in rate > 10 * mebibyte ? 300 : 40 }
+        #expect(rates.allSatisfy { $0 < 12 * mebibyte })
+        #expect(rates.count { $0 > 10 * mebibyte } < rates.count / 5)
+    }
+
+    /// One second of strain in every `period` adjustments, whatever the rate.
+    @Test(arguments: [2, 3, 5, 7]) func latencyWithAnotherCauseDoesNotPinACopy(period: Int) {
+        let rates = rates { _, step in step % period < 2 ? 300 : 40 }
+        #expect(rates.reduce(0, +) / UInt64(rates.count) > 11 * mebibyte)
+    }
+
+    @Test func strainWithoutBackgroundWorkLeavesTheNextCopyAModerateRate() {
+        var pace = IORateController()
+        for _ in 0..<10 {
+            pace.observe(strain: 300)
+            pace.adjust(used: 0)
+        }
+        #expect(pace.rate == IORateController.moderate)
+        pace.observe(strain: 300)
+        pace.adjust(used: pace.rate)
+        #expect(pace.rate < IORateController.moderate)
     }
 
     @Test func anUnusedRateDoesNotGrowBesideClients() {
@@ -56,7 +93,7 @@ private let mebibyte: UInt64 = 1 << 20
         @discardableResult
         func run(
             _ kinds: [IOClass], seconds: UInt64 = 10, strain: UInt32 = 0, peer: PeerLoad? = nil,
-            serves: Bool = false
+            serves: Bool = false, recordBytes: Int = .max
         ) -> [UInt64] {
             var totals = kinds.map { _ in UInt64(0) }
             for step in 0..<seconds * 100 {
@@ -64,7 +101,9 @@ private let mebibyte: UInt64 = 1 << 20
                 for (index, kind) in kinds.enumerated() {
                     guard let grant = budget.grant(kind, now: now) else { continue }
                     if serves { budget.didServe(bytes: grant.bytes) }
-                    budget.charge(kind, bytes: grant.bytes, peer: peer, now: now)
+                    budget.charge(
+                        kind, bytes: grant.bytes, records: grant.bytes / recordBytes, peer: peer,
+                        now: now)
                     totals[index] += UInt64(grant.bytes)
                 }
                 now = now + .milliseconds(10)
@@ -95,11 +134,12 @@ private let mebibyte: UInt64 = 1 << 20
             return disk.run([.move], strain: isRemote ? 0 : strain, peer: peer)[0]
         }
         _ = run(300)
-        #expect(isNear(run(300), IORateController.floor) && disk.budget.isThrottled(.move))
+        #expect((IORateController.floor...IORateController.moderate).contains(run(300)))
+        #expect(disk.budget.isThrottled(.move))
         // A chunk on the event loop lasts less than 20 ms.
         #expect(
             UInt64(IOGrant(rate: IORateController.floor).chunkBytes) < IORateController.floor / 50)
-        _ = run(10)
+        for _ in 0..<2 { _ = run(10) }
         #expect(isNear(run(10), 64 * mebibyte) && !disk.budget.isThrottled(.move))
     }
 
@@ -194,7 +234,7 @@ private let mebibyte: UInt64 = 1 << 20
         disk.budget.setLimit(4 << 10)
         #expect(disk.grant(.move) == nil)
         #expect(disk.grant(.repair)?.bytes == 512 << 10)
-        #expect(disk.grant(.verify)?.bytes == 8 << 20)
+        #expect(disk.grant(.verify)?.bytes == 16 << 10)
         #expect(disk.grant(.scan)?.bytes == 8 << 20)
         disk.budget.setLimit(mebibyte)
         #expect(disk.grant(.move)?.bytes == 64 << 10)
@@ -210,6 +250,45 @@ private let mebibyte: UInt64 = 1 << 20
             return disk.budget.readyAt(.move) - disk.now
         }
         #expect(strain == 0 ? waits[1] == waits[0] : waits[1] > waits[0] * 2)
+    }
+
+    @Test(arguments: [IOClass.move, .verify, .scrub])
+    func smallRecordsAreThrottledByTheirNumber(kind: IOClass) {
+        let rates = [128, 256, 512, 4_096].map { (recordBytes: Int) in
+            let disk = Disk()
+            disk.run([kind], seconds: 2, strain: 90, recordBytes: recordBytes)
+            return disk.run([kind], strain: 90, recordBytes: recordBytes)[0]
+        }
+        #expect(isNear(4 * rates[0], rates[3]) && isNear(2 * rates[1], rates[3]))
+        #expect(isNear(rates[2], rates[3]))
+    }
+
+    @Test func strainTakesMovesAndVerificationsToAFewThousandRecordsASecond() {
+        for (kind, records) in [(IOClass.move, 8_192), (.verify, 16_384)] as [(IOClass, UInt64)] {
+            let disk = Disk()
+            var lowest = UInt64.max
+            for _ in 0..<8 {
+                disk.run([kind], seconds: 1, strain: 300, recordBytes: 128)
+                lowest = min(lowest, disk.budget.rate(of: kind))
+            }
+            #expect(lowest / 128 < records * 3 / 2)
+        }
+    }
+
+    @Test(arguments: zip([32, 256, 2_000], [8, 12, 24] as [UInt64]))
+    func aRepairKeepsItsOwnFloor(recordBytes: Int, least: UInt64) {
+        let disk = Disk()
+        disk.run([.repair], strain: 500, recordBytes: recordBytes)
+        #expect(
+            isNear(disk.run([.repair], strain: 500, recordBytes: recordBytes)[0], least * mebibyte))
+    }
+
+    @Test func aVerificationCountsHalfAgainstTheLimit() {
+        let disk = Disk(limit: 4 * mebibyte)
+        #expect(isNear(disk.run([.verify])[0], 8 * mebibyte))
+        disk.run([.verify, .move])
+        let rates = disk.run([.verify, .move])
+        #expect(isNear(rates[0] / 2 + rates[1], 4 * mebibyte))
     }
 
     @Test func aStalledCopyIsNotThrottled() {

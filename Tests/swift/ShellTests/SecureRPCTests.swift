@@ -101,7 +101,7 @@ private final class Talker: RPCConnectionDelegate {
             [
                 .peerMessages, .snapshotChunk, .snapshotAck, .shardRead, .shardRecords,
                 .backupProgress, .quorumRequests, .quorumAnswers, .pullRequest, .pullAnswer,
-                .transferNotice,
+                .transferNotice, .strain,
             ]
         ),
         (

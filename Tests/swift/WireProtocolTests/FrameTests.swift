@@ -120,6 +120,16 @@ import WireProtocol
                 try ControllerStanding(from: &reader)
             }
             #expect(read.takesClientHeat == takes && read.levels == standing.levels)
+            #expect(read.copyRate == nil)
+        }
+        let withoutLimit = encoded(standing)
+        for limit: UInt64 in [0, 4_096] {
+            standing.copyRate = limit
+            #expect(encoded(standing).starts(with: withoutLimit))
+            let read = try? ByteReader.decode(encoded(standing)) { (reader) throws(DatabaseError) in
+                try ControllerStanding(from: &reader)
+            }
+            #expect(read == (limit == 0 ? nil : standing))
         }
     }
 

@@ -15,6 +15,9 @@ extension Controller {
     /// How far back the backup of the data is to go.
     public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
 
+    /// The setting `copy.rate` in bytes per second; nil while it is off, or while some nodes may not know it.
+    public var copyRateLimit: UInt64? { level >= .seventh ? runtime.explicit(.copyRate) : nil }
+
     /// For so long at most a rule waits before it answers a failure or a load.
     public var longestWait: Nanoseconds {
         max(
@@ -52,9 +55,12 @@ extension Controller {
         store(transaction, then: .configured(configured, request), into: &effects)
     }
 
-    mutating func configurationStored(_ settings: RuntimeSettings, _ request: RequestID) {
-        let bytes = runtime[.splitBytes]
+    mutating func configurationStored(
+        _ settings: RuntimeSettings, _ request: RequestID, into effects: inout ControllerEffects
+    ) {
+        let (bytes, copyRate) = (runtime[.splitBytes], copyRateLimit)
         runtime = settings
+        if copyRateLimit != copyRate { effects.append(.levels) }
         if runtime[.splitBytes] != bytes {
             rules.largeShards.rescan(shards, bytesMax: runtime[.splitBytes])
         }

@@ -64,7 +64,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         healthSustain, healthErrorsPercent, healthLatencyFactor, healthLatencyMin,
         healthClientPercent, healthClientRate, healthStuckAfter, healthCertificateBefore,
         healthLimitPercent
-    case clusterName, routersRemoveAfter
+    case clusterName, routersRemoveAfter, copyRate
 
     enum Form: Sendable {
         case mode
@@ -117,6 +117,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .holdAfterTransfer: "hold.transfer"
         case .clusterName: "cluster.name"
         case .routersRemoveAfter: "routers.remove.after"
+        case .copyRate: "copy.rate"
         case .upgradeAfter: "upgrade.after"
         case .upgradeHold: "upgrade.hold"
         case .dataBackupKeep: "data-backup.keep"
@@ -141,6 +142,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .repair, .splitHot, .splitLarge, .mergeCold, .rebalance: return .mode
         case .clusterName: return .name
         case .routersRemoveAfter: return .duration(.zero...day * 30)
+        case .copyRate: return .bytes((4 << 10)...(16 << 30))
         case .repairLostMax: return .count(1...100)
         case .replacementsMax: return .count(1...64)
         case .replicasMin: return .count(1...5)
@@ -185,6 +187,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .mergeCold: Self.ordinal(.propose)
         case .repairAfter: settings.repairAfter.count
         case .clusterName, .routersRemoveAfter: 0
+        case .copyRate: 16 << 30
         case .repairLostMax: 35
         case .replacementsMax: UInt64(settings.replacementsMax)
         case .replicasMin: 5
@@ -240,6 +243,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .clusterName: "the name that the console shows; auto is the start of the cluster id"
         case .routersRemoveAfter:
             "how long a router is down or stopped before it is removed automatically; 0s for never"
+        case .copyRate:
+            "if set, the maximum bytes per second per disk for copies on every node, from format "
+                + "version 7; a node's own copy.rate applies if it is lower"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairLostMax:
             "repair pauses when more than this percentage of nodes, zones or disks is lost or "
@@ -323,7 +329,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .name: "auto, or up to \(Limits.daemonNameBytesMax) letters, digits and - _ . @ ~"
         case .count(let range): "a number from \(range.lowerBound) to \(range.upperBound)"
         case .bytes(let range):
-            "bytes from \(write(range.lowerBound)) to \(write(range.upperBound)), such as 64GiB"
+            "bytes from \(write(range.lowerBound)) to \(write(range.upperBound)), such as "
+                + (range.contains(64 << 30) ? "64GiB" : "64MiB")
         case .duration(let range):
             "a duration from \(write(range.lowerBound.count)) to "
                 + "\(write(range.upperBound.count)), such as 30s, 10m or 1h"
@@ -370,8 +377,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         DatabaseError(.refused, "\(name) must be \(allowed); '\(text)' is invalid: \(cause)")
     }
 
-    /// While it is unset, no limit applies, although it has a default that other rules use as a scale.
-    var isOffWhenUnset: Bool { self == .splitRate }
+    /// While it is unset, no limit applies, although it has a default: other rules use that of `split.rate` as a scale.
+    var isOffWhenUnset: Bool { self == .splitRate || self == .copyRate }
 
     /// Whether setting it to its default value changes what the controller does.
     var dependsOnBeingSet: Bool { isOffWhenUnset || self == .splitSustain }

@@ -53,6 +53,7 @@ extension SettingsCatalog {
         Setting("health.limit.percent", .integer(1...100), help: ""),
         Setting("cluster.name", .string, help: ""),
         Setting("routers.remove.after", .duration(Nanoseconds(0)...Nanoseconds(2592000000000000)), help: ""),
+        Setting("copy.rate", .bytes(4096...17179869184), help: ""),
     ]
     public static let common: [Setting] = [
         Setting("log.level", .choice(["error", "warning", "notice", "info", "debug"]), default: "info", reloads: true, help: ""),

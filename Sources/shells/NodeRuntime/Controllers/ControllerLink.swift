@@ -177,7 +177,11 @@ extension ControllerLink: RPCConnectionDelegate {
             for peer in node.peers.lost { reportUnreachable(peer) }
         case .standing:
             let standing = try ControllerStanding(from: &reader)
-            if let levels = standing.levels { node.hear(levels) }
+            if let levels = standing.levels {
+                node.hear(levels)
+                node.controllers.copyLimit.receive(standing.copyRate, term: levels.term)
+                node.applyCopyLimit()
+            }
             // A standby knows no registrations; when it comes to act it wants one.
             if !standing.isActing {
                 (isRegistered, isAsked) = (false, false)

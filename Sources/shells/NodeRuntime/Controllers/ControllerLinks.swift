@@ -1,6 +1,7 @@
 // This node's controllers: which of them acts, and what they are still to be told.
 
 import KVBase
+import NodeCore
 import RPC
 import ShardCore
 
@@ -9,6 +10,7 @@ final class ControllerLinks {
     private var links: [ControllerLink] = []
     /// The newest term in which a controller has commanded this node.
     private(set) var term = Term.none
+    var copyLimit = ClusterCopyLimit()
     private var outcomes: [CommandOutcome] = []
     private var isHeartbeatDue = false
     private var lastRefusal: String?

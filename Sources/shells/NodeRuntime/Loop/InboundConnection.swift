@@ -80,6 +80,9 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.transferNotice, .node):
             guard sender != .none else { return }
             try node.transfers.receive(notice: TransferMessage(from: &reader), from: sender)
+        case (.strain, .node):
+            guard sender != .none else { return }
+            node.strainExchange.receive(try StrainReport(from: &reader), from: sender)
         case (.backupProgress, .node):
             var progress: [BackupProgress] = []
             while !reader.isAtEnd { progress.append(try BackupProgress(from: &reader)) }

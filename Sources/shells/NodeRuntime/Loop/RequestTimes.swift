@@ -63,7 +63,7 @@ struct RequestTimes {
     /// How long requests take, in percent of what a copy may make them take.
     var strain: UInt32 { latency.strain }
 
-    /// A chunk of a copy was read or logged here, in a copy that is not at its slowest.
+    /// Background work, here or on a follower, may be slowing requests.
     mutating func noteDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }
 
     /// Called every `LatencyWindow.slice`.

@@ -9,6 +9,12 @@ extension NodeServer {
     func reload(_ wanted: Settings) {
         settings.follow(wanted)
         times.slowBound.duration = settings.slowRequest
-        for disk in disks { disk.scheduler.setLimit(settings.copyBytesPerSecond) }
+        applyCopyLimit()
+    }
+
+    /// Called when this node's `copy.rate` or the cluster's may have changed.
+    func applyCopyLimit() {
+        let limit = controllers.copyLimit.combined(withNodeLimit: settings.copyBytesPerSecond)
+        for disk in disks { disk.scheduler.setLimit(limit) }
     }
 }

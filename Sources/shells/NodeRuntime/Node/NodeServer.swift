@@ -80,6 +80,7 @@ final class NodeServer: LoopService {
     private(set) lazy var refills = RangeRefills(self)
     private(set) lazy var scripts = LuaEngine()
     private(set) lazy var transfers = Transfers(self)
+    private(set) lazy var strainExchange = StrainExchange(self)
     private(set) lazy var hub = HubServer(self)
 
     /// Quorum shards.
@@ -239,10 +240,7 @@ final class NodeServer: LoopService {
             hub.checkLeadership()
         }
         loop.schedule(after: LatencyWindow.slice, repeating: LatencyWindow.slice) {
-            [unowned self] in
-            if disks.contains(where: \.scheduler.disturbsClients) { times.noteDisturbance(at: now) }
-            times.advance(to: now)
-            for disk in disks { disk.scheduler.advance(strain: times.strain) }
+            [unowned self] in strainExchange.advance()
         }
         loop.schedule(
             after: TelemetryReporter.firstReportDelay, repeating: TelemetryReport.interval

@@ -1,0 +1,11 @@
+// The CPU time of copying or verifying records, expressed in bytes.
+
+/// An estimate rather than a measurement: it is deterministic, and it includes the work of the copy's other end.
+public enum CopyCost {
+    /// A smaller record takes about as much CPU time as one of this size.
+    public static let recordBytesMin: UInt64 = 512
+
+    public static func of(bytes: UInt64, records: UInt64) -> UInt64 {
+        max(bytes, min(records, .max / recordBytesMin) * recordBytesMin)
+    }
+}
