@@ -299,12 +299,12 @@ private final class CopyBench {
         #expect(rates.seconds(toMove: 1 << 30) == nil)
         let pace = CopySpeed(bytesPerSecond: 32 << 20)
         (rates.move, rates.fill) = (pace, pace)
-        #expect(rates.seconds(toMove: 1 << 30) == 40)
+        #expect(rates.seconds(toMove: 1 << 30) == 45)
         rates.didVerify(256 << 20, copiedAt: pace, in: .seconds(1))
         rates.didVerify(1_000, copiedAt: pace, in: .seconds(1))
         #expect(rates.seconds(toMove: 1 << 30) == 36)
         rates.move?.isThrottled = true
-        #expect(rates.seconds(toMove: 1 << 30) == 48)
+        #expect(rates.seconds(toMove: 1 << 30) == 45)
         rates.didVerify(1 << 30, copiedAt: rates.move, in: .seconds(16))
         rates.move = pace
         #expect(rates.seconds(toMove: 1 << 30) == 36, "a throttled verification is no sample")

@@ -66,11 +66,11 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
             guard (total / 4...total / 2).contains(bytes) else { continue }
             let estimate = TimeEstimate(copy, total: total, now: at(time)) { pace in
                 guard !trace.kind.bringsReplica else { return CopyRates.millisecondsToJoin }
-                return rates.milliseconds(toVerify: total, copiedAt: pace)
-                    + (trace.kind == .split
-                        ? 0
-                        : rates.milliseconds(
-                            toBackUp: total, copiedAt: pace, uncopied: total - bytes))
+                if trace.kind == .split {
+                    return rates.milliseconds(toVerify: total, copiedAt: pace)
+                }
+                return rates.milliseconds(toVerifyRestored: total, copiedAt: pace)
+                    + rates.milliseconds(toBackUp: total, copiedAt: pace, uncopied: total - bytes)
             }
             percents.append(try #require(estimate.milliseconds) * 100 / (trace.ended - time))
         }
@@ -92,13 +92,29 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
         #expect(copy.pace(now: at(72_000))?.bytesPerSecond == 1_000)
     }
 
-    @Test func aRateLimitSlowsTheBackupButNotTheVerification() {
+    @Test func aRateLimitSlowsTheVerificationAndTheBackup() {
         let (rates, pace) = (CopyRates(), CopySpeed(bytesPerSecond: 1 << 20))
-        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: pace) == 1_000)
+        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: pace) == 51_200)
         #expect(rates.milliseconds(toBackUp: 128 << 20, copiedAt: pace) == 120_000)
         #expect(rates.milliseconds(toBackUp: 0, copiedAt: pace) == 2_000)
         let sharingTheLimit = CopySpeed(bytesPerSecond: 1 << 20, isThrottled: true)
-        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: sharingTheLimit) == 4_000)
+        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: sharingTheLimit) == 51_200)
+        #expect(
+            rates.milliseconds(toVerifyRestored: 128 << 20, copiedAt: sharingTheLimit) == 51_200)
+    }
+
+    @Test func aVerificationFollowsThePaceOfItsOwnCopy() {
+        var rates = CopyRates()
+        let large = CopySpeed(bytesPerSecond: 100_000_000, recordBytes: 100_000)
+        rates.didVerify(1_000_000_000, copiedAt: large, in: .seconds(3))
+        #expect(rates.milliseconds(toVerify: 300_000_000, copiedAt: large) == 900)
+        // Small records on a busy machine.
+        let small = CopySpeed(bytesPerSecond: 3_000_000, recordBytes: 116)
+        #expect(rates.milliseconds(toVerify: 300_000_000, copiedAt: small) == 30_000)
+        rates.didVerify(10_000_000, copiedAt: large, in: .seconds(1))
+        #expect(
+            rates.milliseconds(toVerify: 300_000_000, copiedAt: small) == 30_000,
+            "a short copy is no sample")
     }
 
     @Test func throttlingBetweenArrivalsIsRememberedForAWhile() {

@@ -8,8 +8,11 @@ struct CopyRates: Sendable {
     static let millisecondsToJoin: UInt64 = 200
     /// To verify a record takes about as long as to verify so many more bytes.
     private static let recordCost: UInt64 = 192
-    /// The lowest rate to which client latency throttles a verification, in units of `cost`.
-    private static let verificationFloor = CopySpeed(bytesPerSecond: 32 << 20)
+    /// Of an unthrottled verification, in units of `cost`, until one was timed.
+    private static let usualReading = CopySpeed(bytesPerSecond: 128 << 20)
+    /// A verification's share of the time of its copy. It is about a third at full speed, and half when both are
+    /// held back by client latency or `copy.rate`.
+    private static let usualVerificationPercent: UInt64 = 40
 
     /// Of the newest copy of each kind that could be timed.
     var move: CopySpeed?
@@ -17,6 +20,8 @@ struct CopyRates: Sendable {
     var restore: CopySpeed?
     /// Of the newest unthrottled verification, in units of `cost`.
     private var verification: CopySpeed?
+    /// Its share of the time of its copy.
+    private var verificationPercent = CopyRates.usualVerificationPercent
 
     var shard: UInt64? { move?.bytesPerSecond }
     var replica: UInt64? { fill?.bytesPerSecond }
@@ -26,25 +31,35 @@ struct CopyRates: Sendable {
             let rate = CopySpeed.rate(of: Self.cost(bytes, pace), in: time)
         else { return }
         verification = CopySpeed(bytesPerSecond: rate)
+        // Waiting for heartbeats dominates the share of a short copy.
+        let copy = pace.milliseconds(for: bytes)
+        guard copy >= 1_000 else { return }
+        verificationPercent = min(100, max(10, time.millisecondsRoundedUp * 100 / copy))
     }
 
     // MARK: Phases
 
-    /// Under client load, a disk's scheduler gives a verification twice the rate of a copy. Otherwise it runs at
-    /// full speed, because `copy.rate` does not apply to it.
+    /// Of a moved shard. Its copy has read the same records on the same nodes, so the copy's pace already reflects
+    /// their number and size, the load of the machines and `copy.rate`.
     func milliseconds(toVerify bytes: UInt64, copiedAt pace: CopySpeed?) -> UInt64 {
-        let unthrottled = milliseconds(toRead: bytes, pace)
-        guard let pace else { return unthrottled }
-        let half = pace.milliseconds(for: bytes) / 2
-        if pace.isThrottled {
-            return min(half, Self.verificationFloor.milliseconds(for: Self.cost(bytes, pace)))
+        guard let pace else { return (verification ?? Self.usualReading).milliseconds(for: bytes) }
+        let percent = pace.isThrottled ? Self.usualVerificationPercent : verificationPercent
+        return pace.milliseconds(for: bytes) * percent / 100
+    }
+
+    /// The pace of an unthrottled restore depends on the backup destination, which a verification does not read.
+    func milliseconds(toVerifyRestored bytes: UInt64, copiedAt pace: CopySpeed?) -> UInt64 {
+        guard let pace, !pace.isThrottled else {
+            return milliseconds(toVerify: bytes, copiedAt: pace)
         }
-        // The default rate is too low for fast hardware.
-        return verification == nil ? min(unthrottled, half * 2 / 3) : unthrottled
+        let cost = Self.cost(bytes, pace)
+        if let verification { return verification.milliseconds(for: cost) }
+        // The usual rate is too low for fast hardware.
+        return min(Self.usualReading.milliseconds(for: cost), pace.milliseconds(for: bytes) / 3)
     }
 
     /// The last step of a restore, which backs up `bytes` of the new table. An unlimited restore takes three times
-    /// as long as that, and up to eight times as long as a verification. Any further time was spent waiting for the
+    /// as long as that, and up to eight times as long as reading the records. Any further time was spent waiting for the
     /// scheduler, and the backup will wait as long.
     ///
     /// Finished shards are backed up while the `uncopied` bytes are restored. That work delays the copy, and does not
@@ -53,15 +68,11 @@ struct CopyRates: Sendable {
         -> UInt64
     {
         let copy = pace?.milliseconds(for: bytes) ?? 0
-        let working = pace?.isThrottled == true ? 0 : 8 * milliseconds(toRead: bytes, pace)
+        let reading = Self.usualReading.milliseconds(for: Self.cost(bytes, pace))
+        let working = pace?.isThrottled == true ? 0 : 8 * reading
         let wait = DataBackup.lagMax.millisecondsRoundedUp
         let early = (pace?.milliseconds(for: min(bytes, uncopied)) ?? 0) / 3
         return max(wait, copy / 3, copy - min(copy, working)) + min(wait, early)
-    }
-
-    private func milliseconds(toRead bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {
-        (verification ?? CopySpeed(bytesPerSecond: 128 << 20))
-            .milliseconds(for: Self.cost(bytes, pace))
     }
 
     private static func cost(_ bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {
@@ -84,7 +95,7 @@ struct CopyRates: Sendable {
         guard bytes > 0 else { return 0 }
         guard let pace = restore ?? move else { return nil }
         return TimeEstimate.seconds(
-            pace.milliseconds(for: bytes) + milliseconds(toVerify: bytes, copiedAt: pace)
+            pace.milliseconds(for: bytes) + milliseconds(toVerifyRestored: bytes, copiedAt: pace)
                 + milliseconds(toBackUp: bytes, copiedAt: pace))
     }
 

@@ -86,11 +86,11 @@ extension Controller {
         let verified = tables[work.table]?.quorum == nil ? progress.bytesToVerify(of: total) : 0
         if let since = progress.copiedAt {
             return TimeEstimate(
-                phase: rates.milliseconds(toVerify: verified, copiedAt: last?.pace),
+                phase: rates.milliseconds(toVerifyRestored: verified, copiedAt: last?.pace),
                 elapsed: now - since, following: backup(total, last?.pace))
         }
         return TimeEstimate(status.copied, total: total, now: now) {
-            rates.milliseconds(toVerify: verified, copiedAt: $0)
+            rates.milliseconds(toVerifyRestored: verified, copiedAt: $0)
                 + backup(total, $0, uncopied: total - min(total, status.copied.bytes))
         }
     }
