@@ -233,6 +233,10 @@ MOVEMENT := RANGEKEEPER_BIN="$(RANGEKEEPER_BIN)" PYTHONPATH=Tests/integration:sc
 bench-operations: $(MEASURED) ## split, replace, restore and failover, beside Valkey or Redis; ARGS="--rows split"
 	$(MOVEMENT).compare $(ARGS)
 
+.PHONY: bench-targets
+bench-targets: $(MEASURED) ## what clients notice of moves and checkpoints, in medians of several runs; ARGS="--help"
+	$(MOVEMENT).targets $(ARGS)
+
 .PHONY: bench-delay
 bench-delay: $(MEASURED) ## split and replace with and without network latency; ARGS="--round-trip-ms 40"
 	$(MOVEMENT).delay $(ARGS)

@@ -194,8 +194,10 @@ def test_an_open_loop_counts_what_was_due_during_a_stall(bench):
     assert report["requests"] == 100
     assert report["seconds"] >= 0.98
     assert report["latencyMicros"]["p90"] >= 100_000
+    assert report["queueingMicros"]["p90"] >= 100_000
     _, report = bench(stall_once(), *flags)
     assert report["latencyMicros"]["p90"] < 100_000
+    assert report["queueingMicros"] is None
 
 
 def test_an_open_loop_ends_by_time_with_all_that_was_due(bench):

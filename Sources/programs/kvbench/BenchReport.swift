@@ -40,6 +40,11 @@ struct BenchReport {
             }
             + ["max \(Self.milliseconds(counters.latency.max))"]
         lines.append("latency     " + latencies.joined(separator: ", ") + " ms")
+        if options.rate != nil {
+            lines.append(
+                "queueing    p99 \(Self.milliseconds(counters.queueing.quantile(0.99))), max"
+                    + " \(Self.milliseconds(counters.queueing.max)) ms of it, before sending")
+        }
         let stalls = counters.stalls.byKey
         if stalls.count > 0 {
             let quantiles = Self.quantiles.map {
@@ -68,6 +73,9 @@ struct BenchReport {
         let latencies =
             Self.micros(counters.latency)
             + ["\"mean\":\(Self.decimal(counters.latency.mean / 1e3, 1))"]
+        let queueingMicros =
+            options.rate == nil
+            ? "null" : "{\(Self.micros(counters.queueing).joined(separator: ","))}"
         let sizes =
             options.valueBytes.count == 1 ? "\(options.valueBytes[0])" : "\(options.valueBytes)"
         // Error kinds are words of a protocol; what would need escaping is left out of them.
@@ -83,6 +91,7 @@ struct BenchReport {
             + ",\"seconds\":\(Self.decimal(seconds, 3)),\"requests\":\(counters.answered)"
             + ",\"throughput\":\(Self.decimal(throughput, 1)),\"absent\":\(counters.absent)"
             + ",\"latencyMicros\":{\(latencies.joined(separator: ","))}"
+            + ",\"queueingMicros\":\(queueingMicros)"
             + ",\"stallMicros\":\(stallMicros)"
             + ",\"silenceMicros\":\(Self.decimal(Double(counters.stalls.silence.count) / 1e3, 1))"
             + ",\"errors\":{\(kinds.joined(separator: ","))}}"

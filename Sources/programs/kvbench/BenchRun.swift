@@ -14,6 +14,8 @@ struct BenchCounters {
     /// Reads that found no record.
     var absent = 0
     var latency = LatencyHistogram()
+    /// The part of the latency that requests spent waiting to be sent. Only an open loop has it.
+    var queueing = LatencyHistogram()
     var stalls: StallMeter
     /// For --plot only.
     var timeline: Timeline?
@@ -115,6 +117,7 @@ final class BenchRun {
         var request = failed.popLast() ?? makeRequest()
         request.isWriting = request.operation.isChange && request.operation != .modify
         request.askedAt = due
+        if options.rate != nil { counters.queueing.record((now - due).count) }
         return request
     }
 

@@ -25,6 +25,8 @@ from movement.usage import settle, usage
 
 ROWS = ("replace", "split", "loaded", "restore", "failover")
 INCOMPRESSIBLE = ("--values", "10000000")
+#: With fewer, a short stall occupies them all, and the latency is mostly the load generator's own queue.
+CONNECTIONS = 512
 
 
 def copy_cluster(source: Path, target: Path) -> None:
@@ -124,6 +126,8 @@ class Comparison:
                 clients.terminate()
             during = json.loads(clients.communicate()[0])
         latency = ", ".join(f"{report['latencyMicros']['p99'] / 1e3:.1f}" for report in (before, during))
+        if queueing := during.get("queueingMicros"):
+            latency += f" (generator's queue: {queueing['p99'] / 1e3:.1f})"
         row(f"split at {rate:,}/s", work.bytes, f"{self._size / 2e6:.0f}", f"{outcome.seconds:.2f}", "-", "-", "-",
             latency, outcome.estimate, outcome.steps)
         assert not during["errors"], f"clients got errors: {during['errors']}"
@@ -155,7 +159,7 @@ def main() -> None:
         for size in options.value_bytes:
             records = max(2, min(options.records_max, options.megabytes * 10**6 // (KEY_BYTES + size)))
             with playground(tls=True) as cluster:
-                Comparison(cluster, Work(records=records, bytes=size, connections=32), options).run()
+                Comparison(cluster, Work(records=records, bytes=size, connections=CONNECTIONS), options).run()
     if "failover" in options.rows:
         report = subprocess.check_output(
             [sys.executable, REPOSITORY / "scripts/failover.py", "--binaries", BINARIES, "--kills", "5", "--stops", "0",

@@ -51,11 +51,14 @@ def replace_command(cluster: Cluster) -> list[object]:
     return ["replace", "--group", group["id"], "--replica", follower, "--with", spare(cluster)]
 
 
-def split_command(cluster: Cluster, records: int) -> list[object]:
-    """Moves the upper half of the table to another group."""
-    source = cluster.group_of(TABLE)["id"]
-    target = next((group["id"] for group in cluster.groups() if group["id"] != source), "new")
-    return ["split", TABLE, "--at", key(records // 2), "--to", target]
+def split_command(cluster: Cluster, records: int, copies: bool = True) -> list[object]:
+    """Moves the upper half of the table to another group. Unless `copies` is false, it copies even on shared disks."""
+    source = cluster.group_of(TABLE)
+    target = next((group["id"] for group in cluster.groups()
+                   if group["id"] != source["id"] and group["engine"] == source["engine"]), "new")
+    # Older releases lack the flag, and always copy.
+    flags = ["--copy"] if copies and "--copy" in cluster.kvctl("split", "--help").stdout else []
+    return ["split", TABLE, "--at", key(records // 2), "--to", target, *flags]
 
 
 def poll(address: str, operation: int) -> Iterator[Status]:
