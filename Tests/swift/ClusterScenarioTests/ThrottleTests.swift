@@ -1,10 +1,11 @@
 // What limits the copies of a node: the cluster's `copy.rate`, and the clients of other nodes.
 
 import AdminAPI
-import ClusterSimulator
 import KVBase
 import NodeCore
 import Testing
+
+@testable import ClusterSimulator
 
 @Suite struct ThrottleTests {
     private func limits(of kind: IOClass, on names: [String], in cluster: TestCluster) -> [UInt64] {
