@@ -156,6 +156,16 @@ import Testing
         }
     }
 
+    @Test func digestsMayTakeAsLongAsTheCopy() throws {
+        var bench = try start(at: .verify)
+        bench.operation.lastCopyTime = .seconds(60)
+        bench.succeed()
+        bench.tick(after: 59)
+        #expect(bench.sent == nil)
+        bench.tick(after: 1)
+        #expect(bench.sent == verify)
+    }
+
     @Test func aMismatchPausesTheMoveUntilItIsVerifiedAgain() throws {
         var bench = try start(at: .verify)
         bench.comparison = .differ("two differ")

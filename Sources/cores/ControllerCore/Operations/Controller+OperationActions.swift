@@ -5,10 +5,12 @@ import ShardCore
 
 extension Controller {
     func snapshot(of status: OperationStatus, now: Instant) -> OperationSnapshot {
-        OperationSnapshot(
+        let copyTime = status.lastCopy.flatMap { $0.pace?.milliseconds(for: $0.bytes) } ?? 0
+        return OperationSnapshot(
             record: status.record, isPaused: operations.isHeldBack(status.record),
             mayHaveSent: status.mayHaveSent, isHoldDue: now >= status.holdAgainAt,
-            reportedBytes: status.reached, progressedAt: status.reachedAt, copied: status.copied)
+            reportedBytes: status.reached, progressedAt: status.reachedAt, copied: status.copied,
+            lastCopyTime: .milliseconds(min(copyTime, 86_400_000)))
     }
 
     mutating func perform(

@@ -19,9 +19,15 @@ extension Controller {
     }
 
     /// The first wait for digests. To ask again ends those under way, so it grows with the shard.
+    /// Client latency slows a verification to 8 MiB/s in `CopyCost`, and `copy.rate` may slow it further.
     func digestPatience(for shard: Shard) -> Nanoseconds {
         let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
-        return settings.digestPatience + .seconds(min(14_400, bytes / (8 << 20)))
+        let records = max(
+            shards.reports[shard.id]?.records ?? 0, shards.copies[shard.id]?.records ?? 0)
+        let seconds = max(
+            CopyCost.of(bytes: bytes, records: records) / (8 << 20), bytes / (copyRateLimit ?? .max)
+        )
+        return settings.digestPatience + .seconds(min(14_400, seconds))
     }
 
     /// What is known of the digests that replicas of the group made of the shard, in its present

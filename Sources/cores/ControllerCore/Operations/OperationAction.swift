@@ -17,6 +17,8 @@ struct OperationSnapshot {
     /// When the stored step began, last made progress, or last had a reason to make none.
     var progressedAt: Instant
     var copied: CopyProgress
+    /// About how long the operation's last copy has run; zero if this controller has not timed it.
+    var lastCopyTime = Nanoseconds.zero
 }
 
 /// What a step asks the controller to do. The actions of a step are carried out in order, and at

@@ -149,7 +149,9 @@ final class FillCopy {
             }
             let (bytes, isScan) = (pulled.byteCount, answer.kind == .scan)
             node.metrics.snapshotBytesReceived.increment(by: UInt64(bytes))
-            scheduler.charge(.repair, bytes: isScan ? bytes : 0, peer: pulled.load)
+            scheduler.charge(
+                .repair, bytes: isScan ? bytes : 0,
+                records: pulled.blocks.reduce(0) { $0 + $1.count }, peer: pulled.load)
             let sliceBytes =
                 isScan
                 ? SliceSize.bytes(rate: scheduler.rate(of: .repair), copied: answer.progress.bytes)

@@ -46,7 +46,9 @@ struct ShardMoveVerification: Sendable {
         case .waits(let reason):
             let isRepeated = waits > 0
             if isRepeated, now < requestAgainAt { return [.note(reason)] }
-            requestAgainAt = now + cluster.digestPatience(for: shard) * (1 << min(waits, 8))
+            // What slowed the copy, such as a node's own `copy.rate`, also slows the verification.
+            let patience = cluster.digestPatience(for: shard) * (1 << min(waits, 8))
+            requestAgainAt = now + max(patience, operation.lastCopyTime)
             waits += 1
             guard isRepeated else { return [.note(reason)] }
             isRequested = false
