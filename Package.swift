@@ -395,7 +395,7 @@ package.targets += tests([
         "BackupCore", "NodeCore",
         "StorageAPI", "LSMEngine", "ObjectStore", "DataBackup", "WireProtocol", "EventLoop",
         "Metrics",
-        "SystemdSupport", "NodeRuntime", "TestKit", "StorageKit",
+        "SystemdSupport", "NodeRuntime", "TestKit", "StorageKit", "Programs", "RESP",
     ],
     "SessionCoreTests": [
         "PubSubCore",

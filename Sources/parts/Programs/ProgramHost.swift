@@ -25,6 +25,8 @@ public protocol ProgramHost: AnyObject {
     func holds(_ key: Bytes) -> Bool
     /// Includes expired values.
     func value(of key: HashedBytes) throws(DatabaseError) -> NewValue?
+    /// A hint that the next evaluation may read this page and those that follow it.
+    func expectPages(from key: HashedBytes)
     /// Whether the key is still as WATCH found it.
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool
     func nextRandom() -> UInt64

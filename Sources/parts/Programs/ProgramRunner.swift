@@ -179,7 +179,7 @@ extension Evaluation {
     func run(_ definition: LeaderCommand, _ command: ParsedCommand, in workspace: Workspace)
         -> (reply: Bytes, error: DatabaseError?)
     {
-        let start = workspace.savepoint
+        let (start, pageMisses) = (workspace.savepoint, workspace.pageMisses.distinct)
         do throws(DatabaseError) {
             guard definition.spec.accepts(command.count) else {
                 throw .wrongArity(definition.spec.name)
@@ -190,6 +190,13 @@ extension Evaluation {
             workspace.rollBack(to: start)
             _ = reply.take()
             wait = nil
+            if workspace.pageMisses.distinct > pageMisses {
+                // Otherwise each key would cost an evaluation of its own.
+                let positions = Array(definition.spec.keyPositions(of: command))
+                for position in positions where positions.count > 1 {
+                    workspace.expectPages(of: command.bytes(position))
+                }
+            }
             return (RESPWriter.encode(error), error)
         }
     }

@@ -17,6 +17,7 @@ final class ScriptRunner {
 
     /// Each script has its own limit. This one keeps a transaction of many from holding the event loop.
     private static let transactionTimeMax = Nanoseconds.milliseconds(100)
+    private static let guessesPerMissingPage = 8
 
     private let engine: any ScriptEngine
     private let program: Program
@@ -119,7 +120,18 @@ final class ScriptRunner {
             return refusal
         }
         evaluation.reply.version = version
-        return evaluation.run(definition, command, in: workspace).reply
+        let missesBefore = workspace.pageMisses.all
+        let (reply, error) = evaluation.run(definition, command, in: workspace)
+        guard error != nil, workspace.pageMisses.all > missesBefore, mayGuess else { return reply }
+        // This evaluation will be discarded. An error would end the script, and hide the other pages that it needs.
+        return workspace.withoutPagedValues {
+            evaluation.run(definition, command, in: workspace).reply
+        }
+    }
+
+    /// A wrong reply can make a script loop, so it continues only while it finds further missing pages.
+    private var mayGuess: Bool {
+        workspace.pageMisses.all <= Self.guessesPerMissingPage * workspace.pageMisses.distinct
     }
 
     private func refusal(of command: ParsedCommand, _ spec: CommandSpec, _ scope: Scope) -> Bytes? {

@@ -54,6 +54,9 @@ final class Workspace: RecordStore {
     /// One that has not expired, and that the program has not made itself.
     private(set) var hasFoundPagedHash = false
 
+    /// The reads that found no page while the host was obstructed, and how many of them were the first of their page.
+    private(set) var pageMisses = (all: 0, distinct: 0)
+
     private let host: any ProgramHost
     private let loggedTime: Timestamp
     private let usesSlots: Bool
@@ -66,6 +69,7 @@ final class Workspace: RecordStore {
     private var usage = Usage()
     /// Of the units before this one.
     private var earlierChangedBytes = 0
+    private var hidesPagedValues = false
 
     init(_ host: any ProgramHost, droppedTable: TableID, tableNames: Set<Bytes>) {
         self.host = host
@@ -132,6 +136,7 @@ final class Workspace: RecordStore {
         guard let value = try record(name(key)) else { return nil }
         if loggedTime < now, !hasUnloggedExpiry { hasUnloggedExpiry = try isExpiring(value, key) }
         guard now <= value.deadline else { return nil }
+        if hidesPagedValues, try value.withStored({ $0.pageOwner }) != 0 { return nil }
         return value
     }
 
@@ -142,7 +147,12 @@ final class Workspace: RecordStore {
     }
 
     func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes? {
-        try record(pageKey(page, of: key))?.content
+        let entryCount = entries.count
+        let content = try record(pageKey(page, of: key))?.content
+        if content == nil, host.isObstructed {
+            pageMisses = (pageMisses.all + 1, pageMisses.distinct + entries.count - entryCount)
+        }
+        return content
     }
 
     func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError) {
@@ -166,6 +176,27 @@ final class Workspace: RecordStore {
         let key = try name(key)
         guard entries[key]?.unit ?? 0 == 0 else { return nextSequencer() }
         do { return try host.sequencer(of: key) ?? nextSequencer() } catch { throw fail(error) }
+    }
+
+    // MARK: Missing pages
+
+    /// Tells the host that the next evaluation may need the pages of this key.
+    func expectPages(of key: Bytes) {
+        guard let owner = try? valueOrClaim(of: key)?.withStored({ $0.pageOwner }), owner != 0,
+            let first = try? pageKey(PageID(owner: owner, number: 1), of: key)
+        else { return }
+        host.expectPages(from: first)
+    }
+
+    /// Runs `body` as if no collection with pages existed, and discards its writes. Precondition: the host is obstructed.
+    func withoutPagedValues<Result>(_ body: () -> Result) -> Result {
+        let start = savepoint
+        hidesPagedValues = true
+        defer {
+            hidesPagedValues = false
+            rollBack(to: start)
+        }
+        return body()
     }
 
     // MARK: Stored scripts

@@ -11,83 +11,191 @@ struct FormerRecords {
         let shard: ShardID
         let epoch: Epoch
         let routedKey: HashedBytes
+
+        func with(_ routedKey: Bytes) -> Key {
+            Key(shard: shard, epoch: epoch, routedKey: .init(routedKey))
+        }
+    }
+
+    /// A single record, or the pages on one side of it.
+    private struct Task {
+        let key: Key
+        let source: GroupID
+        var readAhead: PageReadAhead?
+
+        var byteCount: Int { FormerRecords.overheadBytes + key.routedKey.bytes.count }
+        /// For a page: its key without the number.
+        var collection: Key { key.with(key.routedKey.bytes.dropLast(4)) }
     }
 
     private struct Fetch {
-        let request: ShardReadRequest
-        let key: Key
+        var task: Task
+        let from: Bytes
+        /// Nil unless it asks for pages.
+        let numbers: Range<Int>?
         let asked: Instant
     }
 
-    /// Above what one program may read, so that any program completes.
+    /// Above what one program may read and read ahead, so that any program completes.
     private static let bytesMax = 3 * Limits.programReadBytesMax
     private static let overheadBytes = 160
-    /// A page is fetched with those that follow it.
-    private static let prefetchBytes: UInt32 = 128 << 10
     private static let fetchesMax = 256
+    private static let taskBytesMax = 8 << 20
+    /// A smaller share is not worth a request of its own.
+    private static let backwardBytesMin = 4 << 10
 
     private var records: [Key: ShardRecords.Record?] = [:]
+    /// By collection. These only guide the read-ahead: whether a page is known depends on `records` alone.
+    private var fetchedPages: [Key: RangeSet<Int>] = [:]
     private var byteCount = 0
+    private var queue: ArraySlice<Task> = []
     private var fetches: [UInt64: Fetch] = [:]
-    private var tokens: [Key: UInt64] = [:]
+    /// Of the tasks that are queued or in flight.
+    private var taskCounts: [Key: Int] = [:]
+    private var taskBytes = 0
 
-    var isEmpty: Bool { records.isEmpty && fetches.isEmpty }
+    var isEmpty: Bool { records.isEmpty && taskCounts.isEmpty }
 
     /// Nil if it is unknown. An inner nil: the former owner has no such record.
     func record(_ routedKey: Bytes, of owned: OwnedShard) -> ShardRecords.Record?? {
-        records[Key(shard: owned.shard.id, epoch: owned.shard.epoch, routedKey: .init(routedKey))]
+        records[Self.key(routedKey, of: owned)]
     }
 
+    /// True until the pages around it have arrived too.
     func isFetching(_ routedKey: Bytes, of owned: OwnedShard) -> Bool {
-        tokens[Key(shard: owned.shard.id, epoch: owned.shard.epoch, routedKey: .init(routedKey))]
-            != nil
+        taskCounts[Self.key(routedKey, of: owned)] != nil
     }
 
-    /// The request to send; nil if one is in flight already, or too many are.
-    mutating func request(
-        _ routedKey: Bytes, of owned: OwnedShard, for group: GroupID, token: UInt64, now: Instant
-    ) -> ShardReadRequest? {
-        let key = Key(shard: owned.shard.id, epoch: owned.shard.epoch, routedKey: .init(routedKey))
-        guard case .importing(.group(let source), _, _) = owned.phase, tokens[key] == nil,
-            fetches.count < Self.fetchesMax
-        else { return nil }
-        var request = ShardReadRequest(
-            of: routedKey, in: key.shard, key.epoch, from: source, to: group, token: token)
-        let page = routedKey[owned.partitioning.prefixByteCount...].withUnsafeBytes(
-            ReservedKey.parsePage)
-        if page != nil {
-            request.to = routedKey.dropLast(4) + [0xFF, 0xFF, 0xFF, 0xFF, 0]
-            request.bytesMax = Self.prefetchBytes
+    /// Queues what is missing, as far as there is room. The missing pages share `readAheadBytes` in each direction.
+    /// Returns the keys to wait for: the last ones, since requests are sent in order.
+    mutating func enqueue(_ misses: RecordMisses, of owned: OwnedShard, readAheadBytes: Int)
+        -> [Bytes]
+    {
+        guard case .importing(.group(let source), _, _) = owned.phase else { return [] }
+        let wanted = (misses.expectedPages + misses.keys).compactMap { routedKey -> Task? in
+            let page = routedKey[owned.partitioning.prefixByteCount...].withUnsafeBytes(
+                ReservedKey.parsePage)
+            let task = Task(
+                key: Self.key(routedKey, of: owned), source: source,
+                readAhead: page.map { PageReadAhead(from: Int($0.number), .forward, bytes: 1) })
+            return page == nil || nextPages(of: task) != nil ? task : nil
         }
-        fetches[token] = Fetch(request: request, key: key, asked: now)
-        tokens[key] = token
-        return request
+        let share = readAheadBytes / max(1, wanted.count { $0.readAhead != nil })
+        for var task in wanted where taskCounts[task.key] == nil && taskBytes < Self.taskBytesMax {
+            let origin = task.readAhead?.origin
+            task.readAhead = origin.map { PageReadAhead(from: $0, .forward, bytes: share) }
+            begin(task)
+            guard let origin, share >= Self.backwardBytesMin else { continue }
+            task.readAhead = PageReadAhead(from: origin, .backward, bytes: share)
+            begin(task)
+        }
+        return wanted.suffix(Self.fetchesMax).map(\.key.routedKey.bytes)
+    }
+
+    /// The next request to send; nil if none is queued, or too many are in flight.
+    mutating func nextRequest(for group: GroupID, now: Instant, token: () -> UInt64)
+        -> ShardReadRequest?
+    {
+        while fetches.count < Self.fetchesMax, let task = queue.popFirst() {
+            let (key, numbers) = (task.key, nextPages(of: task))
+            guard numbers != nil || task.readAhead == nil else {
+                end(task)
+                continue
+            }
+            var request = ShardReadRequest(
+                of: key.routedKey.bytes, in: key.shard, key.epoch, from: task.source, to: group,
+                token: token())
+            if let numbers, let readAhead = task.readAhead {
+                request.from = Self.bound(numbers.lowerBound, in: task.collection)
+                request.to = Self.bound(numbers.upperBound, in: task.collection)
+                request.bytesMax = UInt32(max(1, readAhead.requestBytes))
+            }
+            fetches[request.token] = Fetch(
+                task: task, from: request.from, numbers: numbers, asked: now)
+            return request
+        }
+        return nil
     }
 
     /// When the request with this token was sent; nil if it is not one of these.
     func asked(_ token: UInt64) -> Instant? { fetches[token]?.asked }
 
-    /// Nil `records`: the request failed.
-    mutating func finish(_ token: UInt64, with found: [ShardRecords.Record]?) {
-        guard let fetch = fetches.removeValue(forKey: token) else { return }
-        tokens[fetch.key] = nil
-        guard let found else { return }
-        if byteCount > Self.bytesMax { (records, byteCount) = ([:], 0) }
-        records[fetch.key] = .some(nil)
-        byteCount += Self.overheadBytes + fetch.request.from.count
-        for record in found {
-            let key = Key(
-                shard: fetch.key.shard, epoch: fetch.key.epoch, routedKey: .init(record.routedKey))
-            if records.updateValue(record, forKey: key) ?? nil == nil {
-                byteCount += Self.overheadBytes + record.routedKey.count + record.body.count
+    /// Precondition: the response is sound.
+    mutating func finish(with response: ShardRecords) {
+        guard var fetch = fetches.removeValue(forKey: response.token) else { return }
+        if byteCount > Self.bytesMax { (records, fetchedPages, byteCount) = ([:], [:], 0) }
+        let key = fetch.task.key
+        // A response always covers the first key that was asked for.
+        if records[key.with(fetch.from)] == nil { records[key.with(fetch.from)] = .some(nil) }
+        byteCount += fetch.task.byteCount
+        var receivedBytes = 0
+        for record in response.records {
+            let size = record.routedKey.count + record.body.count
+            receivedBytes += size
+            if records.updateValue(record, forKey: key.with(record.routedKey)) ?? nil == nil {
+                byteCount += Self.overheadBytes + size
             }
         }
+        guard var numbers = fetch.numbers else { return end(fetch.task) }
+        let collection = fetch.task.collection
+        if let to = response.to {
+            let end = Self.number(atBound: to, in: collection)
+            numbers = numbers.prefix(max(1, end - numbers.lowerBound))
+        }
+        fetchedPages[collection, default: RangeSet()].insert(contentsOf: numbers)
+        fetch.task.readAhead?.didFetch(numbers, byteCount: receivedBytes)
+        if nextPages(of: fetch.task) == nil { end(fetch.task) } else { queue.append(fetch.task) }
+    }
+
+    /// Also gives up the queued requests, which would fail alike. Programs ask again for what they still need.
+    mutating func fail(_ token: UInt64) {
+        guard let fetch = fetches.removeValue(forKey: token) else { return }
+        for task in [fetch.task] + exchange(&queue, with: []) { end(task) }
     }
 
     /// Gives up on requests without a response, and returns when the latest of them was sent.
     mutating func expireSilent(at now: Instant) -> Instant? {
         let expired = fetches.filter { now - $0.value.asked >= ShardCopies.answerWait }
-        for token in expired.keys { finish(token, with: nil) }
+        for token in expired.keys { fail(token) }
         return expired.values.map(\.asked).max()
+    }
+
+    private mutating func begin(_ task: Task) {
+        queue.append(task)
+        taskCounts[task.key, default: 0] += 1
+        taskBytes += task.byteCount
+    }
+
+    private mutating func end(_ task: Task) {
+        taskCounts[task.key] = taskCounts[task.key].flatMap { $0 > 1 ? $0 - 1 : nil }
+        taskBytes -= task.byteCount
+    }
+
+    private func nextPages(of task: Task) -> Range<Int>? {
+        guard let readAhead = task.readAhead else { return nil }
+        let fetched = fetchedPages[task.collection] ?? RangeSet()
+        // A page that does not exist is unknown until a request begins with it.
+        if readAhead.direction == .forward, records[task.key] == nil,
+            fetched.contains(readAhead.origin)
+        {
+            return readAhead.origin..<readAhead.origin + 1
+        }
+        return readAhead.next(skipping: fetched)
+    }
+
+    private static func key(_ routedKey: Bytes, of owned: OwnedShard) -> Key {
+        Key(shard: owned.shard.id, epoch: owned.shard.epoch, routedKey: .init(routedKey))
+    }
+
+    /// The routed key that separates the pages below `number` from the others.
+    private static func bound(_ number: Int, in collection: Key) -> Bytes {
+        let suffix = UInt32(exactly: number).map { withUnsafeBytes(of: $0.bigEndian) { Bytes($0) } }
+        return collection.routedKey.bytes + (suffix ?? [0xFF, 0xFF, 0xFF, 0xFF, 0])
+    }
+
+    /// The first page number that is not below a page's key, or below the key that directly follows it.
+    private static func number(atBound bound: Bytes, in collection: Key) -> Int {
+        let suffix = bound.dropFirst(collection.routedKey.bytes.count)
+        return suffix.prefix(4).reduce(0) { $0 << 8 | Int($1) } + (suffix.count > 4 ? 1 : 0)
     }
 }

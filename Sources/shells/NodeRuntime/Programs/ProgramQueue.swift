@@ -28,6 +28,7 @@ final class ProgramQueue {
         /// What the last attempt ran into.
         var keyHashes: [UInt64] = []
         var misses: [Bytes] = []
+        var readAhead = PageReadAheadBudget()
         var notBefore = Instant.origin
 
         var byteCount: Int { program.commands.count + (transaction?.byteCount ?? 0) + 256 }
@@ -110,10 +111,11 @@ final class ProgramQueue {
         guard let asked = former.asked(answer.token) else { return false }
         guard replica.isSound(answer, asked: asked) else {
             // Usually the replica has yet to apply the fence. The next poll asks again.
-            former.finish(answer.token, with: nil)
+            former.fail(answer.token)
             return true
         }
-        former.finish(answer.token, with: answer.records)
+        former.finish(with: answer)
+        sendFetches()
         replica.markDirty()
         return true
     }
@@ -218,17 +220,26 @@ final class ProgramQueue {
         throws(DatabaseError) -> ProgramRunner.Output?
     {
         let output = try ProgramRunner.run(job.program, on: view, scripts: node.scripts)
-        for routedKey in view.misses {
-            let request = former.request(
-                routedKey, of: owned, for: replica.group, token: node.random.next(), now: node.now)
-            if let request { replica.ask(request) }
+        job.misses = []
+        if !view.misses.keys.isEmpty {
+            let bytes = job.readAhead.take(after: view.misses)
+            job.misses = former.enqueue(view.misses, of: owned, readAheadBytes: bytes)
+            sendFetches()
         }
         guard output == nil else { return output }
         if view.isDelayed { job.notBefore = node.now + Self.pollInterval }
-        job.misses = view.misses
         job.keyHashes = view.hasPendingWrite ? view.keyHashes : []
         job.reservation.add(job.keyHashes)
         return nil
+    }
+
+    private func sendFetches() {
+        let (node, group) = (node, replica.group)
+        while let request = former.nextRequest(
+            for: group, now: node.now, token: { node.random.next() })
+        {
+            replica.ask(request)
+        }
     }
 
     private func pollSoon() {

@@ -16,9 +16,6 @@ final class ShardView: ProgramHost {
         case logged
     }
 
-    /// A script that continues on missing records asks for no more than this many at once.
-    private static let missesMax = 256
-
     /// A lookup that takes longer has waited for the disk.
     private static let warmLookupMax = Nanoseconds.microseconds(100)
     private static let diskWaitMax = Nanoseconds.milliseconds(40)
@@ -28,8 +25,7 @@ final class ShardView: ProgramHost {
     private(set) var keyHashes: [UInt64] = []
     /// An ordinary write to one of them is not applied yet, so its result is unknown.
     private(set) var hasPendingWrite = false
-    /// Routed keys that the shard's former owner must be asked about.
-    private(set) var misses: [Bytes] = []
+    private(set) var misses = RecordMisses()
 
     private let replica: GroupReplica
     private let programs: ProgramQueue
@@ -63,7 +59,7 @@ final class ShardView: ProgramHost {
     var lackOfRoom: DatabaseError? { replica.disk.lackOfRoom }
     /// The loop has waited long enough for the disk. The next attempt finds what this one has read in the caches.
     private(set) var isDelayed = false
-    var isObstructed: Bool { hasPendingWrite || !misses.isEmpty || isDelayed }
+    var isObstructed: Bool { hasPendingWrite || !misses.keys.isEmpty || isDelayed }
     var elapsed: Nanoseconds { replica.node.now - began }
 
     func nextRandom() -> UInt64 { generator.next() }
@@ -93,7 +89,15 @@ final class ShardView: ProgramHost {
             }
             if let value = programs.unapplied[.init(owned.shard.table, key)] { return value }
         }
-        return try stored()?.value
+        let value = try stored()?.value
+        misses.didRead(byteCount: value?.content.count ?? 0)
+        return value
+    }
+
+    func expectPages(from key: HashedBytes) {
+        guard owned.isImporting, (try? locate(key.bytes)) != nil else { return }
+        let routedKey = replica.store.key.routedKey
+        if !owned.isFinal(routedKey) { misses.expect(firstPage: Bytes(routedKey)) }
     }
 
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool {
@@ -140,7 +144,7 @@ final class ShardView: ProgramHost {
             let routedKey = Bytes(key.routedKey)
             switch programs.former.record(routedKey, of: owned) {
             case nil:
-                if misses.count < Self.missesMax { misses.append(routedKey) }
+                misses.add(routedKey)
                 return nil
             case let record?? where record.sequencer > version?.sequencer ?? .zero:
                 return record.withStored {

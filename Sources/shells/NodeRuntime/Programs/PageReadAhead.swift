@@ -1,0 +1,70 @@
+// Which pages of a collection to fetch beside a missing one.
+
+/// Covers the nearest page numbers in one direction that were not fetched yet, one request at a time.
+struct PageReadAhead {
+    enum Direction { case forward, backward }
+
+    /// Above every page number.
+    static let numberEnd = 1 << 32
+    private static let requestBytesMax = 256 << 10
+    /// What a request costs at least, which bounds the requests for unused numbers.
+    private static let requestBytesMin = 16 << 10
+    private static let typicalPageBytes = 1 << 10
+
+    let origin: Int
+    let direction: Direction
+    private var budget: Int
+    /// The engines scan only forwards, so a backward request has to guess how many numbers hold its bytes.
+    private var span = requestBytesMin / typicalPageBytes
+    /// The first backward request is small, because the size of the pages is unknown.
+    private var isProbing: Bool
+
+    init(from origin: Int, _ direction: Direction, bytes: Int) {
+        self.origin = origin
+        self.direction = direction
+        budget = max(1, bytes)
+        isProbing = direction == .backward
+        span = max(1, min(span, bytes / Self.typicalPageBytes))
+    }
+
+    var requestBytes: Int { min(budget, isProbing ? Self.requestBytesMin : Self.requestBytesMax) }
+
+    /// The page numbers of the next request; nil at the end.
+    func next(skipping fetched: RangeSet<Int>) -> Range<Int>? {
+        guard budget > 0 else { return nil }
+        let ranges = fetched.ranges
+        var (start, end) = (origin, origin)
+        switch direction {
+        case .forward:
+            var index = Self.firstIndex(in: ranges, endingAfter: origin)
+            if index < ranges.count, ranges[index].contains(origin) {
+                start = ranges[index].upperBound
+                index += 1
+            }
+            end = index < ranges.count ? ranges[index].lowerBound : Self.numberEnd
+        case .backward:
+            let index = Self.firstIndex(in: ranges, endingAfter: origin - 1)
+            if index < ranges.count { end = min(origin, ranges[index].lowerBound) }
+            start = max(end - span, index > 0 ? ranges[index - 1].upperBound : 0)
+        }
+        return start < end ? start..<end : nil
+    }
+
+    /// `numbers`: those that the response covers.
+    mutating func didFetch(_ numbers: Range<Int>, byteCount: Int) {
+        budget -= max(byteCount, Self.requestBytesMin)
+        isProbing = false
+        let fitting = numbers.count * max(0, requestBytes) / max(1, byteCount)
+        span = max(1, min(fitting, 8 * span, Self.numberEnd))
+    }
+
+    private static func firstIndex(in ranges: RangeSet<Int>.Ranges, endingAfter number: Int) -> Int
+    {
+        var (low, high) = (0, ranges.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if ranges[middle].upperBound <= number { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+}

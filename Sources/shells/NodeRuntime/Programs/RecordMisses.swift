@@ -1,0 +1,53 @@
+// What one evaluation lacked during a shard move, and how much is read ahead for the next.
+
+import KVBase
+
+struct RecordMisses {
+    /// Of the keys that one evaluation asks for.
+    private static let keyBytesMax = 1 << 20
+    private static let keyOverheadBytes = 48
+    /// What a lookup costs beside the record's bytes.
+    private static let lookupBytes = 1_024
+
+    /// Routed keys that the shard's former owner must be asked about.
+    private(set) var keys: [Bytes] = []
+    /// The routed keys of the first pages of collections that the evaluation did not reach.
+    private(set) var expectedPages: [Bytes] = []
+    /// The work that is lost if the evaluation is discarded.
+    private(set) var readBytes = 0
+    private var keyBytes = 0
+
+    mutating func didRead(byteCount: Int) { readBytes += Self.lookupBytes + byteCount }
+
+    mutating func add(_ routedKey: Bytes) {
+        if reserve(routedKey) { keys.append(routedKey) }
+    }
+
+    mutating func expect(firstPage routedKey: Bytes) {
+        if reserve(routedKey) { expectedPages.append(routedKey) }
+    }
+
+    private mutating func reserve(_ routedKey: Bytes) -> Bool {
+        guard keyBytes < Self.keyBytesMax else { return false }
+        keyBytes += routedKey.count + Self.keyOverheadBytes
+        return true
+    }
+}
+
+/// One per program. Each discarded evaluation reads ahead as much as it had read, so the discarded work is proportional
+/// to the transfer, and a program that reads little fetches little.
+struct PageReadAheadBudget {
+    private static let bytesRange = (64 << 10)...(8 << 20)
+
+    /// Enough for the largest range. Scattered reads of a huge collection gain nothing from more, and would fill the cache.
+    private var remaining = Limits.programReadBytesMax
+
+    /// The bytes to read ahead in each direction.
+    mutating func take(after misses: RecordMisses) -> Int {
+        let bytes = max(
+            Self.bytesRange.lowerBound, min(misses.readBytes, remaining, Self.bytesRange.upperBound)
+        )
+        remaining -= bytes
+        return bytes
+    }
+}
