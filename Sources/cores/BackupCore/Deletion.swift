@@ -1,6 +1,7 @@
 // Flushes and drops as recovery points.
 
 import KVBase
+import ReplicationCore
 import ShardCore
 
 /// One flush of a database or drop of a table. Each shard logs it separately, with a sequencer of its own.
@@ -88,18 +89,19 @@ public struct DeletionQuery: Hashable, Sendable {
     public var kind: Deletion.Kind
     /// Later deletions are ignored.
     public var until: Sequencer
-    /// The present time. The backup must reach it or `until`, or the wanted deletion may still be on its way there.
-    public var now: Sequencer
+    /// How far each group's log was committed after the request. The backup must reach these positions or `until`, or
+    /// the wanted deletion may still be on its way there. Times cannot tell, because sequencers may be ahead of every clock.
+    public var committed: [GroupID: LogPosition]
     /// The table that has the name in the live cluster. The backup may not know it yet.
     public var liveTable: TableID?
 
     public init(
-        _ kind: Deletion.Kind, until: Sequencer = .highest, now: Sequencer,
+        _ kind: Deletion.Kind, until: Sequencer = .highest, committed: [GroupID: LogPosition] = [:],
         liveTable: TableID? = nil
     ) {
         self.kind = kind
         self.until = until
-        self.now = now
+        self.committed = committed
         self.liveTable = liveTable
     }
 }
@@ -169,8 +171,10 @@ extension Coverage {
         }
         let newest = tables.last { query.kind == .flush || $0.id != query.liveTable }
         for table in tables where table.quorum == nil {
-            let gaps = survey(table.id, .all, at: min(query.until, query.now)).gaps
-            if let gap = gaps.first(where: \.mayClose) { return gap.message }
+            let gaps = survey(table.id, .all, at: query.until).gaps
+            if let lag = lag(of: table.id, endingAt: gaps.filter(\.mayClose), query.committed) {
+                return lag
+            }
             // The catalog can name a table before the first of its changes is stored.
             if !isListed, table.id == newest?.id,
                 gaps.contains(where: { $0.reason == .noPage && $0.next == nil })
@@ -179,6 +183,32 @@ extension Coverage {
             }
         }
         return nil
+    }
+
+    /// `ends`: where the table's chains stop for now.
+    private func lag(
+        of table: TableID, endingAt ends: [CoverageGap], _ committed: [GroupID: LogPosition]
+    ) -> String? {
+        guard !ends.isEmpty else { return nil }
+        // A chain begins at its newest page, which can be stored before an earlier flush in another group's log.
+        var groups = Set(basesByInterval(of: table).flatMap { $0.bases.map(\.start.group) })
+        for gap in ends {
+            guard case .ends(let group, _) = gap.reason else { return gap.message }
+            guard committed[group] != nil else {
+                return "group \(group) has no leader that responds"
+            }
+            groups.insert(group)
+        }
+        var behind = committed.filter { groups.contains($0.key) }
+        for run in archive.sets.lazy.flatMap(\.runs) {
+            // A revived group has other entries at indexes that were stored before.
+            if let wanted = behind[run.group],
+                (run.end.term, run.through) >= (wanted.term, wanted.index)
+            {
+                behind[run.group] = nil
+            }
+        }
+        return behind.keys.min().map { "the latest changes of group \($0) are not backed up yet" }
     }
 
     private var latestNames: [Table] {

@@ -14,7 +14,7 @@ public struct RestoreInquiry: Sendable {
     /// Nil: the newest one that each group has stored.
     public var moment: Sequencer?
     /// Replaces `moment` with the points just before a flush or drop.
-    var deletion: DeletionQuery?
+    public var deletion: DeletionQuery?
     /// What it is to be called.
     var name: String
     /// Of users' keys.

@@ -27,6 +27,10 @@ import Testing
         LogPosition(index: LogIndex(index), term: Term(1))
     }
 
+    private func committed(_ index: UInt64) -> [GroupID: LogPosition] {
+        [GroupID(1): position(index), GroupID(2): position(index)]
+    }
+
     /// An entry's time is its index.
     private mutating func page(_ range: KeyRange, at index: UInt64, in group: UInt32 = 1) {
         let header = PageHeader(
@@ -121,7 +125,7 @@ import Testing
         archive.tables = [TableEntry(table: table(), since: .zero)]
         let coverage = Coverage(archive)
         func points(until: Sequencer) throws -> [Sequencer] {
-            let query = DeletionQuery(.flush, until: until, now: at(40))
+            let query = DeletionQuery(.flush, until: until, committed: committed(40))
             let points = try coverage.deletion(of: "_keys", query).precedingPoints
             return try coverage.plan(TableID(7), at: points).pieces.map(\.moment)
         }
@@ -138,7 +142,7 @@ import Testing
     mutating func theLastFlushOfANewTableIsUnknown(isInCatalog: Bool) {
         if isInCatalog { archive.tables = [TableEntry(table: table(), since: .zero)] }
         let coverage = Coverage(archive)
-        let query = DeletionQuery(.flush, now: at(50), liveTable: TableID(7))
+        let query = DeletionQuery(.flush, committed: committed(50), liveTable: TableID(7))
         let error = #expect(throws: DatabaseError.self) {
             try coverage.deletion(of: "_keys", query)
         }
@@ -153,7 +157,8 @@ import Testing
         archive.tables = [table(), successor].map { TableEntry(table: $0, since: .zero) }
         let coverage = Coverage(archive)
         func find(_ kind: Deletion.Kind, until: Sequencer = .highest) -> Sequencer? {
-            let query = DeletionQuery(kind, until: until, now: at(40), liveTable: successor.id)
+            let query = DeletionQuery(
+                kind, until: until, committed: committed(40), liveTable: successor.id)
             return try? coverage.deletion(of: "_keys", query).sequencer
         }
         #expect(find(.flush) == nil)
@@ -169,8 +174,8 @@ import Testing
         archive.tables = [table(), other].map { TableEntry(table: $0, since: .zero) }
         let coverage = Coverage(archive)
         let (listed, later) = (
-            DeletionQuery(.flush, until: at(30), now: at(40)),
-            DeletionQuery(.flush, until: at(31), now: at(40))
+            DeletionQuery(.flush, until: at(30), committed: committed(40)),
+            DeletionQuery(.flush, until: at(31), committed: committed(40))
         )
         let error = #expect(throws: DatabaseError.self) {
             try coverage.deletion(of: "_keys", listed)
@@ -188,11 +193,29 @@ import Testing
         #expect(Coverage(archive).span(of: table()) == at(10)...at(50))
     }
 
+    @Test mutating func onlyLogPositionsTellThatTheLastFlushIsStored() {
+        page(.all, at: 10)
+        run(10...40, mark: at(1 << 62), [event(.flushed, at: at(20))])
+        // A page says nothing about the flushes before it.
+        page(.all, at: 45)
+        archive.tables = [TableEntry(table: table(), since: .zero)]
+        let coverage = Coverage(archive)
+        func find(_ committed: [GroupID: LogPosition], until: Sequencer = .highest) -> Sequencer? {
+            let query = DeletionQuery(.flush, until: until, committed: committed)
+            return try? coverage.deletion(of: "_keys", query).sequencer
+        }
+        #expect(find(committed(40)) == at(20))
+        #expect(find(committed(41)) == nil)
+        #expect(find([GroupID(1): LogPosition(index: LogIndex(30), term: Term(2))]) == nil)
+        #expect(find([:]) == nil)
+        #expect(find([:], until: at(30)) == at(20))
+    }
+
     @Test mutating func theLastFlushIsUnknownWhileTheBackupLags() {
         page(.all, at: 10)
         run(10...40, [event(.flushed, at: at(20))])
         archive.tables = [TableEntry(table: table(), since: .zero)]
-        let (coverage, query) = (Coverage(archive), DeletionQuery(.flush, now: at(50)))
+        let (coverage, query) = (Coverage(archive), DeletionQuery(.flush, committed: committed(50)))
         let error = #expect(throws: DatabaseError.self) {
             try coverage.deletion(of: "_keys", query)
         }

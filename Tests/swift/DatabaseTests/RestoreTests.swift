@@ -176,6 +176,26 @@ import Testing
         #expect(try Journal.read(database: 9, on: cluster) == Journal.window)
     }
 
+    /// The backup has reached the time of every clock, and holds an earlier flush.
+    @Test(arguments: [1, sharded])
+    func theLastFlushIsAwaitedWhileSequencersAreAheadOfAllClocks(database: Int) throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        let (admin, journal) = (BackupOperator(cluster), try startJournal(database, on: cluster))
+        try cluster.expect("SELECT \(database), FLUSHDB, SET between 1", "OK OK OK")
+        try admin.backUp()
+        for controller in cluster.controllers {
+            controller.process.clock.wallOffset = -20_000_000_000
+        }
+        for node in cluster.nodes {
+            node.process.clock.wallOffset = -20_000_000_000
+            node.process.stallWorkers(prefix: "backup-send", for: .seconds(3))
+        }
+        try cluster.expect("SELECT \(database), FLUSHDB", "OK OK")
+        try admin.restore(journal.table, at: "before-flush", as: "_db9")
+        try cluster.expect("SELECT 9, DBSIZE, GET between", "OK 1 1")
+    }
+
     @Test(arguments: ["flush", "move", "create"])
     func aCrashJustAfterAShardCommandLeavesNoGap(command: String) throws {
         let cluster = try start(smallLimits: true)

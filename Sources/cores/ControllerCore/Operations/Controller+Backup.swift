@@ -123,6 +123,23 @@ extension Controller {
         }
     }
 
+    /// How far the groups' logs are committed, by what their leaders have reported since `start`, and the groups without
+    /// such a report. Commands and reports share a connection, so a report includes the commands that ended before it.
+    public func commitPositions(reportedAfter start: Instant) -> (
+        positions: [GroupID: (term: Term, index: LogIndex)], silent: Set<GroupID>
+    ) {
+        var positions: [GroupID: (term: Term, index: LogIndex)] = [:]
+        var silent: Set<GroupID> = []
+        for log in backedUpLogs where !log.id.isStream {
+            if let told = log.told, told.at > start, let term = told.commit.term {
+                positions[log.id] = (term, told.commit.index)
+            } else {
+                silent.insert(log.id)
+            }
+        }
+        return (positions, silent)
+    }
+
     private struct BackedUpLog {
         /// As the backup knows it.
         var id: GroupID

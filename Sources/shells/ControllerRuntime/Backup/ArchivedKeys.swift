@@ -6,6 +6,7 @@ import DataBackup
 import EventLoop
 import KVBase
 import RecordFiles
+import ReplicationCore
 import RestoreCore
 import ShardCore
 import ValueCore
@@ -45,7 +46,7 @@ struct ArchivedKeys {
     private static let sharedPagesBytesMax = 64 << 20
     private static let ownPagesBytesMax = 512 << 20
 
-    private let query: Query
+    private var query: Query
     private let archive: DataArchive
     private var catalog: Catalog?
     /// Those of the database's table, fixed when the read begins. Other tables are read at the earliest.
@@ -74,6 +75,11 @@ struct ArchivedKeys {
         self.query = query
         self.archive = archive
         points = RecoveryPoints(query.moment)
+    }
+
+    /// See `DeletionQuery.committed`. Call it before the first `advance`.
+    mutating func expect(_ committed: [GroupID: LogPosition]) {
+        query.deletion?.committed = committed
     }
 
     /// Does a bounded amount of work, and returns a page if that completes one.

@@ -176,13 +176,37 @@ extension ControllerServer {
             name: arguments.name, keys: keys, cluster: controller.cluster,
             groups: controller.groups.count)
         // What was written a moment ago is on its way to the backup.
-        requestWatermarks(untilClocksCatchUp: deletion != nil)
+        requestWatermarks(repeatedly: deletion != nil)
         let archive = keeper.place.archive(of: controller.cluster)
         let (id, progress) = try keeper.jobs.add(call.context.verb)
         let isDry = call.context.isDry
         let isTime = Sequencer(arguments.at) == nil
         // Names tables that are newer than the catalog.
         let live = MetadataTables(Array(controller.tables.elements), nextID: .none, asOf: .highest)
+        func plan(_ inquiry: RestoreInquiry) {
+            startPlanning(
+                inquiry, at: moment, live, in: archive, job: (id, progress), isTime: isTime,
+                isDry: isDry)
+        }
+        if deletion == nil {
+            plan(inquiry)
+        } else {
+            awaitCommitPositions(forTable: arguments.table, since: loop.now) { committed in
+                var inquiry = inquiry
+                inquiry.deletion?.committed = committed
+                plan(inquiry)
+            }
+        }
+        call.succeed(startedJob: id)
+    }
+
+    private func startPlanning(
+        _ inquiry: RestoreInquiry, at moment: Sequencer, _ live: MetadataTables,
+        in archive: DataArchive,
+        job: (id: UInt64, progress: JobProgress), isTime: Bool, isDry: Bool
+    ) {
+        let (id, progress) = job
+        let deletion = inquiry.deletion
         runPlanning(until: loop.now + Self.planPatience) {
             () throws(DatabaseError) -> RestoreRequest in
             let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
@@ -208,20 +232,19 @@ extension ControllerServer {
             guard case .success(let request) = result, !isDry,
                 request.bytes >= DataBackupManager.foldBytesMin
             else { return planned(result, id, isDry: isDry) }
-            keeper.change("fold") {
+            dataBackup?.change("fold") {
                 archive.foldAll()
             } _: { [unowned self] _ in
                 planned(result, id, isDry: isDry)
             }
         }
-        call.succeed(startedJob: id)
     }
 
-    /// Makes idle groups log a watermark. A leader whose clock is behind this one dates it before the present, so a
-    /// request that needs the present asks again while it waits.
-    func requestWatermarks(untilClocksCatchUp: Bool) {
+    /// Makes idle groups log a watermark. A request for a flush or drop asks again while it waits: a group may have no
+    /// leader yet, or one whose clock has not reached the time of another group's flush.
+    func requestWatermarks(repeatedly: Bool) {
         step(.markLogs)
-        guard untilClocksCatchUp else { return }
+        guard repeatedly else { return }
         for delay in [500, 2_000, 4_000, 7_000] as [UInt64] {
             loop.schedule(after: .milliseconds(delay)) { [unowned self] in
                 if controller?.isActing == true { step(.markLogs) }
@@ -330,8 +353,7 @@ extension ControllerServer {
     }
 
     var recoveryPoints: RecoveryPointParser {
-        let clocks = retentionClocks
-        return RecoveryPointParser(now: clocks.controller, nodeClocks: clocks.nodes)
+        RecoveryPointParser(now: EventLoop.wallClockNanoseconds())
     }
 
     private func key(_ text: String) throws(DatabaseError) -> Bytes {

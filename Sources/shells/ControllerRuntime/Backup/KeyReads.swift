@@ -6,6 +6,7 @@ import DataBackup
 import EventLoop
 import Glibc
 import KVBase
+import ReplicationCore
 import Synchronization
 
 /// Reads one page ahead of each client, on a background thread. Confined to the event loop thread.
@@ -29,11 +30,12 @@ final class KeyReads {
     /// Recovery points that retention must keep.
     var moments: [Sequencer] { reads.values.map(\.moment) }
 
-    /// Replaces the connection's previous read.
+    /// Replaces the connection's previous read. It begins when the returned function is called with the commit positions
+    /// that a flush or drop needs.
     func open(
         _ query: ArchivedKeys.Query, in archive: DataArchive, for connection: ConnectionID,
         mayRead: @escaping Filter
-    ) throws(DatabaseError) {
+    ) throws(DatabaseError) -> ([GroupID: LogPosition]) -> Void {
         end(connection)
         guard reads.count < Self.readsMax else {
             throw DatabaseError(
@@ -45,7 +47,11 @@ final class KeyReads {
         // Only the worker finds out how long ago a flush or drop was.
         reads[connection] = Read(
             moment: query.deletion == nil ? query.moment : .zero, worker: worker)
-        readAhead(worker, for: connection, mayRead)
+        return { [unowned self] committed in
+            guard reads[connection]?.worker === worker else { return }
+            worker.expect(committed)
+            readAhead(worker, for: connection, mayRead)
+        }
     }
 
     /// `mayRead` applies to the page after this one.
@@ -102,6 +108,8 @@ final class KeyReads {
         init(_ query: ArchivedKeys.Query, _ archive: DataArchive) {
             keys = Mutex(ArchivedKeys(query, in: archive))
         }
+
+        func expect(_ committed: [GroupID: LogPosition]) { keys.withLock { $0?.expect(committed) } }
 
         func stop() { isStopped.store(true, ordering: .relaxed) }
 

@@ -7,19 +7,9 @@ import ShardCore
 struct RecoveryPointParser {
     /// In nanoseconds. A client's clock may be this far ahead of the controller's.
     private static let clockToleranceMax: UInt64 = 1_000_000_000
-    /// In nanoseconds. One node with a wrong clock must not make every request wait until its timeout.
-    private static let clockLeadMax: UInt64 = 5_000_000_000
 
     /// The controller's wall clock, in nanoseconds since 1970.
     let now: UInt64
-    /// The nodes' wall clocks, likewise.
-    let nodeClocks: [UInt64]
-
-    /// Leaders date deletions by their own clocks. A backup that has only reached the controller's time may therefore still
-    /// lack a flush that was acknowledged.
-    private var latestClock: UInt64 {
-        min(max(now, nodeClocks.max() ?? 0), now + Self.clockLeadMax)
-    }
 
     /// `time:MILLISECONDS`, with all that happened in that millisecond, `ago:MILLISECONDS`, or a sequencer.
     func sequencer(_ text: String) throws(DatabaseError) -> Sequencer {
@@ -50,6 +40,7 @@ struct RecoveryPointParser {
 
     /// As `pastSequencer`, but also accepts `before-flush` and `before-drop`, alone or followed by a colon and an upper
     /// bound. For those, `point` is the present or that bound. `live`: the table that has the wanted name now.
+    /// The caller adds the commit positions to `deletion`.
     func recoveryPoint(
         _ text: String, live: TableID?
     ) throws(DatabaseError) -> (point: Sequencer, deletion: DeletionQuery?) {
@@ -57,11 +48,10 @@ struct RecoveryPointParser {
         guard let kind = Deletion.Kind.allCases.first(where: { $0.pointName == words[0] }) else {
             return (try pastSequencer(text), nil)
         }
-        let present = Sequencer(endOf: latestClock)
         let until = words.count == 1 ? .highest : try sequencer(String(words[1]))
         return (
             min(Sequencer(endOf: now), until),
-            DeletionQuery(kind, until: until, now: present, liveTable: live)
+            DeletionQuery(kind, until: until, liveTable: live)
         )
     }
 }

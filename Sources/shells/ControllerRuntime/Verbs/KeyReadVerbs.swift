@@ -4,6 +4,7 @@ import AdminAPI
 import BackupCore
 import ControllerCore
 import DataBackup
+import EventLoop
 import KVBase
 import RPC
 import SecurityCore
@@ -29,11 +30,16 @@ extension ControllerServer {
             cluster: controller.cluster,
             liveTables: liveTables,
             includesStreamCounters: call.request.streamCounters == true)
-        try keeper.keyReads.open(
+        let begin = try keeper.keyReads.open(
             query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id
         ) { permissions?.cover(.read, on: $0) ?? true }
         // Makes idle groups upload a watermark beyond the recovery point.
-        requestWatermarks(untilClocksCatchUp: deletion != nil)
+        requestWatermarks(repeatedly: deletion != nil)
+        if deletion == nil {
+            begin([:])
+        } else {
+            awaitCommitPositions(forTable: database.tableName, since: loop.now, begin)
+        }
         let point = deletion.map { "before the last \($0.kind.rawValue) up to" } ?? "as of"
         auditAnswer(nil, call.token, of: call.caller.id, done: "keys \(point) \(moment.utc)")
         call.succeed(
