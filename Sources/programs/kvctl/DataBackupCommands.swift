@@ -154,7 +154,11 @@ extension Command {
             table: invocation.positionals[0], name: name, at: try invocation.recoveryPoint(),
             from: invocation.string("from"), to: invocation.string("to"),
             dryRun: invocation.has("dry-run"))
-        let (job, plan) = try BackupJob.onData(request, Cluster(invocation))
+        let cluster = try Cluster(invocation)
+        let (job, plan) = try BackupJob.onData(request, cluster)
+        if try invocation.selectsDeletion() {
+            EarlierFlush.warn(of: plan.table, before: plan.moment, cluster)
+        }
         guard !invocation.has("dry-run") else {
             print(plan, invocation, DataBackupReport.plan)
             return .ok
@@ -173,6 +177,13 @@ extension Command {
 extension Invocation {
     var hasRecoveryPoint: Bool {
         has("at") || Deletion.Kind.allCases.contains { has($0.pointName) }
+    }
+
+    /// The recovery point is the one before a flush or drop.
+    func selectsDeletion() throws(Failure) -> Bool {
+        guard hasRecoveryPoint else { return false }
+        let point = try recoveryPoint()
+        return Deletion.Kind.allCases.contains { point.hasPrefix($0.pointName) }
     }
 
     /// What `--at`, `--before-flush` and `--before-drop` name, as controllers read it.
@@ -329,7 +340,7 @@ enum DataBackupReport {
 
     /// Adds the time to a point such as `before-flush:SEQUENCER`.
     static func describe(_ point: String) -> String {
-        guard let sequencer = point.split(separator: ":").last.flatMap({ Sequencer($0) }) else {
+        guard let sequencer = EarlierFlush.sequencer(in: point) else {
             return point
         }
         return "\(Clock.text(sequencer.time / 1_000_000)) (\(point))"

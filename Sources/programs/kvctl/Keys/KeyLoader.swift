@@ -13,6 +13,7 @@ final class KeyLoader {
         var replaced = 0
         /// Existing keys that were left unchanged.
         var kept = 0
+        var keptNames = KeyFindings()
         var expired = 0
         /// Of hashes that were written.
         var expiredFields = 0
@@ -387,7 +388,17 @@ final class KeyLoader {
         unfinished = nil
         switch action {
         case .skip: counts.expired += 1
-        case .keep: counts.kept += 1
+        case .keep:
+            counts.kept += 1
+            // A flush leaves tables, so whoever undoes one rarely wants them replaced.
+            let (code, text) =
+                write.isTable
+                ? (
+                    "table",
+                    "live tables, which no flush deletes; --replace would discard their later changes"
+                )
+                : ("key", "existing keys, which --replace overwrites")
+            counts.keptNames.add(write.entry.key, code, text)
         case .create: counts.created += 1
         case .replace, .refill: counts.replaced += 1
         }

@@ -82,7 +82,8 @@ final class BackedUpKeys: KeySource {
         request.streamCounters = true
         if database != .zero { request.database = Int(database.number) }
         let opened = try cluster.call(request).body
-        if opened.isRestricted, moment == nil {
+        var isFirstRead = moment == nil
+        if opened.isRestricted, isFirstRead {
             Terminal.say(KeyTransfer.restrictionNote)
         }
         moment = opened.moment
@@ -94,6 +95,9 @@ final class BackedUpKeys: KeySource {
             if let deletion = page.deletion, deletion != moment {
                 Terminal.say("recovery point: \(DataBackupReport.describe(deletion))")
                 moment = deletion
+            }
+            if let deletion = page.deletion, exchange(&isFirstRead, with: false) {
+                EarlierFlush.warn(of: database.tableName, before: deletion, cluster)
             }
             for table in page.omitted { try emit(.omitted(table: table)) }
             reader.append(Bytes(page.lines.utf8))

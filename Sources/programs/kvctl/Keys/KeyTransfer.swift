@@ -58,6 +58,10 @@ struct KeyTransfer {
             guard isReaderGone else { throw error }
             return .ok
         }
+        if pass.keys == 0, pass.omitted.isEmpty {
+            let database = try invocation.keyDatabase()
+            Terminal.say("the export is empty: no key of database \(database) matches the pattern")
+        }
         report(
             pass, isNamed ? "\(Quantity.of(pass.keys, "key")), \(Quantity.bytes(file.bytes))" : nil,
             ["bytes": .integer(Int64(file.bytes)), "missing": partial.json])
@@ -77,18 +81,20 @@ struct KeyTransfer {
             // An empty file is a valid export, but a pattern that selects nothing is probably a mistake.
             let isRestore = moment() != nil
             if pass.keys == 0, pass.omitted.isEmpty, isRestore || invocation.has("match") {
+                guard isRestore else {
+                    throw Failure(.refused, "no key in the input matches --match")
+                }
                 throw Failure(
                     .refused,
-                    isRestore
-                        ? "no key matched the pattern at that time; check the pattern and --at"
-                        : "no key in the input matches --match")
+                    "no key of database \(connection.database) matched the pattern at that recovery point; "
+                        + "kvctl data-backup list shows the others")
             }
             return (pass, counts)
         }
         let isDryRun = invocation.has("dry-run")
         if checksFirst, !isDryRun { _ = try run(isDryRun: true) }
         let (pass, counts) = try run(isDryRun: isDryRun)
-        if counts.kept > 0 { Terminal.say("existing keys are kept; --replace overwrites them") }
+        for line in counts.keptNames.lines("kept") { Terminal.say(line) }
         var json = Self.json(counts)
         json["moment"] = moment().map(JSONValue.string)
         let lead = (isDryRun ? "dry run, " : "") + Quantity.of(pass.keys, "key")
