@@ -75,10 +75,10 @@ struct DatabaseFlushes: Sendable {
         for readiness in shards {
             switch readiness {
             case .ready(let leader, let action): commands.append((leader, action))
-            case .moving: return note(Self.moving, of: flushes[index].table)
-            case .leaderless: return note(Self.unavailable, of: flushes[index].table)
+            case .moving: return noteWait(forMove: true, of: flushes[index].table)
+            case .leaderless: return noteWait(forMove: false, of: flushes[index].table)
             case .replaced:
-                note(Self.moving, of: flushes[index].table)
+                noteWait(forMove: true, of: flushes[index].table)
                 return end(index, flushes[index].failure, &outbox)
             }
         }
@@ -119,10 +119,10 @@ struct DatabaseFlushes: Sendable {
         }
     }
 
-    private mutating func note(_ obstacle: DatabaseError, of table: TableID) {
+    private mutating func noteWait(forMove: Bool, of table: TableID) {
         for index in flushes.indices where flushes[index].table == table {
-            flushes[index].obstacle = obstacle
-            if obstacle == Self.moving { flushes[index].hasWaitedForMove = true }
+            flushes[index].obstacle = forMove ? Self.moving : Self.unavailable
+            if forMove { flushes[index].hasWaitedForMove = true }
         }
     }
 
