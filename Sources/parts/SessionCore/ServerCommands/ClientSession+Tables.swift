@@ -42,7 +42,7 @@ extension CommandTable {
 extension CommandID {
     fileprivate static let kvCreate = CommandTable.find("kv.create")!
     fileprivate static let kvDrop = CommandTable.find("kv.drop")!
-    fileprivate static let kvDescribe = CommandTable.find("kv.describe")!
+    static let kvDescribe = CommandTable.find("kv.describe")!
 }
 
 extension ClientSession {

@@ -1,20 +1,23 @@
 // Recognizes how kvctl 0.4 tells a table from a hash with pages.
 
-import RedisCommands
-
 /// To export or import keys, kvctl 0.4 selects database 0, sends OBJECT ENCODING for its hashes, and then KV.DESCRIBE
 /// for the large ones. It takes every reply but an error for a table, whereas programs written for release 0.3 need a
 /// description of such a hash. No single reply suits both, and kvctl does not identify itself.
 struct TableProbeDetector {
-    private var hasSelectedDatabaseZero = false
+    /// Set by SELECT 0. They are kept here so that each later command costs two integer comparisons, and no global's lookup.
+    private var ids: (encoding: CommandID, describe: CommandID)?
     /// Only KV.DESCRIBE has followed the last OBJECT ENCODING.
     private(set) var isProbing = false
 
-    mutating func didSelectDatabaseZero() { hasSelectedDatabaseZero = true }
+    mutating func didSelectDatabaseZero() { ids = (.objectEncoding, .kvDescribe) }
 
     @inline(__always)
     mutating func observe(_ id: CommandID) {
-        guard hasSelectedDatabaseZero, id.spec.name != "kv.describe" else { return }
-        isProbing = id.spec.name == "object|encoding"
+        guard let ids, id != ids.describe else { return }
+        isProbing = id == ids.encoding
     }
+}
+
+extension CommandID {
+    fileprivate static let objectEncoding = CommandTable.find("object|encoding")!
 }
