@@ -28,6 +28,7 @@ class Flag(TypedDict):
     value: str | None
     choices: list[str]
     summary: str
+    replacedBy: str | None
 
 
 class Command(TypedDict):
@@ -80,7 +81,8 @@ def command_row(command: Command) -> list[str]:
     usage = code(" ".join([command["name"], *map(argument_usage, command["arguments"])]))
     if command["aliases"]:
         usage += f" (or {code(*command['aliases'])})"
-    return [usage, plain(command["summary"]), code(*map(flag_usage, command["flags"]))]
+    current = [flag for flag in command["flags"] if flag["replacedBy"] is None]
+    return [usage, plain(command["summary"]), code(*map(flag_usage, current))]
 
 
 def without_aliases(commands: list[Command]) -> list[Command]:

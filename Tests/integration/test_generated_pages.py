@@ -12,7 +12,7 @@ def test_no_generated_page_is_stale():
     assert not stale, "run `make golden` and review the diff"
 
 
-def test_every_command_has_one_row_with_all_its_flags():
+def test_every_command_has_one_row_with_all_its_current_flags():
     rows = [line.split(" | ") for line in (REPOSITORY / "docs/reference/commands.md").read_text().splitlines()
             if line.startswith("| `")]
     commands = json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]
@@ -21,4 +21,6 @@ def test_every_command_has_one_row_with_all_its_flags():
         # Only arguments may follow the name, so that `certs` does not match the row of `certs rotate`.
         found = [row for row in rows if re.search(rf"`{command['name']}(`| (?![a-z-]+[ `]))", row[0])]
         assert len(found) == 1, command["name"]
-        assert re.findall(r"--([\w-]+)", found[0][2]) == [flag["name"] for flag in command["flags"]], command["name"]
+        current = [flag["name"] for flag in command["flags"] if flag["replacedBy"] is None]
+        assert re.findall(r"--([\w-]+)", found[0][2]) == current, command["name"]
+        assert {flag["replacedBy"] for flag in command["flags"]} <= {None, *current}, command["name"]

@@ -13,6 +13,8 @@ final class FieldReader {
     private static let mayBeEmpty = ["zone", "settings", "cluster"] + SettingsDecoder.roles
 
     private(set) var problems: [Problem] = []
+    /// About values that are valid, but may not mean what was intended.
+    private(set) var warnings: [(line: Int, message: String)] = []
 
     func report(_ kind: Problem.Kind, line: Int, _ message: @autoclosure () -> String) {
         guard problems.count <= Self.problemsMax else { return }
@@ -126,7 +128,11 @@ final class FieldReader {
     func value(_ field: Field?, as kind: Setting.Kind) -> String? {
         guard let field, let text = text(field) else { return nil }
         do {
-            return try SettingValue.parse(text, as: kind).writtenWithUnit(as: kind)
+            let value = try SettingValue.parse(text, as: kind)
+            if case .bytes = kind, let warning = SizeText.warning(for: text) {
+                warnings.append((field.line, "\(field.key.prefix(80)): \(warning)"))
+            }
+            return value.writtenWithUnit(as: kind)
         } catch {
             report(.invalid, field, error.message)
             return nil

@@ -10,7 +10,9 @@ public enum TopologyFile {
         !text.isEmpty && !TextRule.containsPassword(text) && TextRule.ssh.violation(by: text) == nil
     }
 
-    public static func load(_ path: String) throws(TopologyError) -> Topology {
+    public static func load(_ path: String, warn: (String) -> Void = { _ in }) throws(TopologyError)
+        -> Topology
+    {
         func unreadable() -> TopologyError {
             let hint = errno == ENOENT ? "; `kvctl cluster init` creates a topology file" : ""
             let message = String(cString: strerror(errno)) + hint
@@ -22,7 +24,7 @@ public enum TopologyFile {
         var content = Bytes(repeating: 0, count: bytesMax + 1)
         let count = Int(fread(&content, 1, bytesMax + 1, file))
         guard ferror(file) == 0 else { throw unreadable() }
-        return try parse(Bytes(content[..<count]), path: path)
+        return try parse(Bytes(content[..<count]), path: path, warn: warn)
     }
 
     public static func parse(_ text: String, path: String = "cluster.yaml") throws(TopologyError)
@@ -32,7 +34,9 @@ public enum TopologyFile {
     }
 
     /// Relative paths in the file are resolved against the directory of `path`.
-    public static func parse(_ content: Bytes, path: String) throws(TopologyError) -> Topology {
+    public static func parse(_ content: Bytes, path: String, warn: (String) -> Void = { _ in })
+        throws(TopologyError) -> Topology
+    {
         let root: YAMLNode
         do throws(Problem) {
             guard content.count <= bytesMax else {
@@ -51,6 +55,7 @@ public enum TopologyFile {
             let problems = reader.problems.sorted { $0.line ?? .max < $1.line ?? .max }
             throw TopologyError(path: path, problems: problems)
         }
+        for (line, message) in reader.warnings { warn("\(path):\(line): \(message)") }
         return topology
     }
 }

@@ -46,6 +46,7 @@ enum Aliases {
         guard let name else { return [declared] }
         var (alias, flag) = (declared, declared)
         (alias.name, alias.short, alias.declaredName) = (name, nil, declared.name)
+        flag.replacedBy = name
         flag.help = "same as --\(name)"
         return [alias, flag]
     }

@@ -13,6 +13,8 @@ struct Flag {
     var choices: [String] = []
     /// Set for an alias: the name under which the handler reads the flag.
     var declaredName: String?
+    /// Set for a released name that still works, but has a better one.
+    var replacedBy: String?
 
     static func option(
         _ name: String, _ value: String, short: Character? = nil, choices: [String] = [],

@@ -56,6 +56,7 @@ extension Flag {
             "name": .string(name), "short": short.map { .string(String($0)) } ?? .null,
             "value": value.map { .string($0) } ?? .null,
             "choices": .array(choices.map { .string($0) }), "summary": .string(help),
+            "replacedBy": replacedBy.map { .string($0) } ?? .null,
         ]
     }
 }

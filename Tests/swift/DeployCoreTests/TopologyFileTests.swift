@@ -43,6 +43,20 @@ func topologyText(db3: String = "", address: String = "10.0.1.3", top: String = 
         #expect(host.nodes[0].isSpare && host.nodes[0].disks == ["/var/lib/rangekeeper/node-db3"])
     }
 
+    @Test func aSizeWithoutAUnitIsAcceptedWithAWarning() throws {
+        let top = """
+            settings:
+              node: {cache: 2097152, log.spill: 0, log.retain: 1MiB, read.threads: 4}
+              cluster: {split.bytes: 4194304}
+            """
+        var warnings: [String] = []
+        _ = try TopologyFile.parse(Bytes(topologyText(top: top).utf8), path: "f") {
+            warnings.append($0)
+        }
+        let subjects = warnings.map { $0.split(separator: " ").prefix(2).joined(separator: " ") }
+        #expect(subjects == ["f:9: cache:", "f:10: split.bytes:"])
+    }
+
     @Test func settingsAreLayeredAndCanonical() throws {
         let top = """
             x-log: &log {log: {level: DEBUG}, cache: 2GiB}

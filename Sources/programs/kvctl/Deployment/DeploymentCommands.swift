@@ -39,7 +39,7 @@ extension Topology {
                 "--\(flag) does not apply: the topology file selects the cluster")
         }
         do {
-            self = try TopologyFile.load(invocation.topologyPath)
+            self = try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
         } catch {
             throw Failure(.usage, error.description)
         }
