@@ -175,6 +175,9 @@ public struct IOBudget: Sendable {
         return max(1, min(limit, rate * kind.discount), rateToKeepUp(kind))
     }
 
+    /// The adaptive rate is limited for clients, here or at the other end of a copy.
+    public var yieldsToClients: Bool { pace.rate < 1 << 30 }
+
     /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
     public func isThrottled(_ kind: IOClass) -> Bool {
         let rate = rate(of: kind)

@@ -27,6 +27,8 @@ public struct WritePacing: Sendable {
         public var treeMemtablePercent = 0
         /// Applied to the B+ tree since it was opened.
         public var treeChanges: UInt64 = 0
+        /// Identifies the B+ tree's oldest open view.
+        public var oldestTreeView: UInt64?
         public var levelZeroFiles = 0
         public var compactionPendingBytes: UInt64 = 0
         public var freeBytes: UInt64 = 0
@@ -56,6 +58,8 @@ public struct WritePacing: Sendable {
     private static let loggedBytesPerSecond = (8 << 20)...(32 << 20)
     /// Small transactions share fewer pages, which costs the B+ tree throughput even with small records.
     private static let treeChangesPerSecond = 5_000...15_000
+    /// The B+ tree reuses no page while an older view is open, so its file grows with every small transaction.
+    private static let treeViewMilliseconds = 5_000...30_000
     private static let awaitedMilliseconds = 0...500
     /// A follower gets no requests, but clients wait for its log. A copy alone logs fewer entries than this.
     private static let clientEntriesPerSecond = 20
@@ -73,6 +77,7 @@ public struct WritePacing: Sendable {
     private var perSecond = Load()
     /// When each checkpoint that somebody waits for was requested, oldest first.
     private var awaited: [Instant] = []
+    private var oldestTreeView: (id: UInt64?, since: Instant) = (nil, .origin)
 
     public init() {}
 
@@ -89,6 +94,9 @@ public struct WritePacing: Sendable {
     /// To be called several times a second.
     public mutating func decide(_ conditions: Conditions, now: Instant) -> Paces {
         measureLoad(treeChanges: conditions.treeChanges, now: now)
+        if conditions.oldestTreeView == nil || conditions.oldestTreeView != oldestTreeView.id {
+            oldestTreeView = (conditions.oldestTreeView, now)
+        }
         var paces = Paces()
         guard conditions.hasRequests || perSecond.entries >= Self.clientEntriesPerSecond else {
             return paces
@@ -107,9 +115,11 @@ public struct WritePacing: Sendable {
             Self.urgency(conditions.lsmMemtablePercent, in: Self.memtablePercents),
             Self.urgency(conditions.treeMemtablePercent, in: Self.memtablePercents))
         paces.tableFiles = WritePace(urgency: checkpoints, mayRest: awaited.isEmpty)
+        let viewAge = (now - oldestTreeView.since).millisecondsRoundedUp
         paces.tree = WritePace(
             urgency: max(
-                checkpoints, Self.urgency(perSecond.treeChanges, in: Self.treeChangesPerSecond)),
+                checkpoints, Self.urgency(perSecond.treeChanges, in: Self.treeChangesPerSecond),
+                Self.urgency(viewAge, in: Self.treeViewMilliseconds)),
             mayRest: awaited.isEmpty)
         return paces
     }

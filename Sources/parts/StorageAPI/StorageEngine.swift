@@ -166,6 +166,8 @@ public struct EngineStatistics: Hashable, Sendable {
     public var memtablePercent = 0
     /// Operations in the batches applied since the engine was opened.
     public var appliedChanges: UInt64 = 0
+    /// Identifies the view that has been open for longest. It is not part of a sum of engines.
+    public var oldestView: UInt64?
     /// What waits for a checkpoint makes reads slower.
     public var isCheckpointDue = false
     /// Bytes that wait for compaction; 0 where there is none.

@@ -15,6 +15,8 @@ final class OpenViews: Sendable {
         return view
     }
 
+    var oldest: UInt64? { discarded.withLock { $0.keys.min() } }
+
     func close(_ view: UInt64) { discarded.withLock { $0[view] = nil } }
 
     func willDiscard(_ range: KeyRange) {

@@ -375,6 +375,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     public final var statistics: EngineStatistics {
         var statistics = base.statistics
+        statistics.oldestView = views.oldest
         if let (hits, memoryBytes) = cache?.usage {
             statistics.cachedReads = hits
             statistics.memoryBytes += UInt64(memoryBytes)

@@ -49,6 +49,27 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "handovers")
     }
 
+    @Test func aGroupHandsOverOneShardAtATime() throws {
+        let simulation = try cluster()
+        simulation.operate(1, .split(SplitRequest(table: "t", at: Bytes("f".utf8), to: nil)))
+        simulation.run(for: .seconds(1))
+        simulation.latePerMille = 1_000
+        let own = Base.shards(simulation).filter { $0.group == GroupID(1) }
+        try #require(own.count == 2)
+        for (number, shard) in own.enumerated() {
+            simulation.operate(UInt64(number + 2), .move(shard.id, to: .group(GroupID(2))))
+        }
+        var mostPending = 0
+        simulation.run(for: .seconds(20)) {
+            let steps = Base.steps(simulation)
+            let pending = steps.count { $0 == .switching } + simulation.store.durable.former.count
+            mostPending = max(mostPending, pending)
+            return steps == [.done, .done, .done]
+        }
+        #expect(mostPending == 1 && methods(simulation).suffix(2) == [.handover, .handover])
+        #expect(Base.shards(simulation).allSatisfy { $0.group == GroupID(2) })
+    }
+
     @Test func aCopyCanBeRequested() throws {
         let simulation = try cluster()
         simulation.operate(1, .move(ShardID(1), to: .any, forcesCopy: true))

@@ -151,7 +151,20 @@ import Testing
         if isCancelled { bench.cancel() } else { bench.tick(after: 5) }
         #expect(bench.sent == decline)
         bench.refuse(.refused)
+        #expect(bench.sent == fence)
+        bench.succeed(floor: floor)
+        #expect(bench.sent == takeOver)
+        bench.succeed()
         expectHandedOver(bench)
+    }
+
+    @Test func aTargetThatRefusesBothCommandsDoesNotBecomeTheOwner() throws {
+        var bench = try start(at: .declineTarget)
+        bench.refuse(.refused)
+        bench.succeed(floor: floor)
+        bench.refuse(.refused)
+        #expect(bench.move?.step == .declineTarget && bench.record.step == .declining)
+        #expect(bench.stored == Bench.shard(in: source, at: 10) && bench.former == nil)
     }
 
     @Test(

@@ -45,6 +45,17 @@ import Testing
         }
     }
 
+    @Test func aLongViewEndsTheSmallTransactionsOfTheTree() {
+        var (pacing, conditions) = (WritePacing(), calm)
+        conditions.oldestTreeView = 7
+        expectGradualRise(
+            (0...30 as ClosedRange<UInt64>).map {
+                pacing.decide(conditions, now: start + .seconds($0)).tree
+            })
+        conditions.oldestTreeView = 8
+        #expect(pacing.decide(conditions, now: start + .seconds(31)) == paces { _ in })
+    }
+
     @Test func onlyADiskWithClientsIsPaced() {
         let gentle = paces { _ in }
         for pace in [gentle.tableFiles, gentle.compactions, gentle.tree] {

@@ -20,6 +20,9 @@ extension Controller {
             if groups[group]?.record.state != .active { return "group \(group) is being formed" }
             return "group \(group) has no serving leader"
         }
+        if let rival = rivalHandover(of: record.id, work) {
+            return "group \(work.source) takes part in operation \(rival)"
+        }
         guard !work.isHandover else { return nil }
         let moving = operations.open.filter { status in
             status.record.id != record.id && status.hasBegun
@@ -38,6 +41,22 @@ extension Controller {
             }
         }
         return busyPlace(for: work, beside: moving.compactMap(\.record.work))
+    }
+
+    /// A replica that installs a snapshot keeps the frozen records of only one shard for its neighbour. A handover
+    /// therefore excludes other changes of owner out of its source, from its fence until its release.
+    private func rivalHandover(of id: OperationID, _ work: ShardWork) -> OperationID? {
+        let unreleased = leftovers.former.elements.first {
+            $0.record.group == work.source && $0.record.departure == .handedOver
+                && $0.record.operation != id
+        }
+        if let unreleased { return unreleased.record.operation }
+        return operations.open.first { other in
+            guard other.record.id != id, let theirs = other.record.work else { return false }
+            return theirs.source == work.source && theirs.moving != .none
+                && (work.isHandover || theirs.isHandover)
+                && [.splitting, .switching, .declining].contains(other.latestStep)
+        }?.record.id
     }
 
     /// A disk or node that takes part in as many of the moves as it may.

@@ -56,15 +56,21 @@ extension Controller {
             guard let sameDisks else { throw error }
             return sameDisks
         }
-        if let sameDisks, !handover.spreadsData(to: chosen) { return sameDisks }
+        // The balancer names all nodes, and budgets no copy if they are those of the source.
+        if let sameDisks, named?.count == chosen.count || !handover.spreadsData(to: chosen) {
+            return sameDisks
+        }
         return TargetChoice(group: .none, formsOn: chosen, choosesLeader: named?.isEmpty == false)
     }
 
     /// Why the target's disks cannot take the copy that replaces a handover, or nil.
-    func lackOfRoom(toCopy work: ShardWork, now: Instant) -> String? {
+    func lackOfRoom(toCopy work: ShardWork, _ room: ReplicaPlacer.Room, now: Instant) -> String? {
         guard let group = groups[work.target] else { return nil }
         // The placer has already set aside the bytes of every open copy, including this one.
-        return lackOfDiskRoom(group, bytes: 0, .enough, in: places(now: now))
+        let others = group.record.placements.reduce(places(now: now)) {
+            $0.withoutCopy(of: work.bytes, to: $1)
+        }
+        return lackOfDiskRoom(group, bytes: work.bytes, room, in: others)
     }
 
     private func kind(_ table: Table) -> String {

@@ -105,7 +105,8 @@ struct HandoverPolicy {
         for place in places {
             let wish = ReplicaPlacer.Wish(
                 bytes: 0, preference: .share, only: place.node, room: .enough)
-            guard placer.best(for: wish).place != nil,
+            guard cluster.nodes[place.node]?.isFit(disk: place.disk) == true,
+                placer.best(for: wish).place != nil,
                 placer.lackOfRoom(at: place, for: 0, .enough) == nil
             else { return nil }
         }

@@ -67,8 +67,9 @@ extension Controller {
             return forget(status, "was deleted with its group", now: now, into: &effects)
         }
         if record.departure == .handedOver {
-            if let group = recoveringGroup(withKeysOf: record) {
-                return note("group \(group) is being recovered from quorum loss", ofFormer: id)
+            // An unsafe quorum recovery may have lost the takeover, and then the source has the only records.
+            if let recovery = operations.quorumRecovery?.record.id {
+                return note("waits for the quorum recovery in operation \(recovery)", ofFormer: id)
             }
         } else if tables[record.table]?.state == .active, !prove(status, now: now, into: &effects) {
             // Nobody needs the records of a table that is dropped, nor can anybody prove anything.
@@ -81,15 +82,6 @@ extension Controller {
         let sent = outbox.command(leader, .shard(record.group, record.release), .former(id))
         keep(sent, of: id, now: now)
         leftovers.update(id) { $0.isReleasing = true }
-    }
-
-    /// An unsafe quorum recovery may have lost the takeover, and then the source has the only records.
-    private func recoveringGroup(withKeysOf record: FormerShard) -> GroupID? {
-        guard operations.quorumRecovery != nil else { return nil }
-        let owners = shards.elements.filter {
-            $0.table == record.table && $0.range.overlaps(record.range)
-        }
-        return ([record.group] + owners.map(\.group)).first { awaitsReconciliation($0) }
     }
 
     // MARK: Members that missed the move

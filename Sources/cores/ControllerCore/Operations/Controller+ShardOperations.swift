@@ -291,7 +291,8 @@ extension Controller {
             return save(OperationChange(record: copy), now: now, into: &effects)
         }
         if step != .merging, let method = work.method, method.kind == .fallbackCopy,
-            let lack = lackOfRoom(toCopy: work, now: now)
+            let lack = lackOfRoom(
+                toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now)
         {
             return finish(
                 OperationChange(record: record), as: .failed,

@@ -54,6 +54,7 @@ final class Disk {
     private let pacers: DiskPacers?
     @exclusivity(unchecked) private(set) var allowance = LogAllowance()
     private var isRelieving = false
+    private var isTreePaced = false
     private var reclaims = Reclaims()
     /// Space was short when a range was deleted: the next checkpoint also frees the log, which has those records too.
     private var wantsLogTrimmed = false
@@ -245,7 +246,8 @@ final class Disk {
     /// Called at every tick.
     func paceWrites() {
         // A paced tree closes small memtables, which must not pile up.
-        if updatePaces()?.tree != nil { relieveTree() }
+        isTreePaced = updatePaces()?.tree != nil
+        if isTreePaced { relieveTree() }
     }
 
     @discardableResult
@@ -273,7 +275,8 @@ final class Disk {
         let tree = engine(.btree)
         guard !isRelieving, tree.statistics.isCheckpointDue else { return }
         isRelieving = true
-        checkpoint(tree, isAwaited: false) { [unowned self] in isRelieving = false }
+        // In the metric, the many small writes of a paced tree would hide slow checkpoints.
+        checkpoint([tree], isTimed: !isTreePaced) { [unowned self] in isRelieving = false }
     }
 
     /// Makes every engine durable up to what `replicas` have applied now, and lets go of their log up
@@ -303,28 +306,32 @@ final class Disk {
     }
 
     private func checkpoint(
-        _ engines: [any StorageEngine], completion: @escaping () -> Void
+        _ engines: [any StorageEngine], isTimed: Bool = true, completion: @escaping () -> Void
     ) {
         guard let checkpointGate else {
             let all: PreparedCheckpoint = { () throws(DatabaseError) in
                 for engine in engines { try engine.checkpoint() }
             }
-            return write([all], completion: completion)
+            return write([all], isTimed: isTimed, completion: completion)
         }
         // The gate does not cover what is applied before the worker gets to the job.
         var prepared: [PreparedCheckpoint] = []
         for engine in engines { prepared.append(engine.prepareCheckpoint()) }
-        checkpointGate.pass { [unowned self, prepared] in write(prepared, completion: completion) }
+        checkpointGate.pass { [unowned self, prepared] in
+            write(prepared, isTimed: isTimed, completion: completion)
+        }
     }
 
-    private func write(_ checkpoints: [PreparedCheckpoint], completion: @escaping () -> Void) {
-        let duration = metrics.checkpointDuration
+    private func write(
+        _ checkpoints: [PreparedCheckpoint], isTimed: Bool, completion: @escaping () -> Void
+    ) {
+        let duration = isTimed ? metrics.checkpointDuration : nil
         run(
             on: worker,
             { () throws(DatabaseError) in
                 let began = Instant.monotonic
                 for checkpoint in checkpoints { try checkpoint() }
-                duration.observe(.monotonic - began)
+                duration?.observe(.monotonic - began)
             }, completion: completion)
     }
 

@@ -28,12 +28,12 @@ extension WritePacing.Conditions {
     init(of disk: Disk) {
         self.init()
         let (lsm, tree) = (disk.engine(.lsm).statistics, disk.engine(.btree).statistics)
-        let load = disk.scheduler.load
         // The target of a copy may have no clients itself. Its rate is then limited for those of the source.
-        hasRequests = load.strain > 0 || disk.scheduler.rate(of: .repair) < min(load.limit, 1 << 30)
+        hasRequests = disk.scheduler.load.strain > 0 || disk.scheduler.yieldsToClients
         lsmMemtablePercent = lsm.memtablePercent
         treeMemtablePercent = tree.memtablePercent
         treeChanges = tree.appliedChanges
+        oldestTreeView = tree.oldestView
         levelZeroFiles = lsm.levelZeroFiles
         compactionPendingBytes = lsm.compactionPendingBytes
         totalBytes = disk.size.totalBytes

@@ -105,6 +105,7 @@ final class DiskScheduler {
 
     /// Bytes per second; above zero.
     func rate(of kind: IOClass) -> UInt64 { budget.rate(of: kind) }
+    var yieldsToClients: Bool { budget.yieldsToClients }
     func isThrottled(_ kind: IOClass) -> Bool { budget.isThrottled(kind) }
     func servedBytesMax(_ kind: IOClass) -> Int { budget.servedBytesMax(kind) }
     var load: PeerLoad { budget.load }

@@ -286,6 +286,8 @@ final class NodeServer: LoopService {
             }
             rounds += 1
         }
+        // Without a timer, the next turn could wait for the poll's timeout.
+        if !selfAnswers.isEmpty { loop.schedule(after: .zero) {} }
         for disk in disks { disk.submit() }
         if controllers.flush() {
             survey.forgetChanges()

@@ -41,9 +41,13 @@ struct PageReadAheadBudget {
 
     /// Enough for the largest range. Scattered reads of a huge collection gain nothing from more, and would fill the cache.
     private var remaining = Limits.programReadBytesMax
+    private var lastReadBytes = 0
 
     /// The bytes to read ahead in each direction.
     mutating func take(after misses: RecordMisses) -> Int {
+        // An evaluation that gets much less far than the last one has lost its records from the cache.
+        if misses.readBytes < lastReadBytes / 2 { remaining = Limits.programReadBytesMax }
+        lastReadBytes = misses.readBytes
         let bytes = max(
             Self.bytesRange.lowerBound, min(misses.readBytes, remaining, Self.bytesRange.upperBound)
         )

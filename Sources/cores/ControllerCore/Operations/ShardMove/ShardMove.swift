@@ -93,6 +93,7 @@ struct ShardMove: Sendable {
         }
         switch step {
         case .fenceSource:
+            if isConfirmed, firstStep == .declineTarget { return begin(.takeOver) }
             if isConfirmed { return begin(work.isHandover ? .checkDisks : .activateTarget) }
             // Clients must not wait behind a fence for a target that cannot take over.
             if !operation.mayHaveSent, cluster.serving(work.target) == nil {
@@ -184,13 +185,14 @@ struct ShardMove: Sendable {
         case .activateTarget where !isReversal:
             // The source is already fenced, so waiting for this target would keep clients waiting too.
             return changes.rollback.abort(refusal: error)
+        case .takeOver where firstStep == .declineTarget: return retry(from: .declineTarget)
         case .takeOver:
             return changes.rollback.abandonHandover(
                 "group \(changes.work.target) refused the handover: \(error.message)")
         case .declineTarget where error.code == .refused && changes.work.isHandover:
-            // The takeover arrived first, so the target is the sole owner already.
-            (step, isConfirmed) = (.takeOver, true)
-            return [.discardCommands, .runAgain]
+            // The takeover seems to have arrived first. Repeating both commands confirms that, and restores a
+            // fence that an unsafe quorum recovery has lost.
+            return begin(.fenceSource)
         case .declineTarget where error.code == .refused:
             // The activation arrived first, so the target may have accepted writes.
             return changes.rollback.reverse(storing: [changes.shardInTarget])
@@ -198,6 +200,9 @@ struct ShardMove: Sendable {
             // A previous controller has already reactivated the source.
             return begin(.reactivateSource)
         case .reactivateSource: return retry(from: .settleFence)
+        case .verify where error.code == .fenced:
+            // After a metadata restore, the target may turn out to be the sole owner already.
+            return [changes.advance(to: .finishing)]
         case .verify where error.code == .refused, .finishTarget where error.code == .refused:
             return [changes.advance(to: .copying, "the copy is incomplete: \(error.message)")]
         default: return []
