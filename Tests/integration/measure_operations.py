@@ -118,7 +118,7 @@ def split() -> None:
             with clients(cluster, work, workload) as cells:
                 began = time.monotonic()
                 # By itself it cuts by the recent requests, of which the ordered load has made most.
-                result = cluster.kvctl("split", "bench", "--at", f"{work.records // 2:016}", "--wait", timeout=600)
+                result = cluster.kvctl("split", "bench", "--at", f"{work.records // 2:016}", "--copy", "--wait", timeout=600)
                 took = since(began)
             assert result.returncode == 0, result.stdout + result.stderr
             assert len({shard["group"] for shard in cluster.json("shards", "bench")["shards"]}) == 2

@@ -171,7 +171,7 @@ enum UpgradeReport {
         }
         switch status.phase {
         case "waiting":
-            lines.append("to finalize now: kvctl upgrade finish; to postpone: kvctl upgrade hold")
+            lines.append("to finalize now: kvctl upgrade finalize; to postpone: kvctl upgrade hold")
         case "closing": lines.append("to postpone: kvctl upgrade hold")
         case "held": lines.append("to resume: kvctl upgrade hold --end")
         default: break

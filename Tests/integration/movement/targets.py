@@ -7,6 +7,7 @@ Rows:
   stall      the longest request under steady writes, against the baseline release
   handover   a split without copying at two sizes, and the bytes that it writes
   idle       a copying split and a replace without clients, against Valkey or Redis
+  files      CPU time per get with 10,000 table files on a disk, against 100 (LSM engine; needs rocksdb-tools)
   saturated  the highest put rate, against the baseline release
 
 Each run uses a new cluster. A figure is the median of the runs, followed by its range.
@@ -28,6 +29,7 @@ from pathlib import Path
 from typing import Any
 
 from conftest import BINARIES, Cluster, wait_for
+from harness.tuning import NO_SYNC
 from measuring import RULES, Work, bench, bench_command
 from test_node_commands import do
 
@@ -42,6 +44,8 @@ Figures = dict[str, float]
 Report = dict[str, Any]
 
 REPLICAS = 3
+FILE_COUNTS = (100, 10_000)
+FILES_REQUESTS = 200_000
 
 
 def milliseconds(report: Report, field: str, quantile: str) -> float:
@@ -55,6 +59,17 @@ def release_at_once(cluster: Cluster) -> None:
 
 def written_by_nodes(cluster: Cluster) -> int:
     return sum(file_bytes(node["pid"], "wchar") for node in cluster.info["nodes"])
+
+
+def rewrite_table_files(engine: Path, count: int) -> int:
+    """Compacts the engine of a stopped node into about `count` files with RocksDB's own tool. Returns their number."""
+    size = sum(path.stat().st_size for path in engine.glob("*.sst"))
+    # A file ends at the first block boundary beyond its size.
+    target = size // count - 4_096
+    subprocess.run(["ldb", f"--db={engine}", "--try_load_options=false", f"--file_size={max(1, target)}",
+                    "--block_size=4096", "--bloom_bits=10", "--compression_type=lz4", "compact"],
+                   env=os.environ | {"LD_PRELOAD": str(NO_SYNC or "")}, check=True)
+    return len(list(engine.glob("*.sst")))
 
 
 class Scenario:
@@ -137,6 +152,29 @@ class Scenario:
                 figures |= {f"{name} of the peer, s": theirs, f"{name} against the peer": seconds / theirs}
         return figures
 
+    def files(self) -> Figures:
+        if self._engine != "lsm":
+            return {}
+        figures: Figures = {}
+        costs = []
+        with self._cluster(self._work) as cluster:
+            for count in FILE_COUNTS:
+                cluster.down()
+                made = min(rewrite_table_files(path, count) for path in cluster.directory.glob("node-*/data/lsm")
+                           if any(path.glob("*.sst")))
+                cluster.up()
+                cluster.wait_until_equal()
+                # The first read of each file opens it.
+                bench(cluster, self._work, "get", "--requests", 10 * count)
+                settle(cluster)
+                start = usage(cluster)
+                report = bench(cluster, self._work, "get", "--requests", FILES_REQUESTS, "--pipeline", 16,
+                               "--seed", next(self._seeds))
+                assert not report["errors"], f"clients got errors: {report['errors']}"
+                costs.append(usage(cluster).since(start).cpu * 1e6 / FILES_REQUESTS)
+                figures |= {f"files for a target of {count:,}": made, f"CPU per get at {count:,} files, us": costs[-1]}
+        return figures | {"many against few": costs[1] / costs[0]}
+
     def _sized(self, megabytes: int) -> Work:
         records = max(2, megabytes * 10**6 // (KEY_BYTES + self._value_bytes))
         return Work(records=records, bytes=self._value_bytes, connections=self._options.connections)
@@ -208,7 +246,7 @@ class Scenario:
 
 ROWS: dict[str, Callable[[Scenario], Figures]] = {
     "impact": Scenario.impact, "stall": Scenario.stall, "handover": Scenario.handover, "idle": Scenario.idle,
-    "saturated": Scenario.saturated}
+    "files": Scenario.files, "saturated": Scenario.saturated}
 
 
 def programs(text: str) -> Path:

@@ -23,7 +23,7 @@ NOT_RUN = {
     "chronyc": "asks a time service, and containers have the clock of their host",
     "mkfs.ext4": "wants a block device",
     "journalctl -k": "containers see nothing of the kernel's log",
-    "kvctl group revive": "wants a majority whose disks are lost for good",
+    "kvctl group unsafe-recover": "wants a majority whose disks are lost for good",
     "for group in $(kvctl groups": "the same, for all groups",
     "kvctl recover": "wants a majority of controllers whose disks are lost for good",
     "kvctl backup restore": "needs an empty cluster and the backup of a lost one; test_site_restore.py runs it",
@@ -245,7 +245,7 @@ def install_makes_a_cluster():
     page.run("export KVCTL_CONTROLLERS=")
     page.run("export KVCTL_IDENTITY=")
     wait_for(healthy, "a healthy cluster")
-    page.run("kvctl certs authority")
+    page.run("kvctl certs ca")
     page.end()
     assert members() == 3
 
@@ -289,7 +289,7 @@ def stolen_keys_are_of_no_use():
     page.run("install -D -m 600 NODE.token")
     page.run("systemctl restart kvnode@NODE")
     wait_for(healthy, "a healthy cluster")
-    page.run("kvctl certs rotate --new-seal")
+    page.run("kvctl certs rotate --new-root-secret")
     page.run("kvctl certs")
     wait_for(lambda: "CAs:" not in kvctl("certs").stdout, "the end of the exchange", 120)
     page.run("kvctl certs")
@@ -449,13 +449,13 @@ def clients_reach_any_router():
     (DESK / "NEW-KEYS").write_text("aws_access_key_id = a\naws_secret_access_key = b\n")
     (DESK / "NEW-PASSWORD").write_text("open sesame\n")
     assert kvctl("user", "add", "shop", "--password-file", str(DESK / "NEW-PASSWORD")).returncode == 0
-    page.run("kvctl certs authority")
+    page.run("kvctl certs ca")
     page.run("openssl x509 -enddate", says="notAfter=")
     page.run("install -m 600 NEW-KEY ")
     page.run("install -m 600 NEW-KEYS ")
     page.run("kvcontrollerd --config")
-    page.run("kvctl user password shop --beside")
-    page.run("kvctl user password shop --end-old")
+    page.run("kvctl user password shop --keep-old")
+    page.run("kvctl user password shop --revoke-old")
     page.run("install -m 600 NEW-PASSWORD ")
     page.end()
     page = Page("external-ca")

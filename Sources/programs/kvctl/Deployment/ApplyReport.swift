@@ -107,7 +107,7 @@ struct ApplyReport {
         var lines: [String] = []
         if topology.isSecure, let host = topology.controllerHosts.first {
             lines += [
-                "clients and browsers need the CA certificate: kvctl certs authority > rangekeeper.pem",
+                "clients and browsers need the CA certificate: kvctl certs ca > rangekeeper.pem",
                 "keep a safe copy of the CA root secret, which no backup contains: \(ApplyPlanner.rootSecretPath) on \(host.name)",
             ]
         }
