@@ -4,6 +4,7 @@ import AdminAPI
 import ControllerCore
 import KVBase
 import NodeCore
+import RESP
 import ShardCore
 import SimulatedHosts
 import StorageAPI
