@@ -27,7 +27,7 @@ public struct CheckpointSchedule: Sendable {
     private var intervalEnd = Instant.origin
     public private(set) var isUnderWay = false
 
-    private var random: SeededRandom
+    private var generator: SeededRandom
     private let spreadPermille: UInt64
     /// Of each limit, at which the next one is due.
     private var sharePermille: UInt64 = 1_000
@@ -35,9 +35,9 @@ public struct CheckpointSchedule: Sendable {
 
     /// A checkpoint comes up to `spreadPermille` before a limit is reached.
     public init(seed: UInt64, spreadPermille: UInt64 = 250) {
-        random = SeededRandom(seed: seed)
+        generator = SeededRandom(seed: seed)
         self.spreadPermille = spreadPermille
-        sharePermille -= random.below(spreadPermille + 1)
+        sharePermille -= generator.below(spreadPermille + 1)
     }
 
     public mutating func didLog(bytes: Int) { loggedBytes += bytes }
@@ -62,7 +62,7 @@ public struct CheckpointSchedule: Sendable {
         loggedBytes = 0
         let isBusy = lastBegan.map { now - $0 < Self.busyInterval } ?? false
         lastBegan = now
-        sharePermille = 1_000 - random.below((isBusy ? spreadPermille / 5 : spreadPermille) + 1)
+        sharePermille = 1_000 - generator.below((isBusy ? spreadPermille / 5 : spreadPermille) + 1)
         intervalEnd = now + shortenedInterval
     }
 

@@ -156,7 +156,7 @@ import Testing
         #expect(try replica(target, on: follower).id == stranded)
     }
 
-    /// No checkpoint has happened since the fence, so every node replays all three commands.
+    /// Each node that has made no checkpoint since the fence replays all three commands, and takes the records again.
     @Test func aCrashOfAllNodesReplaysTheHandoverInOrder() throws {
         try move(to: target)
         try cluster.redis("HSET", "t", "k7", "new")
@@ -165,7 +165,7 @@ import Testing
         for node in cluster.nodes { node.start() }
         try cluster.run(for: .seconds(1))
         try expectAllRecords(in: target, value: "new")
-        #expect(cluster.recorder.coverage["handover.takes"] == 6)
+        #expect((4...6).contains(cluster.recorder.coverage["handover.takes"]))
         #expect(cluster.recorder.coverage["handover.stranded"] == 0)
     }
 

@@ -297,6 +297,8 @@ import Testing
         defer { cluster.shutDown() }
         let value = String(repeating: "v", count: 200)
         try cluster.say("HSET t " + (0..<2_000).map { "z\($0) \(value)" }.joined(separator: " "))
+        // The smaller half moves, or the upper one while the sizes are unknown. These records make that the same half.
+        try cluster.say("HSET t " + (0..<3_000).map { "A\($0) \(value)" }.joined(separator: " "))
         let load = CounterLoad(on: cluster)
         try load.advance(by: 20)
         try cluster.admin(API.Split(table: "t", at: key, to: "new"))
