@@ -39,11 +39,14 @@ def test_familiar_terms_lead_to_commands(typed, suggested):
     ("events --search split", "story --words split"), ("node drain n --end", "drain n --end"),
     ("group unsafe-recover 3 --yes", "group revive 3 --yes"), ("upgrade finalize --yes", "upgrade finish --yes"),
     ("certs ca", "certs authority"), ("certs rotate --new-root-secret --yes", "certs rotate --new-seal --yes"),
+    ("table create t --if-not-exists", "table create t --if-missing"),
+    ("user password u --keep-old --password-file -", "user password u --beside --password-file -"),
+    ("user password u --revoke-old", "user password u --end-old"),
     ("join-token --role node --ttl 2h", "join-token --role node --for 2h")])
 def test_an_alias_sends_the_same_request(alias, released):
     def requests(line):
         with FakeController() as fake:
-            result = run("kvctl", *line.split(), *fake.flags)
+            result = run("kvctl", *line.split(), *fake.flags, input="a password of some length")
         assert fake.asked, result
         return fake.asked
 

@@ -284,12 +284,14 @@ class ScriptedCluster(FakeCluster):
     def verify(self, group, epoch):
         """Has the shard digested by every replica; how many records they all hold."""
         key = (group, SHARD, epoch)
+        # Nodes repeat their last digest until the next one is ready.
+        earlier = max(self.digests.get(node, {}).get(key, (0,))[0] for node in (1, 2, 3))
         def verified():
             self.shard_command(group, 8, struct.pack("<II", SHARD, epoch))
             end = time.monotonic() + 5
             while time.monotonic() < end:
                 found = [self.digests.get(node, {}).get(key) for node in (1, 2, 3)]
-                if all(found) and len({index for index, _, _ in found}) == 1:
+                if all(found) and len({index for index, _, _ in found}) == 1 and found[0][0] > earlier:
                     return found
                 time.sleep(0.01)
             return None
