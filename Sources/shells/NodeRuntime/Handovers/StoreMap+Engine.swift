@@ -155,6 +155,7 @@ extension Slice {
             else { return nil }
             if keys.contains(first), keys.contains(last) { return block }
             var part = RecordBlock()
+            // swift-format-ignore: ReplaceForEachWithForLoop
             block.forEach { key, value in
                 if keys.contains(key) { part.append(key: key, value: value) }
             }
