@@ -1,7 +1,11 @@
 """Moves between groups that share their disks change only ownership, unless a copy is requested."""
 
+import os
+import time
+
 import pytest
-from test_former_copies import do
+from conftest import wait_for
+from test_former_copies import do, shown
 from test_split import Traffic, assert_tiled, shards
 
 pytestmark = pytest.mark.handovers
@@ -64,3 +68,29 @@ def test_split_move_and_merge_copy_only_on_request(fresh_cluster):
     traffic.assert_no_errors()
     assert_tiled(cluster)
     assert read_every_type(client) == written
+
+
+def test_a_handover_rewrites_no_table_file(fresh_cluster):
+    cluster = fresh_cluster
+    cluster.wait_until_risen()
+    # Each stop writes a table file, and these overlap.
+    for parity in (0, 1):
+        client = cluster.redis()
+        for start in range(parity, 2_000, 100):
+            client.hset("table", mapping={f"k{number:04}": os.urandom(2_000) for number in range(start, start + 100, 2)})
+        cluster.wait_until_equal()
+        cluster.down()
+        cluster.up()
+        cluster.wait_until_equal()
+
+    def large_files():
+        return {path for path in cluster.directory.glob("node-*/data/lsm/*.sst") if path.stat().st_size > 1 << 20}
+
+    before = large_files()
+    assert len(before) >= 3
+    split, method = finish(cluster, "split", "table", "--at", "k1000")
+    assert method == "handover"
+    wait_for(lambda: not shown(cluster, split["id"]).get("formerCopy"), what="the release")
+    # Nothing signals that no compaction follows. One would begin within two seconds.
+    time.sleep(4)
+    assert large_files() == before
