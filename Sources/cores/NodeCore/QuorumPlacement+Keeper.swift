@@ -21,6 +21,16 @@ extension QuorumPlacement {
         keeperOrder(at: level).first { $0 == replica || $0 == rival } != replica
     }
 
+    /// How long `replica` waits without a request from a keeper before it takes over. The first owner may have stopped
+    /// on a node that is up.
+    ///
+    /// Owners hear nothing between two rounds, but a new owner takes part in its whole copy, so it can tell much sooner.
+    /// It must not wait long, because the group cannot be repaired until the copy ends. Before level 6, it would repeat
+    /// copies that are already complete.
+    public func takeOverDelay(of replica: ReplicaID, at level: FormatVersion) -> Nanoseconds {
+        level >= .sixth && replica == newcomer ? .seconds(30) : .seconds(300)
+    }
+
     private func keeperOrder(at level: FormatVersion) -> [ReplicaID] {
         guard level >= .sixth else { return owners }
         // The owner that is being replaced may have stopped on a node that is up.

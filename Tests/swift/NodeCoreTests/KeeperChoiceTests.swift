@@ -39,6 +39,16 @@ import Testing
         #expect(filling.keeper(ReplicaID(3), yieldsTo: ReplicaID(2), at: level))
     }
 
+    @Test func onlyANewOwnerThatIsBeingFilledTakesOverEarly() {
+        let new = ReplicaID(4)
+        let filling = settled.filling(new, for: ReplicaID(2))
+        let usual = settled.takeOverDelay(of: ReplicaID(3), at: .sixth)
+        #expect(filling.takeOverDelay(of: new, at: .sixth) < usual)
+        #expect(filling.takeOverDelay(of: new, at: .fifth) == usual)
+        #expect(filling.takeOverDelay(of: ReplicaID(3), at: .sixth) == usual)
+        #expect(filling.switched().takeOverDelay(of: new, at: .sixth) == usual)
+    }
+
     @Test func ownersThatStayComeFirstFromTheSixthLevel() {
         let filling = settled.filling(ReplicaID(4), for: ReplicaID(1))
         #expect(keepers(filling, .fifth, up: [1, 2, 3, 4]) == [1])

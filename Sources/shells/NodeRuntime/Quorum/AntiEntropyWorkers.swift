@@ -36,9 +36,6 @@ final class AntiEntropyWorkers {
     private static let lookInterval = Nanoseconds.seconds(1)
     /// Nobody waits for an answer any more.
     private static let answerTime = Nanoseconds.seconds(60)
-    /// After this long without a request, a shard's worker is presumed inactive: its replica may
-    /// have failed on a live node.
-    private static let neglectTime = Nanoseconds.seconds(300)
 
     private let tuning: AntiEntropyWorker.Tuning
     private var kept = SortedRecords<ShardID, Kept>()
@@ -109,12 +106,12 @@ final class AntiEntropyWorkers {
         if lost.contains(peer) { look(at: node) }
     }
 
-    private func isNeglected(_ shard: ShardID, now: Instant) -> Bool {
-        guard let heard = heardAt[shard] else {
-            heardAt[shard] = now
+    private func isNeglected(_ held: HeldRange, at node: NodeServer) -> Bool {
+        guard let heard = heardAt[held.shard.id] else {
+            heardAt[held.shard.id] = node.now
             return false
         }
-        return now - heard > Self.neglectTime
+        return node.now - heard > held.placement.takeOverDelay(of: held.core.id, at: node.level)
     }
 
     private func look(at node: NodeServer) {
@@ -128,7 +125,7 @@ final class AntiEntropyWorkers {
                 }
                 let isKept =
                     node.isFirst(held)
-                    || !held.isSubstitute && isNeglected(held.shard.id, now: node.now)
+                    || !held.isSubstitute && isNeglected(held, at: node)
                 if isKept {
                     looked.insert(held.shard.id)
                     keep(held, replica, ranges, node)
