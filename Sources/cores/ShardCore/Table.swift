@@ -136,6 +136,10 @@ public struct Table: Hashable, Sendable {
     /// When a swap gave it this name, in Unix milliseconds; 0 if it was never swapped. Increases with each
     /// swap. Format version 6.
     public var renamedAt: UInt64 = 0
+    /// Nil if rules may spread the table. Format version 7.
+    public var colocation: Colocation?
+    /// Format version 7.
+    public var transactionScope = TransactionScope.block
 
     /// In the byte of the state: options that the first tables do not have stand behind it.
     private static let optionsFlag: UInt8 = 128
@@ -161,7 +165,8 @@ public struct Table: Hashable, Sendable {
         partitioning.encode(into: &writer)
         writer.write(engine.rawValue)
         writer.write(replicas)
-        let hasVersion6Options = isConvertedHash || renamedAt != 0
+        let hasVersion7Options = colocation != nil || transactionScope != .block
+        let hasVersion6Options = isConvertedHash || renamedAt != 0 || hasVersion7Options
         guard acks != .majority || quorum != nil || hasVersion6Options else {
             return writer.write(state.rawValue)
         }
@@ -171,7 +176,12 @@ public struct Table: Hashable, Sendable {
         if quorum != nil || hasVersion6Options { options.write(quorum != nil) }
         quorum?.encode(into: &options)
         if hasVersion6Options { options.write(isConvertedHash) }
-        if renamedAt != 0 { options.write(renamedAt) }
+        if renamedAt != 0 || hasVersion7Options { options.write(renamedAt) }
+        if hasVersion7Options {
+            options.write(transactionScope.rawValue)
+            options.write(colocation != nil)
+            colocation?.encode(into: &options)
+        }
         writer.write(options.take())
     }
 
@@ -196,5 +206,8 @@ public struct Table: Hashable, Sendable {
         if !options.isAtEnd, try options.readBool() { quorum = try QuorumPolicy(from: &options) }
         if !options.isAtEnd { isConvertedHash = try options.readBool() }
         if !options.isAtEnd { renamedAt = try options.readUInt64() }
+        guard !options.isAtEnd else { return }
+        transactionScope = try options.readEnum()
+        if try options.readBool() { colocation = try Colocation(from: &options) }
     }
 }

@@ -1,0 +1,81 @@
+// What keeps the tables of a transaction in one group (docs/internals/rules.md#colocation). Format version 7.
+
+import KVBase
+
+/// A table's membership in a set of tables whose shards no rule separates.
+public struct Colocation: Hashable, Sendable {
+    public static let clientBytesMax = 128
+
+    /// Equal for all tables of a set. A set may consist of a single table.
+    public var set: UInt32
+    /// An operator declared the set, so all its shards belong in one group. Otherwise a router saw a transaction.
+    public var isDeclared = false
+    /// Who sent that transaction; empty for a declared set.
+    public var client = ""
+    /// A transaction was refused because a rule had separated its keys, and they are not together again yet.
+    public var awaitsReunion = false
+
+    public init(set: UInt32) { self.set = set }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(set)
+        writer.write(isDeclared)
+        writer.write(client)
+        writer.write(awaitsReunion)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        set = try reader.readUInt32()
+        isDeclared = try reader.readBool()
+        client = try reader.readString()
+        awaitsReunion = try reader.readBool()
+    }
+}
+
+/// How far a `MULTI` block without `WATCH` is atomic in a table.
+public enum TransactionScope: UInt8, Sendable, CaseIterable, CustomStringConvertible {
+    /// The whole block, which must therefore lie in one group.
+    case block = 1
+    /// The part of the block that falls into one shard, so the table can be spread.
+    case shard = 2
+
+    public var description: String { self == .block ? "block" : "shard" }
+}
+
+/// A router's report that a transaction needed records of two shards in one group. The shards are equal if it named
+/// several keys of one shard, which a split could separate.
+public struct TransactionLink: Hashable, Sendable {
+    /// Of one report.
+    public static let countMax = 256
+
+    public var first: ShardID
+    public var second: ShardID
+    /// The shards were in different groups.
+    public var isRefused: Bool
+    /// For operators. At most `Colocation.clientBytesMax` bytes.
+    public var client: String
+
+    public init(first: ShardID, second: ShardID, isRefused: Bool, client: String) {
+        self.first = first
+        self.second = second
+        self.isRefused = isRefused
+        self.client = client
+    }
+
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(first)
+        writer.write(second)
+        writer.write(isRefused)
+        writer.write(client)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        first = try reader.read()
+        second = try reader.read()
+        isRefused = try reader.readBool()
+        client = try reader.readString()
+        guard client.utf8.count <= Colocation.clientBytesMax else {
+            throw DatabaseError(.malformed, "protocol error: the name of a client is too long")
+        }
+    }
+}
