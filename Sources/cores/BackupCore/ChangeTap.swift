@@ -332,6 +332,14 @@ public struct ChangeTap: Sendable {
         return needless
     }
 
+    /// Whether `stored` must be made durable now, because it has closed a gap in front of some group's changes. If all
+    /// nodes forgot that in a crash, the controller could not tell which of them has the missing changes.
+    public mutating func takeHasJoined() -> Bool {
+        let joined = groups.elements.filter(\.hasJoinedLately).map(\.group)
+        for group in joined { groups.update(group) { $0.hasJoinedLately = false } }
+        return !joined.isEmpty
+    }
+
     // MARK: Telling
 
     public var spooledBytes: UInt64 { spool.values.reduce(0) { $0 + $1.bytes } }

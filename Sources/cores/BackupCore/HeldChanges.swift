@@ -38,6 +38,8 @@ struct HeldChanges: Sendable {
     var isFirstCapture = false
     /// `lacks` since then; nil while it does not.
     private(set) var lacksSince: Instant?
+    /// `isJoined` has become true by news of what is stored, and that news is not durable yet.
+    var hasJoinedLately = false
 
     init(_ group: GroupID, from base: LogPosition) {
         (self.group, self.base, end) = (group, base, base)
@@ -135,8 +137,10 @@ struct HeldChanges: Sendable {
             mark = max(mark, run.mark)
         }
         if position.isBehind(stored) {
+            let wasJoined = isJoined
             stored = position
             letGo(through: position)
+            if isJoined, !wasJoined { hasJoinedLately = true }
         }
         // Of a log that the group has left, it would be sent for ever.
         if let run, pieces.first?.run == run { removeFirst() }

@@ -100,4 +100,30 @@ private final class AwaitedStore: ObjectStore {
         let noted = ChangeSpool(in: directory.path, on: volume, bytesMax: 0).noted()
         #expect(noted.map(\.stored) == [run.end])
     }
+
+    /// After a crash of all nodes, none would otherwise know that it has all changes since the last upload.
+    @Test func theFirstUploadIsRecordedOnDiskBeforeItIsReported() throws {
+        let fixture = try StoreFixture()
+        let first = LogPosition(index: LogIndex(1), term: Term(1))
+        let run = GroupRun(
+            group: GroupID(1), before: first, terms: [], through: LogIndex(2), mark: fixture.at(6))
+        let uploader = try keeper()
+        defer { uploader.close() }
+        // The regular save of the progress is due at the first tick, and then not for ten seconds.
+        uploader.tick(at: start)
+        uploader.beginFirstCapture(run.group, at: first)
+        uploader.take(
+            try fixture.noting(run, at: 6) { store in
+                try fixture.with(fixture.bytes(.put, "a", [1])) {
+                    try store.apply($0, fixture.at(6), nil)
+                }
+            })
+        uploader.follow([BackupDuty(group: run.group, number: 1, stored: .none, storedTerm: .none)])
+        for _ in 0..<6_000 where uploader.current.progress.isEmpty {
+            uploader.tick(at: start + .seconds(1))
+            usleep(10_000)
+        }
+        let noted = ChangeSpool(in: directory.path, on: volume, bytesMax: 0).noted()
+        #expect(noted.map(\.stored) == [run.end])
+    }
 }

@@ -136,7 +136,7 @@ final class ChangeUploader: Sendable {
             {
                 settle(&state)
             }
-            look(state)
+            look(&state)
         }
     }
 
@@ -177,7 +177,7 @@ final class ChangeUploader: Sendable {
                 state.problem = problem ?? ""
                 state.tap.didSend(shipment, isStored: problem == nil, at: state.now)
                 send(&state)
-                look(state)
+                look(&state)
             }
         }
     }
@@ -275,7 +275,8 @@ final class ChangeUploader: Sendable {
         try spool.note(tap.stored.map { BackupProgress(group: $0.group, stored: $0.position) })
     }
 
-    private func look(_ state: State) {
+    private func look(_ state: inout State) {
+        if state.tap.takeHasJoined() { settle(&state) }
         var report = state.tap.report(state.problem, at: state.now)
         for place in report.duties.indices {
             report.duties[place].pagesDue = state.pagesDue[report.duties[place].group] ?? 1
