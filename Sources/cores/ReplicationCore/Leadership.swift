@@ -140,6 +140,12 @@ struct Leadership: Sendable {
             }
             let previous = LogPosition(index: next.previous(), term: previousTerm)
             if state == .probe {
+                if previous.index == .none, log.compacted.index == .none,
+                    applied >= next,
+                    log.payloadBytes(from: next, through: applied) > tuning.replayBytesMax
+                {
+                    return requireSnapshot(for: place, applied: applied, into: &effects)
+                }
                 followers[place].isProbing = true
                 followers[place].activeAt = now
                 effects.messages.append(

@@ -35,6 +35,9 @@ public struct Tuning: Hashable, Sendable {
     /// No further one is sent beyond so many payload bytes: a follower that is far behind gets them all in one turn of
     /// the leader's loop, and heartbeats wait behind them.
     public var bytesInFlightMax = 8 << 20
+    /// A follower without entries gets a snapshot if the applied log is longer. Unlike the log, a snapshot is throttled,
+    /// and is read and written off the event loop.
+    public var replayBytesMax = 4 << 20
     /// Payload bytes kept behind the compaction point for followers that lag a little.
     public var retainedBytesMax = 16 << 20
     /// The same while a follower gets a snapshot, for what it will ask for afterwards: without it a large

@@ -58,6 +58,7 @@ final class ScriptedCluster {
                     to: ReplicaID(number(1)), position: nodes[number(0)]!.applied,
                     succeeded: false))
         case "retain": tuning.retainedBytesMax = Int(words[0])!
+        case "replay": tuning.replayBytesMax = Int(words[0])!
         case "block": blocked.formUnion(words)
         case "heal": blocked = []
         case "hold-disk": nodes[number(0)]!.isDiskHeld = true

@@ -10,6 +10,7 @@ extension NodeLimits {
         var limits = NodeLimits()
         limits.tuning.appendEntriesMax = 8
         limits.tuning.appendsInFlightMax = 4
+        limits.tuning.replayBytesMax = 2 << 10
         limits.tuning.restoreBytesMax = 4 << 10
         limits.tuning.spillSegmentBytes = 8 << 10
         limits.applyBytesMax = 256 << random.below(6)
