@@ -160,7 +160,7 @@ package.targets += libraries(
         "Cryptography": ["KVBase", "SecurityCore", "COpenSSL"],
         "Compression": ["KVBase", "CZstd", "CZlib"],
         "RecordFiles": ["KVBase"],
-        "StorageAPI": ["KVBase", "Checksum"],
+        "StorageAPI": ["KVBase", "Threads", "Checksum"],
         "ReplicatedLog": ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"],
         "StorageOverlay": ["KVBase", "Threads", "StorageAPI", "CPrefetch"],
         "SecurityFiles": ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography"],

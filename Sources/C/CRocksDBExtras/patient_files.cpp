@@ -6,8 +6,8 @@
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
 #include <rocksdb/options.h>
-#include <signal.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -219,8 +219,17 @@ class PatientFile final : public rocksdb::FSWritableFile {
         const auto began = std::chrono::steady_clock::now();
         if (fdatasync(file_) != 0) failure_ = errno;
         const std::chrono::nanoseconds duration = std::chrono::steady_clock::now() - began;
-        patience_->pacing.did_sync(pacer_, unsynced_, duration.count());
+        const int64_t cpu = thread_cpu_nanoseconds();
+        patience_->pacing.did_sync(pacer_, unsynced_, duration.count(),
+                                   is_compacted_ ? cpu - step_began_cpu_ : 0);
+        step_began_cpu_ = cpu;
         unsynced_ = 0;
+    }
+
+    static int64_t thread_cpu_nanoseconds() {
+        timespec time{};
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+        return time.tv_sec * INT64_C(1000000000) + time.tv_nsec;
     }
 
     /// Nobody may wait for room and hold what others wait for. What is compacted is still there: it can be
@@ -244,6 +253,8 @@ class PatientFile final : public rocksdb::FSWritableFile {
     void *pacer_;
     /// Bytes written since the last step ended.
     size_t unsynced_ = 0;
+    /// One thread creates and writes a table file.
+    int64_t step_began_cpu_ = thread_cpu_nanoseconds();
     std::atomic<int> failure_{0};
     std::atomic<bool> has_given_back_{false};
 };
@@ -362,16 +373,6 @@ void rangekeeper_patience_use(rangekeeper_patience *patience, void *options) {
 
 void rangekeeper_pace_files(rangekeeper_patience *patience, rangekeeper_pacing pacing) {
     patience->patience.pacing = pacing;
-}
-
-int rangekeeper_is_last_reference(int file) {
-    struct stat status;
-    if (fstat(file, &status) != 0 || status.st_nlink != 0) return 0;
-    // The kernel grants a write lease only on a file that nobody else has open. Breaking the lease sends a
-    // signal, so one is chosen that is ignored by default.
-    if (fcntl(file, F_SETSIG, SIGURG) != 0 || fcntl(file, F_SETLEASE, F_WRLCK) != 0) return 0;
-    fcntl(file, F_SETLEASE, F_UNLCK);
-    return 1;
 }
 
 uint64_t rangekeeper_table_opens(const rangekeeper_patience *patience) {

@@ -23,6 +23,8 @@ public struct IOBudget: Sendable {
     private static let expiryRateMax: UInt64 = 64 << 20
     /// A class that may go this fast is not reported as throttled.
     private static let fullSpeed: UInt64 = 64 << 20
+    /// An adaptive rate from here on restricts no disk. Once clients have left, it takes some steps to become unlimited.
+    private static let unrestricted: UInt64 = 1 << 30
     /// Two calls of `advance`, allowing for jitter: a change of rate takes that long to show in the p99.
     private static let adjustInterval = Nanoseconds.milliseconds(400)
     private static let grantTime = Nanoseconds(1_000_000_000 / IOGrant.perSecond)
@@ -176,7 +178,7 @@ public struct IOBudget: Sendable {
     }
 
     /// The adaptive rate is limited for clients, here or at the other end of a copy.
-    public var yieldsToClients: Bool { pace.rate < 1 << 30 }
+    public var yieldsToClients: Bool { pace.rate < Self.unrestricted }
 
     /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
     public func isThrottled(_ kind: IOClass) -> Bool {

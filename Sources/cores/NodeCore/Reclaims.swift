@@ -64,6 +64,11 @@ public struct Reclaims: Sendable {
         return waiting.merging(round?.work ?? [:], uniquingKeysWith: +)
     }
 
+    /// Whether some of the range waits, or is in the current round.
+    public func includes(partOf range: KeyRange, of engine: EngineKind) -> Bool {
+        (waiting[engine, default: []] + (round?.work[engine] ?? [])).contains(where: range.overlaps)
+    }
+
     /// What no thread has been given.
     public var left: Work {
         guard let round, !round.isHandedOver else { return waiting }

@@ -71,6 +71,8 @@ public struct WritePacing: Sendable {
         var treeChanges = 0
     }
 
+    /// The last decision.
+    public private(set) var paces = Paces()
     private var windowStart: (time: Instant, treeChanges: UInt64)?
     private var inWindow = Load()
     /// In the last complete window.
@@ -97,7 +99,7 @@ public struct WritePacing: Sendable {
         if conditions.oldestTreeView == nil || conditions.oldestTreeView != oldestTreeView.id {
             oldestTreeView = (conditions.oldestTreeView, now)
         }
-        var paces = Paces()
+        paces = Paces()
         guard conditions.hasRequests || perSecond.entries >= Self.clientEntriesPerSecond else {
             return paces
         }

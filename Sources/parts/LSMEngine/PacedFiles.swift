@@ -1,29 +1,19 @@
 // Paces the writes and deletions of RocksDB's table files.
 
 import CRocksDBExtras
-import Glibc
 import KVBase
 import StorageAPI
-import Synchronization
-import Threads
 
 /// Answers the calls of `rangekeeper_pacing`, on any thread.
 final class PacedFiles: Sendable {
-    /// Freeing blocks costs the device less than writing them.
-    private static let truncationStepFactor = 4
-
     private let pacers: LSMPacers
     /// Whoever releases a file last deletes it, and that may be the event loop.
-    private let truncator: WorkerThread
-    private let pendingMax: Int
-    /// Unlinked files that wait for the truncator. Each holds a descriptor.
-    private let pending = Atomic<Int>(0)
-    private let isClosing = Atomic<Bool>(false)
+    private let deleter: PacedDeleter
 
     init(_ pacers: LSMPacers, descriptorsMax: Int) throws(DatabaseError) {
         self.pacers = pacers
-        pendingMax = descriptorsMax
-        truncator = try WorkerThread(name: "lsm-delete")
+        deleter = try PacedDeleter(
+            pacers.compactions, threadName: "lsm-delete", descriptorsMax: descriptorsMax)
     }
 
     /// The caller keeps this object until the database is closed.
@@ -36,21 +26,20 @@ final class PacedFiles: Sendable {
                     .map { Unmanaged.passUnretained($0).toOpaque() }
             },
             step_bytes: { pacer in (object(at: pacer) as WritePacer).stepBytes ?? 0 },
-            did_sync: { pacer, bytes, nanoseconds in
+            did_sync: { pacer, bytes, nanoseconds, cpuNanoseconds in
                 (object(at: pacer) as WritePacer)
-                    .rest(afterSyncing: bytes, in: .nanoseconds(nanoseconds))
+                    .rest(
+                        afterSyncing: bytes, in: .nanoseconds(nanoseconds),
+                        computing: .nanoseconds(cpuNanoseconds))
             },
             unlink_table: { context, path in
-                (object(at: context) as PacedFiles).unlinkTable(String(cString: path!)) ? 1 : 0
+                (object(at: context) as PacedFiles).deleter.delete(String(cString: path!)) ? 1 : 0
             })
         rangekeeper_pace_files(patience, calls)
     }
 
     /// Frees the remaining files at once. To be called after the database is closed.
-    func close() {
-        isClosing.store(true, ordering: .relaxed)
-        truncator.finish()
-    }
+    func close() { deleter.close() }
 
     /// Other files, such as the manifest, are small, and writers wait for them.
     private func pacer(of path: String, isCompaction: Bool) -> WritePacer? {
@@ -58,38 +47,6 @@ final class PacedFiles: Sendable {
             return nil
         }
         return isCompaction ? pacers.compactions : pacers.tableFiles
-    }
-
-    /// Removes the name now, and frees the blocks in steps. After a crash the file system frees the rest.
-    /// False if it has done nothing.
-    func unlinkTable(_ path: String) -> Bool {
-        guard pacers.compactions.stepBytes != nil, pending.load(ordering: .relaxed) < pendingMax
-        else { return false }
-        let file = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
-        guard file >= 0 else { return false }
-        guard unlink(path) == 0 else {
-            Glibc.close(file)
-            return false
-        }
-        pending.add(1, ordering: .relaxed)
-        truncator.submit { [self] in
-            // A hard link or an open descriptor, for example of a file-level backup, must keep the contents.
-            if rangekeeper_is_last_reference(file) != 0 { truncateInSteps(file) }
-            Glibc.close(file)
-            pending.subtract(1, ordering: .relaxed)
-        }
-        return true
-    }
-
-    /// May stop early: closing the file frees the rest.
-    private func truncateInSteps(_ file: Int32) {
-        var size = lseek(file, 0, SEEK_END)
-        while !isClosing.load(ordering: .relaxed), let step = pacers.compactions.stepBytes {
-            size -= step * Self.truncationStepFactor
-            let began = ContinuousClock.now
-            guard size > 0, ftruncate(file, size) == 0, fdatasync(file) == 0 else { return }
-            pacers.compactions.rest(afterSyncing: step, in: began.duration(to: .now))
-        }
     }
 }
 

@@ -11,8 +11,9 @@ public final class WritePacer: Sendable {
     /// Steps grow and rests shrink on a slow device, so that syncs and rests alone never hold a writer below this rate.
     private static let bytesPerSecondMin = Double(48 << 20)
     private static let grownStepBytesMax = 4 << 20
-    /// A resting writer notices a new pace after this time at the latest.
+    /// A resting writer notices a new pace after the sum of these times at the latest.
     private static let restMax = Duration.milliseconds(20)
+    private static let cpuRestMax = Duration.milliseconds(50)
 
     private struct Pace {
         var stepBytes: Int
@@ -54,20 +55,26 @@ public final class WritePacer: Sendable {
     /// How many steps have been paced.
     public var syncCount: Int { state.withLock { $0.syncCount } }
 
-    /// Blocks the calling writer, which has just synced `bytes` in `duration`.
-    public func rest(afterSyncing bytes: Int, in duration: Duration) {
-        let rest = recordSync(of: bytes, in: duration)
+    /// Blocks the calling writer, which has just synced `bytes` in `duration`. A writer that nobody waits for also
+    /// passes the CPU time of the step, and rests in proportion to that, regardless of the minimum rate.
+    public func rest(
+        afterSyncing bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero
+    ) {
+        let rest = recordSync(of: bytes, in: duration, computing: cpuTime)
         if rest > .zero { usleep(useconds_t(rest / .microseconds(1))) }
     }
 
     /// Returns the rest that is due.
-    func recordSync(of bytes: Int, in duration: Duration) -> Duration {
+    func recordSync(of bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero)
+        -> Duration
+    {
         state.withLock { state in
             guard let pace = state.validPace else { return .zero }
             state.lastSync = duration
             state.syncCount += 1
             let allowed = Duration.seconds(Double(bytes) / Self.bytesPerSecondMin) - duration
             return max(.zero, min(duration * pace.restPercent / 100, allowed, Self.restMax))
+                + min(cpuTime * pace.restPercent / 100, Self.cpuRestMax)
         }
     }
 }

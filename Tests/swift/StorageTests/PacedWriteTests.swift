@@ -44,6 +44,17 @@ import Testing
         #expect(pacer.stepBytes == 3 << 20)
     }
 
+    /// Small records take more CPU time than the minimum rate allows for, and clients need that time too.
+    @Test func aCompactionAlsoRestsForItsCPUTime() {
+        let pacer = makePacer(stepBytes: 512 << 10, restPercent: 300)
+        func rest(computing milliseconds: Int) -> Duration {
+            pacer.recordSync(
+                of: 512 << 10, in: .milliseconds(1), computing: .milliseconds(milliseconds))
+        }
+        #expect(rest(computing: 10) == .milliseconds(33))
+        #expect(rest(computing: 1_000) == .milliseconds(53))
+    }
+
     @Test func aPaceEndsWhenItIsClearedOrNotRenewed() {
         let (cleared, expired) = (makePacer(restPercent: 300), WritePacer())
         cleared.clear()
@@ -90,8 +101,7 @@ import Testing
 
     @Test func aDeletedFileShrinksInStepsUnlessSomebodyStillHasIt() throws {
         let pacer = makePacer()
-        let files = try PacedFiles(
-            LSMPacers(tableFiles: WritePacer(), compactions: pacer), descriptorsMax: 8)
+        let files = try PacedDeleter(pacer, threadName: "delete", descriptorsMax: 8)
         defer { files.close() }
         let size = 20 << 20
         let paths = ["linked", "open", "unused"].map { directory.path + "/\($0).sst" }
@@ -105,7 +115,7 @@ import Testing
         defer { close(reader) }
 
         for path in paths {
-            #expect(files.unlinkTable(path))
+            #expect(files.delete(path))
             #expect(access(path, F_OK) != 0)
         }
         // The files take their turns in order, so any step on one of the first two would be the first step.
@@ -117,7 +127,7 @@ import Testing
         #expect(lseek(reader, 0, SEEK_END) == size)
 
         pacer.clear()
-        #expect(!files.unlinkTable(secondName))
+        #expect(!files.delete(secondName))
         #expect(access(secondName, F_OK) == 0)
     }
 }

@@ -54,7 +54,6 @@ final class Disk {
     private let pacers: DiskPacers?
     @exclusivity(unchecked) private(set) var allowance = LogAllowance()
     private var isRelieving = false
-    private var isTreePaced = false
     private var reclaims = Reclaims()
     /// Space was short when a range was deleted: the next checkpoint also frees the log, which has those records too.
     private var wantsLogTrimmed = false
@@ -246,17 +245,14 @@ final class Disk {
     /// Called at every tick.
     func paceWrites() {
         // A paced tree closes small memtables, which must not pile up.
-        isTreePaced = updatePaces()?.tree != nil
-        if isTreePaced { relieveTree() }
+        updatePaces()
+        if pacing.paces.tree != nil { relieveTree() }
     }
 
-    @discardableResult
-    private func updatePaces() -> WritePacing.Paces? {
-        guard failure == nil, let pacers else { return nil }
+    private func updatePaces() {
+        guard failure == nil, let pacers else { return }
         let conditions = WritePacing.Conditions(of: self)
-        let paces = pacing.decide(conditions, now: EventLoop.runningNow())
-        pacers.follow(paces)
-        return paces
+        pacers.follow(pacing.decide(conditions, now: EventLoop.runningNow()))
     }
 
     /// Whether it is time for a checkpoint of all engines. Asked at every tick.
@@ -276,7 +272,9 @@ final class Disk {
         guard !isRelieving, tree.statistics.isCheckpointDue else { return }
         isRelieving = true
         // In the metric, the many small writes of a paced tree would hide slow checkpoints.
-        checkpoint([tree], isTimed: !isTreePaced) { [unowned self] in isRelieving = false }
+        checkpoint([tree], isTimed: pacing.paces.tree == nil) { [unowned self] in
+            isRelieving = false
+        }
     }
 
     /// Makes every engine durable up to what `replicas` have applied now, and lets go of their log up
@@ -352,6 +350,10 @@ final class Disk {
                     }
                 }
             }, completion: {})
+    }
+
+    func isReclaimPending(in range: KeyRange, of kind: EngineKind) -> Bool {
+        reclaims.includes(partOf: range, of: kind)
     }
 
     /// A table or a replica is about to be deleted, which takes space before it frees any.
@@ -489,6 +491,7 @@ final class Disk {
         worker.finish()
         reclaimer.finish()
         log.close()
+        pacers?.logDeleter.close()
         checkpoints?.close()
         (staged, stagedCreations, inFlight) = ([], [], [])
         if failure == nil {

@@ -1,5 +1,6 @@
 // Connects a disk's `WritePacing` to the threads of its engines.
 
+import KVBase
 import NodeCore
 import ShardCore
 import StorageAPI
@@ -9,6 +10,12 @@ struct DiskPacers {
     let tableFiles = WritePacer()
     let compactions = WritePacer()
     let tree = WritePacer()
+    /// Deletes obsolete segments, which would otherwise stall the log's writer.
+    let logDeleter: PacedDeleter
+
+    init() throws(DatabaseError) {
+        logDeleter = try PacedDeleter(compactions, threadName: "log-delete", descriptorsMax: 8)
+    }
 
     func follow(_ paces: WritePacing.Paces) {
         tableFiles.follow(paces.tableFiles)

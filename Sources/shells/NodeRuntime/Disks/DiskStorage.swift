@@ -40,7 +40,7 @@ struct DiskStorage {
         // Opening needs a little free space.
         if volume.lacks(DiskSpace.reserveBytesMax / 4) { volume.removeFirstReserve() }
         if volume.lacks(1 << 20) { volume.removeReserves() }
-        let pacers = DiskPacers()
+        let pacers = try DiskPacers()
         var lsmOptions = LSMOptions()
         lsmOptions.expectExisting = request.expectExisting
         lsmOptions.cache = cache
@@ -61,6 +61,9 @@ struct DiskStorage {
         var logOptions = LogOptions()
         logOptions.expectExisting = request.expectExisting
         logOptions.waitsForRoom = true
+        logOptions.operations.remove = { [deleter = pacers.logDeleter] path in
+            deleter.delete(path) ? 0 : FileOperations.system.remove(path)
+        }
         let (log, recovered) = try ReplicatedLog.open(
             directory: "\(path)/log", options: logOptions, progress: progress)
         return DiskStorage(
