@@ -94,6 +94,11 @@ public enum StorageLayout {
         stateKey(store, "h") + bigEndian(shard.rawValue)
     }
 
+    /// Marks a fenced shard whose records another store has taken, so that its range is empty in this one.
+    public static func givenKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
+        stateKey(store, "e") + bigEndian(shard.rawValue)
+    }
+
     /// The position of the snapshot that the store was received with, the first one for a store that began
     /// empty. Stores that 0.1 made have none until a later version starts with them.
     public static func snapshotKey(_ store: StoreID) -> Bytes { stateKey(store, "p") }

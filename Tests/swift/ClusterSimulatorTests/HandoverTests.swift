@@ -1,7 +1,6 @@
 // Moves without copying, in which the two groups' replicas on one disk get out of step.
 
 import AdminAPI
-import ControllerCore
 import KVBase
 import NodeCore
 import RESP
@@ -11,6 +10,7 @@ import StorageAPI
 import Testing
 
 @testable import ClusterSimulator
+@testable import ControllerCore
 @testable import NodeRuntime
 
 /// The simulator's invariants compare every replica's records after each command.
@@ -167,6 +167,37 @@ import Testing
         try expectAllRecords(in: target, value: "new")
         #expect((4...6).contains(cluster.recorder.coverage["handover.takes"]))
         #expect(cluster.recorder.coverage["handover.stranded"] == 0)
+    }
+
+    /// The survivor lacks either the fence or the takeover, so one of its two replicas waits for the other.
+    @Test(arguments: [true, false])
+    func aRecoveryFromALaggingNodeKeepsTheRecords(sourceLags: Bool) throws {
+        try starve(sourceLags ? source : target)
+        try move(to: target)
+        try cluster.run(for: .seconds(2))
+        let lost = cluster.nodes.filter { $0 !== follower && !$0.replicas.isEmpty }
+        for node in lost { node.crash() }
+        cluster.replicaInvariants.starved = .none
+        cluster.replicaInvariants.isPastLost = true
+        for group in [target, source] {
+            for _ in 0..<60 where !isRecovering(group) {
+                try cluster.run(for: .seconds(1))
+                _ = try? cluster.admin(API.RecoverGroup(group: group.rawValue))
+            }
+            try #require(isRecovering(group))
+        }
+        try cluster.run(for: .seconds(90))
+        #expect(cluster.core?.operations.quorumRecovery == nil)
+        #expect(try cluster.redis("HGET", "t", "k7").text == "old")
+        let owner = try #require(cluster.core?.shards.elements.first { $0.table == shard.table })
+            .group
+        #expect(records(of: owner, on: follower) == Self.recordCount)
+    }
+
+    private func isRecovering(_ group: GroupID) -> Bool {
+        cluster.core?.operations.elements.contains {
+            $0.record.kind == .revive && $0.record.group == group
+        } == true
     }
 
     @Test(arguments: [true, false])

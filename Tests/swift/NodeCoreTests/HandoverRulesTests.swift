@@ -44,6 +44,28 @@ import Testing
             isAdvancing: isAdvancing)
     }
 
+    @Test func onlyACompleteRangeIsSalvaged() throws {
+        let wanted = shard(at: 1, in: source)
+        #expect(try state(after: create).completeHolders(of: wanted)?.count == 1)
+        #expect(try state().completeHolders(of: wanted) == nil)
+        #expect(try state(after: activate).completeHolders(of: shard(at: 2, in: target)) == nil)
+        #expect(try state(after: takeOver).completeHolders(of: wanted) == nil)
+        var half = wanted
+        half.range = KeyRange(start: [], end: [9])
+        let partial = try state(after: .createShard(OwnedShard(shard: half, partitioning: .range)))
+        #expect(partial.completeHolders(of: wanted) == nil)
+    }
+
+    @Test func onlyAnAcceptedReactivationUnfencesAShard() throws {
+        func reactivate(at epoch: UInt32) -> LogCommand {
+            .shard(.activate(shard(at: epoch, in: source), .range, from: .none, floor: .zero))
+        }
+        let fenced = try state(after: create, fence)
+        #expect(fenced.shards(unfencedBy: reactivate(at: 3)).map(\.shard.id) == [id])
+        #expect(fenced.shards(unfencedBy: reactivate(at: 7)).isEmpty)
+        #expect(fenced.shards(unfencedBy: release).isEmpty)
+    }
+
     @Test func aTakeoverEndsLikeACopyAndTakesRecordsOnce() throws {
         var taken = try state()
         #expect(try taken.apply(takeOver, sequencer: .zero).takenOver?.shard.epoch == Epoch(3))

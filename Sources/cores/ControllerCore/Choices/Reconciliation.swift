@@ -59,7 +59,7 @@ struct Reconciliation {
     private var held: [TableID: [Held]] = [:]
     private var mapped: [TableID: [Shard]] = [:]
     /// Shards of the map that their groups hold.
-    private var sound: Set<ShardID> = []
+    private(set) var sound: Set<ShardID> = []
     /// What a move under way may need, since its other group is not known to have the shard.
     private var needed: Set<Place> = []
 

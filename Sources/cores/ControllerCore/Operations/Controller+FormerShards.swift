@@ -67,8 +67,7 @@ extension Controller {
             return forget(status, "was deleted with its group", now: now, into: &effects)
         }
         if record.departure == .handedOver {
-            // An unsafe quorum recovery may have lost the takeover, and then the source has the only records.
-            if let recovery = operations.quorumRecovery?.record.id {
+            if let recovery = recovery(endangering: record) {
                 return note("waits for the quorum recovery in operation \(recovery)", ofFormer: id)
             }
         } else if tables[record.table]?.state == .active, !prove(status, now: now, into: &effects) {

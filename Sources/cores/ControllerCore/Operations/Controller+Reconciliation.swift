@@ -23,6 +23,8 @@ struct ReconciliationProgress: Sendable {
     fileprivate var planAgainAt = Instant.origin
     /// Groups that hold nothing in the way of operations.
     fileprivate var settled: Set<GroupID> = []
+    /// Shards of the map that their groups were found to hold since the last recovery.
+    fileprivate var sound: Set<ShardID> = []
     /// Tables that the outcome names.
     fileprivate var incomplete: Set<TableID> = []
     /// Tables whose names were claimed again; the claims without an outcome, and when those are given up.
@@ -45,6 +47,7 @@ extension Controller {
             operations.update(open.record.id) { status in
                 status.reconciliation?.firstNewTable = firstNewTable
                 status.reconciliation?.settled.remove(revival.group)
+                status.reconciliation?.sound = []
                 status.reconciliation?.claimed = []
             }
             return open.record.id
@@ -71,6 +74,24 @@ extension Controller {
         }
     }
 
+    /// The unsafe quorum recovery, or its reconciliation, that may have lost the takeover of a former copy. The source
+    /// would then have the only records.
+    func recovery(endangering former: FormerShard) -> OperationID? {
+        guard operations.quorumRecovery != nil else { return nil }
+        let owners = shards.elements.filter {
+            $0.table == former.table && $0.range.overlaps(former.range)
+        }
+        return operations.open.last { status in
+            let group = status.record.group
+            return switch status.record.kind {
+            case .revive: group == former.group || owners.contains { $0.group == group }
+            case .reconcile:
+                owners.contains { status.reconciliation?.sound.contains($0.id) != true }
+            default: false
+            }
+        }?.record.id
+    }
+
     mutating func pumpReconciliation(
         _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -82,6 +103,7 @@ extension Controller {
         else { return }
         let plan = Reconciliation(self, told, firstNewTable: progress.firstNewTable)
         progress.settled = Set(told.map(\.id)).subtracting(plan.unsettled)
+        progress.sound = plan.sound
         let named = record.outcome
         for shard in plan.incomplete where progress.incomplete.insert(shard.table).inserted {
             let name = tables[shard.table]?.name ?? ""

@@ -57,6 +57,36 @@ extension GroupState {
         return isAdvancing && !hasPassed ? .pending : .impossible
     }
 
+    /// Asked of the source's replica after an unsafe quorum recovery has lost the fence of `shard`. Returns the shards
+    /// that together have all its keys, or nil if some are missing, incomplete or from a later stay.
+    public func completeHolders(of shard: Shard) -> [OwnedShard]? {
+        let holders = shards.elements.filter {
+            $0.shard.table == shard.table && $0.shard.range.overlaps(shard.range)
+        }
+        let isComplete =
+            holders.allSatisfy { $0.isWhole && $0.shard.epoch <= shard.epoch }
+            && shard.range.without(holders.map(\.shard.range)).isEmpty
+        return isComplete ? holders : nil
+    }
+
+    /// The fenced shards whose records the command would serve again.
+    public func shards(unfencedBy command: LogCommand) -> [OwnedShard] {
+        guard case .shard(let command) = command else { return [] }
+        switch command {
+        case .activate, .adopt: break
+        default: return []
+        }
+        var after = self
+        guard (try? after.apply(.shard(command), sequencer: .zero)) != nil else { return [] }
+        return shards.elements.filter { old in
+            old.isFenced
+                && after.shards.elements.contains {
+                    !$0.isFenced && $0.shard.table == old.shard.table
+                        && $0.shard.range.overlaps(old.shard.range)
+                }
+        }
+    }
+
     /// Whether the group has had the shard above this epoch, or has declined it. The target of a move that was fenced
     /// at `epoch` then needs nothing more from the source's replica on its disk.
     public func hasPassed(_ epoch: Epoch, of id: ShardID) -> Bool {

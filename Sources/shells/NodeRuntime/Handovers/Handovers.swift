@@ -16,15 +16,21 @@ final class Handovers {
         /// It needs no records: it is a release, a repetition, or will be refused.
         case plain
         case take(from: ReplicaStore)
-        /// An unsafe quorum recovery has left no replica that could apply it properly.
-        case salvage
+        /// The neighbour has taken the records.
+        case releaseEmpty
+        /// An unsafe quorum recovery has lost the fence. The target takes what the source had before it.
+        case salvage(from: ReplicaStore)
+        /// After such a recovery, applying it would hide or delete the best records. Reconciliation will find them.
+        case refuse
     }
 
     private unowned let replica: GroupReplica
     private var plan: Plan?
     private var wait: HandoverWait?
     private var firstRemovalRequest: Instant?
-    /// This replica cannot get the records of a shard that its group took over, and so needs a snapshot.
+    /// How far the source must apply its log before its records are salvaged.
+    private var sourceLogEnd: LogIndex?
+    /// This replica cannot apply a step that its group has committed, and so needs a snapshot.
     private(set) var isStranded = false
 
     init(_ replica: GroupReplica) { self.replica = replica }
@@ -49,11 +55,11 @@ final class Handovers {
             throw DatabaseError(.unavailable, "the replica of group \(replica.group) is behind")
         }
         switch try readiness(of: shard, at: epoch, in: source) {
-        case .ready where neighbour(source)?.store.isSuspect == false: return
+        case .ready: return
         case .pending:
             throw DatabaseError(
                 .unavailable, "group \(source) has not applied the fence on this disk yet")
-        case .ready, .impossible:
+        case .impossible:
             throw DatabaseError(
                 .refused, "group \(source) does not have the records of shard \(shard) on this disk"
             )
@@ -81,82 +87,119 @@ final class Handovers {
     }
 
     /// Adds a command that `prepareBatch` has admitted to the batch.
-    func apply(
-        _ command: LogCommand, as step: HandoverStep, _ sequencer: Sequencer, _ waiter: Waiter?
-    ) throws(DatabaseError) {
+    func apply(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?)
+        throws(DatabaseError)
+    {
         guard let plan = plan.take() else {
             throw DatabaseError(.malformed, "corrupt log entry: a handover is not alone in it")
         }
-        if case .salvage = plan { return salvage(command, as: step, sequencer, waiter) }
-        store.apply(command, sequencer, waiter)
-        if case .take(let source) = plan { takeRecords(from: source) }
+        switch plan {
+        case .plain: store.apply(command, sequencer, waiter)
+        case .take(let source): takeOver(command, from: source, sequencer, waiter)
+        case .releaseEmpty: store.applyEmptyRelease(command, sequencer, waiter)
+        case .salvage(let source):
+            becomeSuspect(for: command)
+            takeOver(command, from: source, sequencer, waiter)
+        case .refuse:
+            becomeSuspect(for: command)
+            let error = DatabaseError(
+                .refused, "an unsafe quorum recovery interrupted the handover")
+            store.end(waiter, error, .zero)
+        }
     }
 
     /// Also for a snapshot that has passed the entry.
-    func stopWaiting() { (wait, isStranded) = (nil, false) }
+    func stopWaiting() { (wait, sourceLogEnd, isStranded) = (nil, nil, false) }
 
     /// Returns nil if the command must wait.
     private func makePlan(for command: LogCommand) throws(DatabaseError) -> Plan? {
         guard let step = HandoverStep(command), takesEffect(command) else { return .plain }
-        let isOverdue = wait?.isOverdue(at: node.now) == true
         switch step {
-        case .takeOver(let shard, let source):
-            let readiness = try readiness(of: shard.id, at: shard.epoch, in: source)
-            if readiness == .ready, let source = neighbour(source) {
-                return .take(from: source.store)
-            }
-            if readiness == .impossible || isOverdue { strand(shard.id) }
-        case .release(let shard):
-            guard let held = store.state.shards[shard], try isAwaited(held) else { return .plain }
-            // Its turn for a resync may never come, and this group must not stop for it.
-            if isOverdue, let target = neighbour(receiving: held), target.handovers.isStranded {
-                target.fills.requestFill()
-            }
+        case .takeOver(let shard, let source): return try planTakeOver(of: shard, from: source)
+        case .release(let shard): return try planRelease(of: shard)
         }
+    }
+
+    private func planTakeOver(of shard: Shard, from group: GroupID) throws(DatabaseError) -> Plan? {
+        let readiness = try readiness(of: shard.id, at: shard.epoch, in: group)
+        let source = neighbour(group)
+        if readiness == .ready, let source { return .take(from: source.store) }
+        if readiness == .impossible || wait?.isOverdue(at: node.now) == true {
+            strand(shard.id, "the records of a shard that was handed over are not on this disk")
+        }
+        guard isPastRecovery(), replica.isLeader else { return nil }
+        guard let source else { return .refuse }
+        // The source's log may hold acknowledged writes, which it applies only once its own group has a quorum.
+        let end = source.core.lastPosition.index
+        sourceLogEnd = min(sourceLogEnd ?? end, end)
+        if readiness == .pending, source.store.state.applied.index < sourceLogEnd ?? end {
+            return nil
+        }
+        guard let holders = source.store.state.completeHolders(of: shard) else { return .refuse }
+        for held in holders where try source.store.hasGivenAway(held) { return .refuse }
+        return .salvage(from: source.store)
+    }
+
+    private func planRelease(of shard: ShardID) throws(DatabaseError) -> Plan? {
+        guard let held = store.state.shards[shard] else { return .plain }
+        guard try isAwaited(held) else {
+            return try store.hasGivenAway(held) ? .releaseEmpty : .plain
+        }
+        // Its turn for a resync may never come, and this group must not stop for it.
+        if wait?.isOverdue(at: node.now) == true, let target = neighbour(receiving: held),
+            target.handovers.isStranded
+        {
+            target.fills.requestFill()
+        }
+        guard isPastRecovery() else { return nil }
+        if replica.isLeader { return .refuse }
+        // The leader's order to resync lies behind this entry in the log.
+        strand(shard, "an unsafe quorum recovery interrupted a handover")
+        return nil
+    }
+
+    /// Whether an unsafe quorum recovery follows the waiting entry, and every survivor has had time to do better.
+    private func isPastRecovery() -> Bool {
         if HandoverWait.includesRecovery(replica.backlog.entries, after: store.state.membership) {
             wait?.didSeeRecovery(at: node.now)
         }
-        let isLastResort = replica.isLeader && wait?.maySalvage(at: node.now) == true
-        return isLastResort ? .salvage : nil
+        return wait?.maySalvage(at: node.now) == true
     }
 
-    private func takeRecords(from source: ReplicaStore) {
+    private func takeOver(
+        _ command: LogCommand, from source: ReplicaStore, _ sequencer: Sequencer, _ waiter: Waiter?
+    ) {
+        let garbage = store.garbage
+        store.apply(command, sequencer, waiter)
         guard let owned = store.changes.commands.last?.effect.takenOver else { return }
         store.takeRecords(of: owned, from: source)
-        source.sizes.invalidate(
-            StorageLayout.range(source.id, owned.shard.table, owned.shard.range))
+        let (own, given) = (
+            store.range(of: owned),
+            StorageLayout.range(source.id, owned.shard.table, owned.shard.range)
+        )
+        source.sizes.invalidate(given)
+        // The range that the source gets in exchange may hold deleted records from an earlier stay of the shard.
+        if garbage.contains(where: own.overlaps)
+            || replica.disk.isReclaimPending(in: own, of: store.engineKind)
+        {
+            replica.disk.reclaim(given, of: store.engineKind)
+        }
     }
 
-    /// Keeps the best records that this disk has, and makes the other replicas copy them. A release is refused, so
-    /// that reconciliation finds the records. A takeover takes what the source had before its lost fence.
-    private func salvage(
-        _ command: LogCommand, as step: HandoverStep, _ sequencer: Sequencer, _ waiter: Waiter?
-    ) {
+    /// Makes the other replicas copy what this disk has.
+    private func becomeSuspect(for command: LogCommand) {
         node.log.warning(
             "an unsafe quorum recovery interrupted a handover: keeping the records on this disk",
             [LogField("group", replica.group), LogField("shard", command.shardID)])
         store.changes.contents.isSuspect = true
         store.changes.changedState = true
-        guard case .takeOver(let shard, let group) = step else {
-            return store.end(
-                waiter, DatabaseError(.refused, "the new owner has lost the shard"), .zero)
-        }
-        store.apply(command, sequencer, waiter)
-        guard let source = neighbour(group)?.store else { return }
-        let isOutdated = source.state.shards.elements.allSatisfy {
-            $0.shard.table != shard.table || !$0.shard.range.overlaps(shard.range)
-                || $0.shard.epoch <= shard.epoch
-        }
-        // The source may be half way through deleting records from an earlier stay.
-        let range = StorageLayout.range(source.id, shard.table, shard.range)
-        if isOutdated, !source.garbage.contains(where: range.overlaps) { takeRecords(from: source) }
     }
 
-    private func strand(_ shard: ShardID) {
+    private func strand(_ shard: ShardID, _ cause: String) {
         guard !isStranded else { return }
         isStranded = true
         node.log.warning(
-            "the records of a shard that was handed over are not on this disk: the replica needs a snapshot",
+            "\(cause): the replica needs a snapshot",
             [LogField("group", replica.group), LogField("shard", shard)])
         replica.fills.willNeedResync()
     }
@@ -226,7 +269,8 @@ final class Handovers {
     private func readiness(
         of shard: ShardID, at epoch: Epoch, in group: GroupID
     ) throws(DatabaseError) -> HandoverReadiness {
-        guard let source = neighbour(group) else { return .impossible }
+        // The records of a suspect replica could replace the correct ones of the target's other replicas.
+        guard let source = neighbour(group), !source.store.isSuspect else { return .impossible }
         return source.store.state.readiness(
             toGive: shard, at: epoch, to: replica.group,
             frozenAt: try source.store.frozenEpoch(of: shard), isAdvancing: source.isFollowingLog)

@@ -9,21 +9,36 @@ extension ReplicaStore {
     /// The epoch of the fence since which this store has had all records of the shard; nil if it may lack some.
     /// A snapshot brings no such mark, because its source may have given the records away.
     func frozenEpoch(of shard: ShardID) throws(DatabaseError) -> Epoch? {
-        guard let bytes = try engine.value(of: StorageLayout.frozenKey(id, shard)) else {
-            return nil
-        }
-        return try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> Epoch in
-            try reader.read()
+        try epoch(at: StorageLayout.frozenKey(id, shard))
+    }
+
+    /// Whether another store has taken the records of this fenced shard.
+    func hasGivenAway(_ held: OwnedShard) throws(DatabaseError) -> Bool {
+        guard held.isFenced else { return false }
+        return try epoch(at: StorageLayout.givenKey(id, held.shard.id)) == held.shard.epoch
+    }
+
+    /// Throws if the command would make this store serve a range whose records it has given away. That happens only
+    /// if an unsafe quorum recovery of the target has lost the takeover.
+    func checkNotGivenAway(_ command: LogCommand) throws(DatabaseError) {
+        for held in changes.contents.state.shards(unfencedBy: command) where try hasGivenAway(held)
+        {
+            throw DatabaseError(
+                .refused,
+                "it has handed the records of shard \(held.shard.id) over to another group")
         }
     }
 
-    /// Sets or removes that mark in the batch, for a command that changed the shard.
+    /// Sets or removes the marks in the batch, for a command that changed the shard.
     func updateFrozenMark(from before: OwnedShard?, to after: OwnedShard?) {
         guard changes.allowsHandovers, let before, before != after else { return }
         if before.phase == .owned, let after, after.isFenced {
-            mark(after.shard, asFrozenIn: changes.contents.id)
+            mark(
+                StorageLayout.frozenKey(changes.contents.id, after.shard.id),
+                with: after.shard.epoch)
         } else if before.isFenced {
             changes.marks.append((StorageLayout.frozenKey(id, before.shard.id), nil))
+            changes.marks.append((StorageLayout.givenKey(id, before.shard.id), nil))
         }
     }
 
@@ -33,10 +48,14 @@ extension ReplicaStore {
         let range = range(of: owned).withoutStore
         changes.exchange = RemappedEngine.Exchange(range: range, stores: (id, source.id))
         changes.marks.append((StorageLayout.frozenKey(source.id, owned.shard.id), nil))
+        if let held = source.state.shards[owned.shard.id], held.isFenced,
+            held.shard.range == owned.shard.range
+        {
+            mark(StorageLayout.givenKey(source.id, held.shard.id), with: held.shard.epoch)
+        }
         if source.sweeps.contains(where: range.inStore(source.id).overlaps) {
             changes.contents.sweeps.append(range.inStore(id))
         }
-        if source.isSuspect { changes.contents.isSuspect = true }
     }
 
     /// Makes the batch, which installs a snapshot, keep this store's records of a shard that is fenced in both.
@@ -45,12 +64,27 @@ extension ReplicaStore {
         changes.exchange = RemappedEngine.Exchange(
             range: StorageLayout.range(id, shard.table, shard.range).withoutStore, stores: (id, new)
         )
-        mark(shard, asFrozenIn: new)
+        mark(StorageLayout.frozenKey(new, shard.id), with: shard.epoch)
     }
 
-    private func mark(_ shard: Shard, asFrozenIn store: StoreID) {
+    /// Applies the release of a shard that was given away. Its range is empty, and collecting it as garbage would
+    /// rewrite the table files around it for no gain.
+    func applyEmptyRelease(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
+        let garbage = changes.contents.garbage
+        apply(command, sequencer, waiter)
+        changes.contents.garbage = garbage
+    }
+
+    private func mark(_ key: Bytes, with epoch: Epoch) {
         var writer = ByteWriter()
-        writer.write(shard.epoch)
-        changes.marks.append((StorageLayout.frozenKey(store, shard.id), writer.bytes))
+        writer.write(epoch)
+        changes.marks.append((key, writer.bytes))
+    }
+
+    private func epoch(at key: Bytes) throws(DatabaseError) -> Epoch? {
+        guard let bytes = try engine.value(of: key) else { return nil }
+        return try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> Epoch in
+            try reader.read()
+        }
     }
 }

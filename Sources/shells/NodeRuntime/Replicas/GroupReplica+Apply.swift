@@ -257,11 +257,12 @@ extension GroupReplica {
                             inherited: isAsked ? operation.number : nil)
                     case .importRecord(let record): try store.apply(record)
                     case .command(let command):
-                        if let step = HandoverStep(command) {
-                            try handovers.apply(command, as: step, sequencer, waiter)
+                        if HandoverStep(command) != nil {
+                            try handovers.apply(command, sequencer, waiter)
                             break
                         }
                         try store.checkIngested(command)
+                        try store.checkNotGivenAway(command)
                         try store.deleteFlushed(by: command, sequencer)
                         store.apply(command, sequencer, waiter)
                     case .range(let step): try store.apply(step, sequencer, waiter)

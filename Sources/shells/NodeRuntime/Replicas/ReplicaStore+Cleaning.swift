@@ -8,14 +8,11 @@ import StorageAPI
 extension ReplicaStore {
     /// Ranges deleted in one go from an LSM tree.
     private static let garbageRanges = 256
-    /// The engine's estimate for an empty range can include a block of each table file that spans it.
-    private static let vacantBytesMax: UInt64 = 256 << 10
 
     /// Deletes a bounded piece of the garbage. Returns the ranges that are done with: their space can be
     /// given back.
     func collectGarbage() throws(DatabaseError) -> [KeyRange] {
         guard let first = garbage.first else { return [] }
-        let freesNothing = garbage.count == 1 && isVacant(first)
         begin()
         var done: [KeyRange] = []
         if engineKind == .lsm {
@@ -37,24 +34,7 @@ extension ReplicaStore {
             changes.changedState = true
         }
         try commit()
-        return freesNothing ? [] : done
-    }
-
-    /// A handover leaves such a range behind. Reclaiming it would rewrite the table files around it for no gain.
-    private func isVacant(_ range: KeyRange) -> Bool {
-        guard let bytes = engine.estimatedBytes(in: [range])?.first, bytes < Self.vacantBytesMax
-        else { return false }
-        var isEmpty = true
-        do throws(DatabaseError) {
-            let stop = try engine.scan(range, passing: ListMerge.deletedMax) { _, _ in
-                isEmpty = false
-                return false
-            }
-            return isEmpty && stop == nil
-        } catch {
-            // An unreadable range must still be deleted, and its files replaced.
-            return false
-        }
+        return done
     }
 
     /// Deletes those of `keys` that are still tombstones of owned shards; the first sweep goes on from
