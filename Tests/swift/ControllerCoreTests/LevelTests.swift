@@ -93,7 +93,7 @@ import Testing
         #expect(refusal(empty, without: ["b"]) == nil)
         #expect(refusal(empty, without: ["a"])?.contains("holds 1 replica") == true)
         let lost = [node("a"), node("b", isUp: false, isIrreplaceable: true)]
-        #expect(refusal(lost)?.contains("kvctl upgrade finish --without b") == true)
+        #expect(refusal(lost)?.contains("kvctl upgrade finalize --without b") == true)
         #expect(refusal(lost, without: ["b"]) == nil)
         let router = FormatUpgrade.Daemon(
             kind: .router, name: "r", version: "", levels: .first, isUp: false, marked: nil)

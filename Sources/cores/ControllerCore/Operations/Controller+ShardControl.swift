@@ -150,6 +150,11 @@ extension Controller {
                 "operation \(id) moved nothing; merge the halves again with: kvctl merge "
                     + "\(work.shard)")
         }
+        guard shards[work.moving]?.group != work.source else {
+            throw DatabaseError(
+                .refused,
+                "shard \(work.moving) is back in group \(work.source): there is nothing to undo")
+        }
         guard shards[work.moving]?.group == work.target else {
             throw DatabaseError(
                 .refused,

@@ -82,10 +82,14 @@ struct CopyRates: Sendable {
 
     // MARK: Plans; nil until a copy was timed
 
-    /// To copy and verify a shard.
-    func seconds(toMove bytes: UInt64) -> UInt64? {
+    /// To copy and verify a shard. `limit` is `copy.rate`, if it is set for the cluster.
+    func seconds(toMove bytes: UInt64, limit: UInt64? = nil) -> UInt64? {
         guard bytes > 0 else { return 0 }
-        guard let move else { return nil }
+        var pace = move
+        if let limit, limit < pace?.bytesPerSecond ?? .max {
+            pace = CopySpeed(bytesPerSecond: limit, isThrottled: true)
+        }
+        guard let move = pace else { return nil }
         return TimeEstimate.seconds(
             move.milliseconds(for: bytes) + milliseconds(toVerify: bytes, copiedAt: move))
     }

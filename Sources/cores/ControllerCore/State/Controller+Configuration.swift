@@ -60,7 +60,11 @@ extension Controller {
     ) {
         let (bytes, copyRate) = (runtime[.splitBytes], copyRateLimit)
         runtime = settings
-        if copyRateLimit != copyRate { effects.append(.levels) }
+        if copyRateLimit != copyRate {
+            effects.append(.levels)
+            // Earlier copies may have been held back by a limit that no longer applies.
+            if copyRateLimit ?? .max > copyRate ?? .max { operations.forgetRates() }
+        }
         if runtime[.splitBytes] != bytes {
             rules.largeShards.rescan(shards, bytesMax: runtime[.splitBytes])
         }

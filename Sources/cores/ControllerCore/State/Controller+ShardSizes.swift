@@ -90,7 +90,7 @@ extension Controller {
 
     /// About how many seconds it takes to copy and verify a shard's records; nil when no copy was timed.
     public func secondsToCopy(shardBytes: UInt64) -> UInt64? {
-        operations.rates.seconds(toMove: shardBytes)
+        operations.rates.seconds(toMove: shardBytes, limit: copyRateLimit)
     }
 
     /// Likewise to restore a table.

@@ -109,7 +109,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         switch daemon.kind {
         case .router: "down"
         case .node where daemon.isIrreplaceable:
-            "down: start it; permanently lost: kvctl upgrade finish --without "
+            "down: start it; permanently lost: kvctl upgrade finalize --without "
                 + "\(Shell.quote(daemon.name))"
         case .node where daemon.replicas > 0:
             "down: start it, or " + Shell.kvctl("replace", daemon.name)

@@ -293,6 +293,8 @@ struct Operations: RecordOwner, Sendable {
         rates.didVerify(bytes, copiedAt: records[id]?.lastCopy?.pace, in: time)
     }
 
+    mutating func forgetRates() { rates = CopyRates() }
+
     /// Something of its copy has arrived.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in

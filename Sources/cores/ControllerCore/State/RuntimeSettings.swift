@@ -482,10 +482,12 @@ struct RuntimeSettings: Sendable {
 
     var list: [SettingStatus] {
         RuntimeSetting.allCases.map { setting in
-            SettingStatus(
-                name: setting.name, value: text(setting),
-                defaultValue: setting.write(defaults[setting.rawValue]),
-                isDefault: values[setting.rawValue] == nil,
+            // Released programs read a number as the default of `split.rate`, which is off too.
+            let (isDefault, isOff) = (values[setting.rawValue] == nil, setting == .copyRate)
+            return SettingStatus(
+                name: setting.name, value: isDefault && isOff ? "off" : text(setting),
+                defaultValue: isOff ? "off" : setting.write(defaults[setting.rawValue]),
+                isDefault: isDefault,
                 meaning: setting.meaning, allowed: setting.allowed)
         }
     }

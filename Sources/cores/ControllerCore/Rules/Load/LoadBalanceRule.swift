@@ -55,6 +55,13 @@ struct LoadBalanceRule: Rule {
     mutating func observe(_ event: RuleEvent, now: Instant) {
         if case .replicaDeleted = event { return }
         if balancer.isActive { hasStepEnded = true }
+        // The balancer had budgeted a handover, which copies nothing.
+        if case .operationEnded(let record) = event,
+            record.rule == .hotShard || record.rule == .rebalance,
+            let work = record.work, work.method?.kind == .fallbackCopy
+        {
+            balancer.charge(Int(clamping: work.bytes), age: .zero, now: now)
+        }
         if case .groupDissolved(let group) = event { proposed.remove(group) }
         if case .operationEnded(let record) = event, hasProposed(record) {
             proposed.remove(record.group)
