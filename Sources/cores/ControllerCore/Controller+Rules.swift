@@ -62,6 +62,15 @@ extension Controller: ClusterView {
         case .replica(let plan):
             start(plan, origin: origin.rawValue, reason: reason, now: now, into: &effects)
         case .abandon(let record): abandon(record, reason, now: now, &effects)
+        case .cancel(let id):
+            guard let status = operations[id], !status.isStoring, obstacleToCancel(status) == nil
+            else { break }
+            decide(
+                "operation \(id) is being cancelled: \(reason)", event: .plain(.operationAborting),
+                operation: id,
+                now: now, into: &effects)
+            startCancel(status, now: now, into: &effects)
+        case .endReunion(let table): endReunion(of: table, into: &effects)
         case .substitutes(let group, let change):
             changeSubstitutes(of: group, change, because: reason, into: &effects)
         case .dissolve(let group): dissolve(group, because: reason, into: &effects)

@@ -42,7 +42,7 @@ extension Controller {
         case .quotas(let stored, let request):
             quotas.didStore(stored)
             outbox.answer(request, .success(.none))
-        case .routerRemoved(let request): outbox.answer(request, .success(.none))
+        case .answer(let request): outbox.answer(request, .success(.none))
         case .nodeChanged(let change, let request): nodeChanged(change, request, into: &effects)
         case .dissolved(let group, let replicas, let leader):
             dissolved(group, replicas, leader: leader, now: now)

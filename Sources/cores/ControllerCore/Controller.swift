@@ -185,6 +185,7 @@ public struct Controller: Sendable {
             handle(request, body, now: now, into: &effects)
         case .operationRequest(let request, let body):
             handle(request, body, now: now, into: &effects)
+        case .transactionLinks(let links): observe(links, now: now, into: &effects)
         case .backupEnded(let id, let result):
             backupEnded(id, result, now: now, into: &effects)
         case .restoreSource(let event): restoreSources.handle(event, operations, nodes, &outbox)

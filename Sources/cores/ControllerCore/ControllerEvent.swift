@@ -53,6 +53,8 @@ public enum ControllerEvent: Sendable {
     case connectionClosed(ConnectionID)
     case tableRequest(RequestID, TableRequest)
     case operationRequest(RequestID, OperationRequest)
+    /// From a router.
+    case transactionLinks([TransactionLink])
     /// What `.backUp`, `.verifyBackup`, `.storeCatalogue` or `.verifyData` asked for has ended: what was written or read, or what is wrong.
     case backupEnded(OperationID, Result<String, DatabaseError>)
     /// All groups are to log a mark, so that the backup of the data is soon complete up to now.

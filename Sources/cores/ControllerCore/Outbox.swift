@@ -21,7 +21,8 @@ struct Outbox: Sendable {
         case configured(RuntimeSettings, RequestID)
         case api([APIToken], RequestID)
         case quotas([Quota], RequestID)
-        case routerRemoved(RequestID)
+        /// The request has succeeded, and nothing else is to be done.
+        case answer(RequestID)
         case nodeChanged(NodeChange, RequestID?)
         case dissolved(GroupID, [RetiredReplica], leader: NodeID)
         case levelRise(FormatUpgrade, RequestID?)
@@ -40,7 +41,7 @@ struct Outbox: Sendable {
             switch self {
             case .released(_, let request, _), .configured(_, let request): request
             case .letGo(_, let request), .quotas(_, let request), .api(_, let request): request
-            case .routerRemoved(let request): request
+            case .answer(let request): request
             case .nodeChanged(_, let request), .levelRise(_, let request): request
             case .takenOver, .admission, .groupsFormed, .groupChanged, .dissolved, .numbered,
                 .substitutes:

@@ -23,6 +23,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case certificateExpiring = "RK076"
 
     // Load
+    case tablesSeparated = "RK058"
     case hotKey = "RK050"
     case noisyTenant = "RK057"
     case sequentialWrites = "RK051"

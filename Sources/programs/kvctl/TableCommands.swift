@@ -65,7 +65,7 @@ extension Command {
             details: """
                 Puts a restored or imported table in the place of a live one. Clients wait briefly,
                 and then all of them use the other table. No record is copied or deleted: run the
-                command again to undo it. Permissions and quotas stay with the names.
+                command again to undo it. Permissions, quotas and colocation stay with the names.
                 """,
             positionals: [
                 Positional(name: "TABLE", kind: .table), Positional(name: "OTHER", kind: .table),
@@ -145,7 +145,8 @@ extension Command {
     private static func describeTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         try report(on: invocation.positionals[0], invocation) { (name) throws(Failure) in
             try show(API.DescribeTable(name: name ?? ""), invocation) {
-                StatusReport.tables([$0], $1) + [""] + StatusReport.shards($0.shards.elements, $1)
+                StatusReport.tables([$0], $1) + StatusReport.transactions(of: $0) + [""]
+                    + StatusReport.shards($0.shards.elements, $1)
             }
         }
     }

@@ -447,7 +447,7 @@ extension Controller {
             text += "; takes the spare \(name(place.node))"
         }
         if !plan.grounds.isEmpty { text += "; \(plan.grounds)" }
-        if let warning = keyspace.warning(for: plan) { text += "; \(warning)" }
+        for warning in keyspace.warnings(for: plan) { text += "; \(warning)" }
         if !plan.skipped.isEmpty {
             let skipped = plan.skipped.prefix(8).map { "group \($0.group): \($0.reason)" }
             text += "; skipped " + skipped.joined(separator: ", ")

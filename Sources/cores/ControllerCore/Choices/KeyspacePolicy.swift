@@ -1,5 +1,5 @@
-// Which tables rules keep in one group: `_keys`, the other databases unless they are sharded, and tables that serve
-// transactions.
+// Which tables rules keep in one group: `_keys`, the other databases unless they are sharded, and colocated
+// tables.
 
 import BalanceCore
 import KVBase
@@ -23,11 +23,13 @@ public struct KeyspacePolicy {
     private let isSplitAllowed: Bool
     private let all: Shards
     private let tables: SortedRecords<TableID, Table>
+    private let colocated: ColocatedSets
     fileprivate var isTransactional: (TableID) -> Bool = { _ in false }
 
     fileprivate init(tables: Tables, isSplitAllowed: Bool, shards: Shards) {
         table = tables.id(named: Table.ofNames)
         self.tables = tables.records
+        colocated = tables.colocated
         self.isSplitAllowed = isSplitAllowed
         all = shards
     }
@@ -35,14 +37,30 @@ public struct KeyspacePolicy {
     /// The shards of `_keys`. Walks over all shards of the cluster.
     public var shards: [Shard] { table == nil ? [] : all.elements.filter { $0.table == table } }
 
+    /// Whether a rule may cut the shard and move a half.
     func allowsSplit(of shard: Shard) -> Bool { !keepsTogether(shard.table) }
 
-    /// Why `allowsSplit` is false for a shard of a database.
-    func reason(keeping id: TableID) -> String { id == table ? Self.reason : Self.indivisible }
+    /// Whether a rule may cut the shard if both halves stay. A transaction may span the shards of a group.
+    func allowsCut(of shard: Shard) -> Bool { !isKeptWhole(shard.table) }
+
+    /// Why `allowsSplit` is false.
+    func reason(keeping id: TableID) -> String {
+        guard tables[id]?.database != nil, isKeptWhole(id) else {
+            return
+                "table \(tables[id]?.name ?? "\(id)") is kept together because it serves multi-record transactions"
+        }
+        return id == table ? Self.reason : Self.indivisible
+    }
 
     func obstacle(toSplitOf shard: Shard) -> Obstacle? {
         guard keepsTogether(shard.table) else { return nil }
-        return tables[shard.table]?.database != nil ? .keyspace(shard.id) : .transactions(shard.id)
+        let isDatabase = tables[shard.table]?.database != nil && isKeptWhole(shard.table)
+        return isDatabase ? .keyspace(shard.id) : .transactions(shard.id)
+    }
+
+    /// Whether transactions use the shard's table together with other tables.
+    func sharesTransactions(_ shard: Shard) -> Bool {
+        colocated.memberIDs(with: shard.table).count > 1
     }
 
     func allowsMove(of shard: Shard) -> Bool { allowsSplit(of: shard) || !hasSibling(shard) }
@@ -50,14 +68,31 @@ public struct KeyspacePolicy {
     /// Why a rule may not do this, or nil.
     func objection(to work: ShardWork) -> String? {
         guard keepsTogether(work.table), separatesKeys(work) else { return nil }
-        return tables[work.table]?.database != nil
-            ? reason(keeping: work.table)
-            : "the table of shard \(work.shard) is kept together because it serves multi-record transactions"
+        return reason(keeping: work.table)
     }
 
     /// What stops working if an operator carries out the plan.
-    public func warning(for plan: ShardPlan) -> String? {
-        guard plan.work.table == table, separatesKeys(plan.work) else { return nil }
+    public func warnings(for plan: ShardPlan) -> [String] {
+        guard separatesKeys(plan.work) else { return [] }
+        return [keyspaceWarning(for: plan), colocationWarning(for: plan)].compactMap(\.self)
+    }
+
+    private func colocationWarning(for plan: ShardPlan) -> String? {
+        guard plan.moves, let colocation = plan.table.colocation, !colocation.awaitsReunion else {
+            return nil
+        }
+        return
+            "transactions on \(Controller.list(colocated.members(with: plan.table.id))) will fail for keys in different groups"
+            + (colocation.isDeclared
+                ? ", and the controller will then move the shards back unless you first run: "
+                    + Shell.kvctl("table release", plan.table.name)
+                : " (sent by client \(colocation.client))")
+    }
+
+    private func keyspaceWarning(for plan: ShardPlan) -> String? {
+        guard plan.work.table == table, plan.work.cut != nil || plan.shard.range != .all else {
+            return nil
+        }
         return
             "MULTI/EXEC (which many clients use for pipelines), WATCH, RENAME and MSETNX will fail for "
             + (plan.moves
@@ -68,6 +103,10 @@ public struct KeyspacePolicy {
     }
 
     private func keepsTogether(_ id: TableID) -> Bool {
+        isKeptWhole(id) || colocated.set(of: id) != nil
+    }
+
+    private func isKeptWhole(_ id: TableID) -> Bool {
         if id == table { return !isSplitAllowed }
         // The transactions of a sharded database stay within a slot, and so within a shard.
         guard let other = tables[id], other.database != nil else { return isTransactional(id) }
@@ -79,18 +118,21 @@ public struct KeyspacePolicy {
     }
 
     private func hasSibling(_ shard: Shard) -> Bool {
-        shard.range != .all
-            && all.elements.contains {
-                $0.table == shard.table && $0.group == shard.group && $0.id != shard.id
-            }
+        guard shard.range != .all || sharesTransactions(shard) else { return false }
+        let set = colocated.set(of: shard.table)
+        return all.elements.contains {
+            $0.group == shard.group && $0.id != shard.id
+                && ($0.table == shard.table || set != nil && colocated.set(of: $0.table) == set)
+        }
     }
 }
 
 extension ClusterView {
-    /// Also keeps tables together that serve transactions. Rules that enforce a limit (`split.rate`, `split.bytes`)
-    /// use `keyspace` instead.
+    /// Below format version 7, no colocation can be stored. Balancing then spares the tables that leaders have seen in
+    /// recent transactions, whereas rules that enforce a limit (`split.rate`, `split.bytes`) use `keyspace`.
     var balancingKeyspace: KeyspacePolicy {
         var policy = keyspace
+        guard level < .seventh else { return policy }
         policy.isTransactional = { [tables = loads.transactionalTables, now] in
             tables.contains($0, now: now)
         }

@@ -62,6 +62,8 @@ extension Controller {
             case .api(let change):
                 let transaction = try api.accept(change, level: level, wallClock: wallClock(now))
                 store(transaction, then: .api(api.tokens.accepted, request), into: &effects)
+            case .colocation(let change):
+                try changeColocation(change, request, now: now, into: &effects)
             case .quota(let change): try changeQuota(change, request, now: now, into: &effects)
             case .setWeight(let node, let weight):
                 try setWeight(of: node, to: weight, request, now: now, into: &effects)

@@ -59,7 +59,11 @@ extension Controller {
                 rule == .hotShard && runtime.explicit(.splitRate) != nil
                 && !rules.loadBalance.hasProposed(record)
             let policy = enforcesRate || rule == .largeShard ? keyspace : balancingKeyspace
-            if let reason = policy.objection(to: work) { return reason }
+            // Repair moves shards only to bring them together.
+            let isHarmless =
+                rule == .repair
+                || rule == .largeShard && work.moving == .none && keyspace.allowsCut(of: shard)
+            if !isHarmless, let reason = policy.objection(to: work) { return reason }
             if let running = operations.working(on: work.shard) {
                 return "operation \(running.record.id) is in progress on shard \(work.shard)"
             }

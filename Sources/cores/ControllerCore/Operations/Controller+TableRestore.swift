@@ -145,14 +145,19 @@ extension Controller {
         }
         var table = table
         table.state = .restoring
+        let servesTransactions =
+            table.colocation != nil || table.name == Table.ofNames && runtime[.splitKeys] == 0
+        // The number of its set may mean other tables by now.
+        table.colocation = nil
+        if level < .seventh { table.transactionScope = .block }
         var takers = takers(of: GroupKind(table))
         if takers.isEmpty {
             change.newGroups = try plan(GroupKind(table)).get()
             takers = change.newGroups.map(\.group.id)
         }
-        // Transactions need the shards of `_keys` in one group. Above `split.bytes` they may not fit there.
+        // Transactions need their shards in one group. Above `split.bytes` they may not fit there.
         let fitsOneGroup = (change.record.restore?.bytes ?? 0) <= runtime[.splitBytes]
-        if table.name == Table.ofNames, runtime[.splitKeys] == 0, fitsOneGroup,
+        if servesTransactions, fitsOneGroup,
             let emptiest = takers.min(by: { shards.count(in: $0) < shards.count(in: $1) })
         {
             takers = [emptiest]

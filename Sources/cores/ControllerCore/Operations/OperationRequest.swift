@@ -53,6 +53,7 @@ public enum OperationRequest: Hashable, Sendable {
     case configure(name: String, value: String)
     case api(APIChange)
     case quota(QuotaChange)
+    case colocation(ColocationChange)
     /// How many replicas a node takes in comparison with others; 0 for none.
     case setWeight(node: String, weight: UInt8)
     /// Puts a node that holds nothing into the spare pool, or takes it out.
@@ -103,6 +104,7 @@ extension OperationRequest {
         case .configure(let name, let value): "\(name) = \(value)"
         case .api(let change): change.words
         case .quota(let change): "change of the quota of \(change.subject.description.prefix(140))"
+        case .colocation: "change of colocation"
         case .setWeight(let node, let weight): "weight \(weight) of \(node)"
         case .setSpare(let node, let isSpare): "\(node) as \(isSpare ? "a spare" : "no spare")"
         case .removeNode(let node): "removal of \(node)"

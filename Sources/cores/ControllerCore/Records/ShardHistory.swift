@@ -13,6 +13,9 @@ struct ShardHistory: Hashable, Sendable {
     var cutAt: UInt64 = 0
     var joinedAt: UInt64 = 0
     var movedAt: UInt64 = 0
+    /// The group that rules have moved it away from; `.none` if it is where its creation or an operator put it.
+    /// Format version 7.
+    var home = GroupID.none
 
     var lastChange: UInt64 { max(cutAt, joinedAt, movedAt) }
 
@@ -23,6 +26,7 @@ struct ShardHistory: Hashable, Sendable {
         writer.write(cutAt)
         writer.write(joinedAt)
         writer.write(movedAt)
+        if home != .none { writer.write(home) }
     }
 
     init(_ shard: ShardID, from reader: inout ByteReader) throws(DatabaseError) {
@@ -31,6 +35,7 @@ struct ShardHistory: Hashable, Sendable {
         cutAt = try reader.readUInt64()
         joinedAt = try reader.readUInt64()
         movedAt = try reader.readUInt64()
+        if !reader.isAtEnd { home = try reader.read() }
     }
 }
 
@@ -47,6 +52,7 @@ extension Controller {
         let isDone = record.step == .done
         // Cancelled too late, it moved the neighbour and left it at that.
         let isJoined = isDone && work.neighbour != .none && !record.isCancelled
+        let inherited = histories[work.shard]?.home ?? .none
         // The transaction that ends a split may be the one that makes the upper shard.
         if work.cut != nil, isDone || shards[work.upper] != nil {
             note(work.shard, in: &transaction) { $0.cutAt = at }
@@ -54,12 +60,19 @@ extension Controller {
                 history in
                 history.isCut = true
                 history.cutAt = at
+                history.home = inherited
             }
         }
         if work.moving != .none, shards[work.moving] != nil || isDone,
             !(isJoined && work.moving == work.neighbour)
         {
-            note(work.moving, in: &transaction) { $0.movedAt = at }
+            let hasMoved = isDone && !work.isTurned && level >= .seventh
+            note(work.moving, in: &transaction) { history in
+                history.movedAt = at
+                guard hasMoved else { return }
+                let home = history.home == .none ? work.source : history.home
+                history.home = record.rule == nil || home == work.target ? .none : home
+            }
         }
         if isJoined {
             note(work.shard, in: &transaction) { $0.joinedAt = at }

@@ -21,6 +21,9 @@ public struct TableSwap: Hashable, Sendable {
             table.name = other.name
             // It grants a permission, and permissions belong to names.
             table.isConvertedHash = other.isConvertedHash
+            // They serve the application, which goes on using the name.
+            (table.colocation, table.transactionScope) = (other.colocation, other.transactionScope)
+            if table.colocation?.isDeclared == true { table.colocation?.awaitsReunion = true }
             table.renamedAt = max(time, first.renamedAt + 1, second.renamedAt + 1)
             return table
         }

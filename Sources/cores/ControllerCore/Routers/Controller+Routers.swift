@@ -24,6 +24,6 @@ extension Controller {
         decide(
             "the operator removed router \(name)", event: .plain(.daemonsChanged), kind: .daemon,
             now: now, into: &effects)
-        store(routers.takeChanges(at: level), then: .routerRemoved(request), into: &effects)
+        store(routers.takeChanges(at: level), then: .answer(request), into: &effects)
     }
 }

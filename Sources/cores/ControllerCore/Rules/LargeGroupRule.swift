@@ -66,7 +66,7 @@ struct LargeGroupRule: Rule {
             throw DatabaseError(
                 .refused,
                 "its large shards are not measured yet, or may not be moved (split.quiet, "
-                    + "split.keys)")
+                    + "split.keys, colocation)")
         }
         guard size.bytes > large.bytes / 2 else {
             return try cluster.plan(moveOf: shard.id, to: .any, now: cluster.now)

@@ -65,7 +65,7 @@ struct LargeShardRule: Rule {
     private func planSplit(
         of shard: Shard, _ table: Table, _ report: ShardReport, in cluster: any ClusterView
     ) throws(DatabaseError) -> ShardPlan {
-        guard cluster.keyspace.allowsSplit(of: shard) else {
+        guard cluster.keyspace.allowsCut(of: shard) else {
             throw DatabaseError(.refused, cluster.keyspace.reason(keeping: shard.table))
         }
         if let id = cluster.stopped(
@@ -83,17 +83,23 @@ struct LargeShardRule: Rule {
         guard report.middle != nil || table.partitioning != .range else {
             throw DatabaseError(.refused, "its leader found no split key")
         }
+        let mayMove = cluster.keyspace.allowsSplit(of: shard)
         var plan = try cluster.plan(
             split: SplitRequest(
                 table: table.name, shard: shard.id,
                 at: table.partitioning == .range ? report.middle : nil,
-                to: roomierGroup(for: table, than: shard.group, half: report.bytes / 2, in: cluster)
+                to: mayMove
+                    ? roomierGroup(
+                        for: table, than: shard.group, half: report.bytes / 2, in: cluster) : nil
             ),
             now: cluster.now)
         plan.grounds =
             "the key \(cluster.keyText(plan.work.cut ?? [], of: table.id)) halves its bytes"
             + (plan.moves
-                ? "" : "; no other group holds significantly less data, so both halves stay")
+                ? ""
+                : mayMove
+                    ? "; no other group holds significantly less data, so both halves stay"
+                    : "; the table serves transactions, so both halves stay")
         return plan
     }
 

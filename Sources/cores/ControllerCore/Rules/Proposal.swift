@@ -12,6 +12,10 @@ struct Proposal: Sendable {
         case replica(Replacement)
         /// Rolls back a replacement in progress.
         case abandon(OperationRecord)
+        /// Cancels an operation on shards that a rule started, if it still can be.
+        case cancel(OperationID)
+        /// The set of this table is together again.
+        case endReunion(TableID)
         case substitutes(GroupID, HintedHandoffRule.Change)
         case dissolve(GroupID)
         /// Tests the data backup with the table whose turn it is.

@@ -10,6 +10,7 @@ struct RuleSet: Sendable {
     var repair = RepairRule()
     var domainSpread = DomainSpreadRule()
     var substitutes = HintedHandoffRule()
+    var reunion = ReunionRule()
 
     // Load.
     var groupRate = GroupRateRule()
@@ -33,6 +34,7 @@ struct RuleSet: Sendable {
         RuleSlot(\.repair),
         RuleSlot(\.domainSpread),
         RuleSlot(\.substitutes),
+        RuleSlot(\.reunion),
 
         // Load.
         RuleSlot(\.groupRate),

@@ -79,6 +79,10 @@ public struct Tables: RecordOwner, Sendable {
     private(set) var parked: [(waiter: TableProcedure.Waiter, request: TableRequest)] = []
     var lingering = LingeringTables()
     var claims = StaleClaims()
+    /// Of active tables that are not being dropped.
+    public private(set) var colocated = ColocatedSets()
+    /// When an operator last took tables out of their sets.
+    private var releases = SortedRecords<TableID, Instant>()
 
     /// As the store has them. Procedures that it shows unfinished are taken up; the shards of a table that is
     /// being dropped are marked by the table alone.
@@ -145,7 +149,16 @@ public struct Tables: RecordOwner, Sendable {
     }
 
     /// Takes in a stored table.
-    mutating func keep(_ table: Table) { records.set(table, for: table.id) }
+    mutating func keep(_ table: Table) {
+        records.set(table, for: table.id)
+        if procedures[table.id]?.isDrop != true { colocated.update(table) }
+    }
+
+    mutating func didRelease(_ id: TableID, now: Instant) { releases.set(now, for: id) }
+
+    func wasReleased(_ id: TableID, within time: Nanoseconds, now: Instant) -> Bool {
+        releases[id].map { now - $0 < time } ?? false
+    }
 
     // MARK: Procedures
 
@@ -153,6 +166,9 @@ public struct Tables: RecordOwner, Sendable {
     mutating func begin(_ procedure: TableProcedure) {
         names[procedure.table.name] = procedure.isDrop ? nil : procedure.table.id
         procedures.set(procedure, for: procedure.table.id)
+        guard procedure.isDrop else { return }
+        colocated.remove(procedure.table.id)
+        releases.remove(procedure.table.id)
     }
 
     mutating func update(_ id: TableID, _ body: (inout TableProcedure) -> Void) {

@@ -170,6 +170,10 @@ public struct TableView: Codable, Sendable {
     /// Requests per second to its busy shards.
     public var reads: UInt64
     public var writes: UInt64
+    /// `shard` if a `MULTI` block without `WATCH` is atomic only within each shard.
+    public var transactions: String?
+    /// Set if the rules keep the table in one group.
+    public var colocation: ColocationView?
 
     public init(
         name: String, id: UInt32, partitioning: String, virtualRanges: UInt16? = nil,

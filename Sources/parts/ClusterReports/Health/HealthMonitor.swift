@@ -47,6 +47,7 @@ public struct HealthMonitor {
         findings += views.leaderlessFindings()
         findings += views.spaceFindings()
         findings += views.domainFindings()
+        findings += views.colocationFindings()
         findings += views.overloadFindings()
         findings += views.hotspotFindings()
         findings += controller.keyspaceExcesses(now: now).map(Finding.outgrownKeyspace)

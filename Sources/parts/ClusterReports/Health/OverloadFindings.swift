@@ -7,8 +7,11 @@ import KVBase
 
 extension Finding {
     /// A notice: requests are served, and a benchmark or an import must not make a cluster unhealthy.
-    init(_ overload: Overload, on node: String, now: Instant) {
-        let (cause, advice) = overload.obstacle.explanation(on: node, now: now)
+    init(
+        _ overload: Overload, on node: String, now: Instant,
+        explanation: (cause: String, advice: String)? = nil
+    ) {
+        let (cause, advice) = explanation ?? overload.obstacle.explanation(on: node, now: now)
         self.init(
             .nodeOverloaded, .notice, about: [.node(node)],
             text:
@@ -31,8 +34,14 @@ extension Finding {
 
 extension ClusterViews {
     func overloadFindings() -> [Finding] {
-        controller.overloads.map { Finding($0, on: nodeName($0.node.id), now: now) }
-            + controller.hotGroups.map { Finding($0) }
+        let overloaded = controller.overloads.map { overload in
+            let shard: ShardID? =
+                if case .transactions(let id) = overload.obstacle { id } else { nil }
+            return Finding(
+                overload, on: nodeName(overload.node.id), now: now,
+                explanation: shard.flatMap(explanation(ofColocated:)))
+        }
+        return overloaded + controller.hotGroups.map { Finding($0) }
     }
 }
 

@@ -43,7 +43,7 @@ extension ClusterViews {
     private func warning(_ plan: ShardPlan) -> String? {
         let target = controller.groups[plan.work.target]?.record.placements ?? plan.formsOn
         let risks = plan.moves ? domains.risks(of: [(plan.work.target, target.map(\.node))]) : []
-        let warnings = [controller.keyspace.warning(for: plan), risks.warning].compactMap(\.self)
+        let warnings = controller.keyspace.warnings(for: plan) + [risks.warning].compactMap(\.self)
         return warnings.isEmpty ? nil : warnings.joined(separator: "; ")
     }
 

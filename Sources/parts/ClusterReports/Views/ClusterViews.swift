@@ -157,7 +157,7 @@ public struct ClusterViews {
             let total = totals[table.id] ?? (0, 0, 0, [])
             var ranges: UInt16?
             if case .hash(let count, _) = table.partitioning { ranges = count }
-            return TableView(
+            var view = TableView(
                 name: table.name, id: table.id.rawValue, partitioning: "\(table.partitioning)",
                 virtualRanges: ranges, engine: "\(table.engine)", replicas: table.replicas,
                 state: "\(table.state)", shards: .count(total.shards),
@@ -165,6 +165,14 @@ public struct ClusterViews {
                 records: total.records, acks: "\(table.acks)",
                 quorum: table.quorum.map { QuorumView($0) }, reads: loads[table.id]?.reads ?? 0,
                 writes: loads[table.id]?.writes ?? 0)
+            view.transactions = table.transactionScope == .block ? nil : "\(table.transactionScope)"
+            view.colocation = table.colocation.map {
+                ColocationView(
+                    set: $0.set, declared: $0.isDeclared,
+                    client: $0.client.isEmpty ? nil : $0.client,
+                    separated: $0.awaitsReunion)
+            }
+            return view
         }
     }
 

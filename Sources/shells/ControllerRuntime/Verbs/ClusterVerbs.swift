@@ -118,6 +118,9 @@ extension ControllerServer {
             throw DatabaseError(.tableNotFound, "there is no table named \(table.name)")
         }
         view.shards = .list(views.shards(of: table))
+        view.colocation?.tables = views.controller.tables.colocated.members(with: table.id).prefix(
+            100
+        ).map(\.name)
         call.succeed(view)
     }
 

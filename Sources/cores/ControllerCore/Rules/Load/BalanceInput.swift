@@ -193,6 +193,7 @@ extension BalanceInput: ShardSource {
                 if own.count(where: { $0.table == shard.table }) > 1 {
                     loaded.moveObstacle = obstacle
                 }
+                if keyspace.sharesTransactions(shard) { loaded.moveObstacle = .transactions(id) }
             } else if let outdated {
                 loaded.splitObstacle = outdated
                 if shard.range != .all { loaded.moveObstacle = outdated }

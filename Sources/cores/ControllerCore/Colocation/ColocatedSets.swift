@@ -1,0 +1,90 @@
+// The sets of tables that stay together (docs/internals/rules.md#colocation).
+
+import KVBase
+import ShardCore
+
+/// An index over the `colocation` of all table records, and the changes that keep it consistent. A change returns the
+/// records to store, and takes effect when they are passed to `update`.
+public struct ColocatedSets: Sendable {
+    /// By set, in order of ID. For look-up only.
+    private var members: [UInt32: [TableID]] = [:]
+    private var tables = SortedRecords<TableID, Table>()
+    /// Tables with `awaitsReunion`, in order of ID.
+    private var separated: [TableID] = []
+    private var highestSet: UInt32 = 0
+
+    /// The tables that stay with this one, itself included. Empty if it is in no set.
+    public func members(with id: TableID) -> [Table] {
+        memberIDs(with: id).compactMap { tables[$0] }
+    }
+
+    func memberIDs(with id: TableID) -> [TableID] { set(of: id).flatMap { members[$0] } ?? [] }
+
+    func set(of id: TableID) -> UInt32? { tables[id]?.colocation?.set }
+
+    /// One table of each set that awaits its reunion.
+    public var awaitingReunion: [Table] {
+        var seen: Set<UInt32?> = []
+        return separated.compactMap { tables[$0] }.filter {
+            seen.insert($0.colocation?.set).inserted
+        }
+    }
+
+    mutating func update(_ table: Table) {
+        guard let colocation = table.colocation, table.state == .active else {
+            return remove(table.id)
+        }
+        if set(of: table.id) != colocation.set {
+            remove(table.id)
+            members[colocation.set, default: []].insert(inOrder: table.id)
+        }
+        tables.set(table, for: table.id)
+        highestSet = max(highestSet, colocation.set)
+        separated.removeAll { $0 == table.id }
+        if colocation.awaitsReunion { separated.insert(inOrder: table.id) }
+    }
+
+    mutating func remove(_ id: TableID) {
+        guard let set = set(of: id) else { return }
+        members[set]?.removeAll { $0 == id }
+        if members[set]?.isEmpty == true { members[set] = nil }
+        separated.removeAll { $0 == id }
+        tables.remove(id)
+    }
+
+    // MARK: Changes
+
+    /// Unites the sets of these tables, and applies `mark` to the colocation of each. `client` is recorded for those
+    /// that were in no set.
+    func joining(_ joined: [Table], client: String, mark: (inout Colocation) -> Void) -> [Table] {
+        // The largest set keeps its number, so that the fewest records change.
+        let largest = joined.max { memberIDs(with: $0.id).count < memberIDs(with: $1.id).count }
+        let number = largest?.colocation?.set ?? highestSet + 1
+        var changed = SortedRecords<TableID, Table>()
+        var absorbed: Set<UInt32?> = [number, nil]
+        for table in joined where absorbed.insert(set(of: table.id)).inserted {
+            for var member in members(with: table.id) {
+                member.colocation?.set = number
+                changed.set(member, for: member.id)
+            }
+        }
+        for var table in joined {
+            var colocation = table.colocation ?? Colocation(set: number)
+            if table.colocation == nil { colocation.client = client }
+            colocation.set = number
+            mark(&colocation)
+            guard colocation != table.colocation else { continue }
+            table.colocation = colocation
+            changed.set(table, for: table.id)
+        }
+        return Array(changed.elements)
+    }
+
+    func endingReunion(of id: TableID) -> [Table] {
+        members(with: id).filter { $0.colocation?.awaitsReunion == true }.map { member in
+            var table = member
+            table.colocation?.awaitsReunion = false
+            return table
+        }
+    }
+}

@@ -1,0 +1,48 @@
+// Which shard of a colocated set moves next, so that the shards that belong together are in one group again.
+
+import KVBase
+
+enum Reunion {
+    /// A shard of the set.
+    struct Part {
+        var shard: ShardID
+        var group: GroupID
+        /// Shards with the same home belong together.
+        var home: GroupID
+        var bytes: UInt64
+    }
+
+    /// Returns nil once no home is spread over several groups. The set's other shards in a group move along, whatever
+    /// their home, because transactions may use them together today.
+    static func nextMove(among parts: [Part]) -> (shard: ShardID, to: GroupID)? {
+        // For look-up only.
+        var firstGroups: [GroupID: GroupID] = [:]
+        let spread = parts.first { part in
+            defer { firstGroups[part.home] = firstGroups[part.home] ?? part.group }
+            return firstGroups[part.home].map { $0 != part.group } ?? false
+        }
+        guard let spread else { return nil }
+        let connected = connected(to: spread, among: parts)
+        // The heaviest group copies the least, and stays the heaviest as shards arrive.
+        let weights = Dictionary(connected.map { ($0.group, $0.bytes + 1) }, uniquingKeysWith: +)
+        guard let target = weights.max(by: { ($0.value, $1.key) < ($1.value, $0.key) })?.key else {
+            return nil
+        }
+        let homes = Set(connected.filter { $0.group == target }.map(\.home))
+        let away = connected.filter { $0.group != target }
+        // The shards that connect a group to the target leave it last.
+        let next = away.first { !homes.contains($0.home) } ?? away.first
+        return next.map { ($0.shard, target) }
+    }
+
+    /// The parts that share a home or a group with `first`, directly or through others.
+    private static func connected(to first: Part, among parts: [Part]) -> [Part] {
+        var found = [first]
+        while true {
+            let (homes, groups) = (Set(found.map(\.home)), Set(found.map(\.group)))
+            let wider = parts.filter { homes.contains($0.home) || groups.contains($0.group) }
+            if wider.count == found.count { return wider }
+            found = wider
+        }
+    }
+}

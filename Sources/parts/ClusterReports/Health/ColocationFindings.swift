@@ -1,0 +1,46 @@
+// Findings about tables that transactions need in one group.
+
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+extension ClusterViews {
+    func colocationFindings() -> [Finding] {
+        let sets = controller.tables.colocated
+        return sets.awaitingReunion.map { table in
+            let names = Controller.list(sets.members(with: table.id))
+            let client = table.colocation?.client ?? ""
+            // A declaration alone does not mean that a transaction has failed.
+            let hasFailed = table.colocation?.isDeclared == false
+            return Finding(
+                .tablesSeparated, hasFailed ? .warning : .notice, about: [.table(table.name)],
+                text: hasFailed
+                    ? "transactions of client \(client) fail, because a rule moved the shards of \(names) to different groups"
+                    : "the shards of \(names) are declared colocated, but are not in one group yet",
+                advice: "repair moves them together; if that does not end, see: "
+                    + Shell.kvctl("why table", table.name))
+        }
+    }
+
+    /// Why the shard's table is not spread, and what would allow it.
+    func explanation(ofColocated id: ShardID) -> (cause: String, advice: String)? {
+        guard let table = controller.shards[id].flatMap({ controller.tables[$0.table] }),
+            let colocation = table.colocation
+        else { return nil }
+        let names = Controller.list(controller.tables.colocated.members(with: table.id))
+        let release = Shell.kvctl("table release", table.name)
+        guard !colocation.isDeclared else {
+            return (
+                "an operator has colocated \(names)", "if no transaction needs that: \(release)"
+            )
+        }
+        let option = Shell.kvctl("table set", table.name, flags: ["--transactions", "shard"])
+        return (
+            "the rules keep \(names) together for the multi-record transactions of client \(colocation.client)",
+            (table.database == nil
+                ? "if these are only pipelines, as in redis-py: \(option); " : "")
+                + "if the client no longer sends them: \(release)"
+        )
+    }
+}

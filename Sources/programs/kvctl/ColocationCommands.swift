@@ -1,0 +1,81 @@
+// `kvctl table colocate`, `release` and `set`.
+
+import OperatorClient
+
+extension Command {
+    static let colocationCommands: [Command] = [
+        Command(
+            path: ["table", "colocate"], summary: "keep tables in one group for transactions",
+            details: """
+                The controller moves all shards of these tables into one group, and no rule separates
+                them again. Name _keys to include the Redis keys of database 0. Tables that have
+                shared a transaction are kept together without this command.
+                """,
+            positionals: [Positional(name: "TABLE", kind: .table, isRepeated: true)],
+            examples: ["table colocate stocks --dir /tmp/rk"], run: colocateTables),
+        Command(
+            path: ["table", "release"], summary: "let the rules spread colocated tables again",
+            details: "The next transaction over several of its records colocates a table again.",
+            positionals: [Positional(name: "TABLE", kind: .table, isRepeated: true)],
+            examples: ["table release stocks --dir /tmp/rk"], run: releaseTables),
+        Command(
+            path: ["table", "set"], summary: "change an option of a table",
+            details: """
+                With --transactions shard, a MULTI block without WATCH is atomic only within each
+                shard, so the table can be split. This suits clients that wrap every pipeline in
+                MULTI, as redis-py does. With block, the default, the whole block is atomic.
+                """,
+            positionals: [Positional(name: "TABLE", kind: .table)],
+            flags: [
+                .option(
+                    "transactions", "SCOPE", choices: ["block", "shard"],
+                    "what a MULTI block is atomic in")
+            ],
+            examples: ["table set stocks --transactions shard --dir /tmp/rk"], run: setTable),
+    ]
+
+    private static func colocateTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        try Cluster(invocation).call(API.ColocateTables(names: invocation.positionals))
+        return done(
+            "colocated; kvctl table describe shows when all shards are in one group", invocation)
+    }
+
+    private static func releaseTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        try Cluster(invocation).call(API.ReleaseTables(names: invocation.positionals))
+        return done("released: the rules may split and move the shards again", invocation)
+    }
+
+    private static func setTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        guard let scope = invocation.string("transactions") else {
+            throw invocation.usage("give the option to change: --transactions block or shard")
+        }
+        let name = invocation.positionals[0]
+        try Cluster(invocation).call(API.SetTable(name: name, transactions: scope))
+        return done("transactions on table '\(name)' are atomic per \(scope)", invocation)
+    }
+
+    private static func done(_ message: String, _ invocation: Invocation) -> ExitCode {
+        Terminal.say(message)
+        if invocation.wantsJSON { Terminal.data("{}") }
+        return .ok
+    }
+}
+
+extension StatusReport {
+    /// The lines of `table describe` about transactions; none for a table without such options.
+    static func transactions(of table: TableView) -> [String] {
+        var lines: [String] = []
+        if table.transactions == "shard" {
+            lines.append("transactions without WATCH are atomic only within each shard")
+        }
+        if let colocation = table.colocation {
+            let cause =
+                colocation.declared
+                ? "declared" : "for transactions of client \(colocation.client ?? "")"
+            lines.append(
+                "colocated: \((colocation.tables ?? []).joined(separator: ", ")) (\(cause))"
+                    + (colocation.separated ? "; not in one group yet" : ""))
+        }
+        return lines.isEmpty ? [] : [""] + lines
+    }
+}
