@@ -132,7 +132,7 @@ extension MapChange {
     /// At least the bytes that `encode` writes.
     var encodedBytesMax: Int {
         switch self {
-        case .table(let table): 64 + table.name.utf8.count
+        case .table(let table): (table.colocation == nil ? 64 : 256) + table.name.utf8.count
         case .shard(let shard): 48 + shard.range.start.count + (shard.range.end?.count ?? 0)
         case .group(let group): 64 + 9 * group.placements.count
         case .node(let node):

@@ -133,6 +133,22 @@ import Testing
                 && stored("t").colocation?.awaitsReunion == false)
     }
 
+    @Test func aDeclaredTableGetsItsUndeclaredPartnerBack() throws {
+        ask(.colocation(.declare(["t"])))
+        try loadUntilSeparated()
+        simulation.run(for: .seconds(30))
+        simulation.traffic?.setRate(0)
+        for _ in 0..<30 {
+            let home = try shard("t")
+            guard
+                let away = simulation.store.durable.shards.first(where: { $0.group != home.group })
+            else { break }
+            report(home, away)
+            simulation.run(for: .seconds(2))
+        }
+        #expect(groups.count == 1, log)
+    }
+
     @Test func colocationFollowsTheNameAndEndsWithTheTable() throws {
         report(try shard("t"), try shard("t"))
         ask(.colocation(.setScope("u", .shard)))
@@ -161,7 +177,7 @@ import Testing
     @Test func shardsThatShareAGroupMoveTogether() {
         var parts = [(1, 1, 1, 90), (2, 2, 1, 10), (3, 2, 2, 10), (4, 3, 3, 500)].map {
             Reunion.Part(
-                shard: ShardID($0.0), group: GroupID($0.1), home: GroupID($0.2), bytes: $0.3)
+                shard: ShardID($0.0), group: GroupID($0.1), homes: [GroupID($0.2)], bytes: $0.3)
         }
         var moved: [UInt32] = []
         while let (shard, target) = Reunion.nextMove(among: parts), moved.count < 9 {

@@ -117,13 +117,13 @@ public struct KeyspacePolicy {
         work.cut != nil || all[work.moving].map(hasSibling) == true
     }
 
+    /// Whether transactions may need the shard together with another one.
     private func hasSibling(_ shard: Shard) -> Bool {
-        guard shard.range != .all || sharesTransactions(shard) else { return false }
-        let set = colocated.set(of: shard.table)
-        return all.elements.contains {
-            $0.group == shard.group && $0.id != shard.id
-                && ($0.table == shard.table || set != nil && colocated.set(of: $0.table) == set)
-        }
+        if sharesTransactions(shard) || colocated.awaitsReunion(shard.table) { return true }
+        return shard.range != .all
+            && all.elements.contains {
+                $0.table == shard.table && $0.group == shard.group && $0.id != shard.id
+            }
     }
 }
 

@@ -22,6 +22,11 @@ public struct ColocatedSets: Sendable {
 
     func set(of id: TableID) -> UInt32? { tables[id]?.colocation?.set }
 
+    /// Whether the set of this table awaits its reunion.
+    func awaitsReunion(_ id: TableID) -> Bool {
+        set(of: id).map { number in separated.contains { set(of: $0) == number } } ?? false
+    }
+
     /// One table of each set that awaits its reunion.
     public var awaitingReunion: [Table] {
         var seen: Set<UInt32?> = []

@@ -35,7 +35,7 @@ extension Controller {
             // Data that an operator or its creation put into different groups stays there. One stray transaction must
             // not gather a large table in one group.
             guard
-                !isSeparated || homeByHistory(of: first) == homeByHistory(of: second)
+                !isSeparated || home(of: first) == home(of: second)
                     || isDeclaredTogether(first.table, second.table)
             else { continue }
             let records = tables.colocated.joining(joined, client: link.client) { colocation in

@@ -7,8 +7,8 @@ enum Reunion {
     struct Part {
         var shard: ShardID
         var group: GroupID
-        /// Shards with the same home belong together.
-        var home: GroupID
+        /// Shards that have a home in common belong together.
+        var homes: [GroupID]
         var bytes: UInt64
     }
 
@@ -16,22 +16,23 @@ enum Reunion {
     /// their home, because transactions may use them together today.
     static func nextMove(among parts: [Part]) -> (shard: ShardID, to: GroupID)? {
         // For look-up only.
-        var firstGroups: [GroupID: GroupID] = [:]
-        let spread = parts.first { part in
-            defer { firstGroups[part.home] = firstGroups[part.home] ?? part.group }
-            return firstGroups[part.home].map { $0 != part.group } ?? false
-        }
-        guard let spread else { return nil }
+        let groupOfHome = Dictionary(parts.flatMap { part in part.homes.map { ($0, part.group) } })
+        { first, _ in first }
+        guard
+            let spread = parts.first(where: { part in
+                part.homes.contains { groupOfHome[$0] != part.group }
+            })
+        else { return nil }
         let connected = connected(to: spread, among: parts)
         // The heaviest group copies the least, and stays the heaviest as shards arrive.
         let weights = Dictionary(connected.map { ($0.group, $0.bytes + 1) }, uniquingKeysWith: +)
         guard let target = weights.max(by: { ($0.value, $1.key) < ($1.value, $0.key) })?.key else {
             return nil
         }
-        let homes = Set(connected.filter { $0.group == target }.map(\.home))
+        let homes = Set(connected.filter { $0.group == target }.flatMap(\.homes))
         let away = connected.filter { $0.group != target }
         // The shards that connect a group to the target leave it last.
-        let next = away.first { !homes.contains($0.home) } ?? away.first
+        let next = away.first { homes.isDisjoint(with: $0.homes) } ?? away.first
         return next.map { ($0.shard, target) }
     }
 
@@ -39,8 +40,10 @@ enum Reunion {
     private static func connected(to first: Part, among parts: [Part]) -> [Part] {
         var found = [first]
         while true {
-            let (homes, groups) = (Set(found.map(\.home)), Set(found.map(\.group)))
-            let wider = parts.filter { homes.contains($0.home) || groups.contains($0.group) }
+            let (homes, groups) = (Set(found.flatMap(\.homes)), Set(found.map(\.group)))
+            let wider = parts.filter {
+                !homes.isDisjoint(with: $0.homes) || groups.contains($0.group)
+            }
             if wider.count == found.count { return wider }
             found = wider
         }

@@ -4,9 +4,18 @@ import KVBase
 import ShardCore
 
 struct ReunionRule: Rule {
-    /// Takes at most one step, because a step may walk over all shards.
-    func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        for table in cluster.tables.colocated.awaitingReunion {
+    /// Each takes a walk over all shards.
+    private static let setsPerEvaluation = 4
+
+    /// The table whose set was examined last.
+    private var cursor = TableID.none
+
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        if let cancellation = cancellation(in: cluster) { return [cancellation] }
+        let waiting = cluster.tables.colocated.awaitingReunion
+        let inTurn = waiting.filter { $0.id > cursor } + waiting.filter { $0.id <= cursor }
+        for table in inTurn.prefix(Self.setsPerEvaluation) {
+            cursor = table.id
             if let step = nextStep(for: table, in: cluster) { return [step] }
         }
         return []
@@ -14,9 +23,34 @@ struct ReunionRule: Rule {
 
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
         guard proposed.rule == .repair, let work = proposed.work else { return nil }
-        let members = cluster.tables.colocated.members(with: work.table)
-        return members.contains { $0.colocation?.awaitsReunion == true }
+        return cluster.tables.colocated.awaitsReunion(work.table)
             ? nil : "its table no longer needs to be reunited"
+    }
+
+    /// Stops an automatic move that began before its table was colocated. Reversing a copy serves the transactions
+    /// again at once, whereas its end may be hours away.
+    private func cancellation(in cluster: any ClusterView) -> Proposal? {
+        guard cluster.mode(of: .repair) == .auto else { return nil }
+        let sets = cluster.tables.colocated
+        for status in cluster.operations.open where !status.isProposed {
+            let record = status.record
+            guard let work = record.work, work.target != .none,
+                let set = sets.members(with: work.table).first,
+                record.isAutomatic, record.rule != .repair, !record.isCancelled
+            else { continue }
+            let hasLeft = cluster.shards[work.moving]?.group == work.target
+            guard
+                hasLeft
+                    ? sets.awaitsReunion(work.table) : cluster.keyspace.objection(to: work) != nil
+            else { continue }
+            return Proposal(
+                action: .cancel(record.id), origin: .repair, reason: Self.reason(for: set))
+        }
+        return nil
+    }
+
+    private static func reason(for table: Table) -> String {
+        "transactions need table \(table.name) in one group with the data that they share"
     }
 
     private func nextStep(for table: Table, in cluster: any ClusterView) -> Proposal? {
@@ -24,21 +58,16 @@ struct ReunionRule: Rule {
         func isMember(_ id: TableID?) -> Bool {
             id.flatMap(sets.set(of:)) == sets.set(of: table.id)
         }
-        let reason =
-            "transactions need table \(table.name) in one group with the data that they share"
-        let open = cluster.operations.open.filter { isMember($0.record.work?.table) }
-        // Reversing a copy serves the transactions again at once, whereas its end may be hours away.
-        let separating = open.first {
-            !$0.isProposed && !$0.record.isCancelled && $0.record.rule.map { $0 != .repair } == true
-                && $0.record.work?.target != GroupID.none
+        let isBusy = cluster.operations.open.contains {
+            isMember($0.record.work?.table) && (!$0.isProposed || $0.record.rule == .repair)
         }
-        if let separating, cluster.mode(of: .repair) == .auto {
-            return Proposal(action: .cancel(separating.record.id), origin: .repair, reason: reason)
-        }
-        guard open.allSatisfy({ $0.isProposed && $0.record.rule != .repair }) else { return nil }
+        guard !isBusy else { return nil }
         let parts = cluster.shards.elements.filter { isMember($0.table) }.map {
-            Reunion.Part(
-                shard: $0.id, group: $0.group, home: cluster.home(of: $0),
+            // The shards of declared tables all belong together, as if they had the home `.none` too.
+            let isDeclared = cluster.tables[$0.table]?.colocation?.isDeclared == true
+            return Reunion.Part(
+                shard: $0.id, group: $0.group,
+                homes: [cluster.home(of: $0)] + (isDeclared ? [.none] : []),
                 bytes: cluster.shards.size(of: $0.id)?.bytes ?? 0)
         }
         guard let (shard, target) = Reunion.nextMove(among: parts) else {
@@ -48,6 +77,7 @@ struct ReunionRule: Rule {
             !cluster.isRefused(.repair, .shard(shard)),
             cluster.stopped(.repair, now: cluster.now, where: { isMember($0.work?.table) }) == nil
         else { return nil }
+        let reason = Self.reason(for: table)
         do throws(DatabaseError) {
             let plan = try cluster.plan(moveOf: shard, to: .found(target), now: cluster.now)
             return Proposal(action: .shards(plan), origin: .repair, reason: reason)
@@ -62,22 +92,15 @@ struct ReunionRule: Rule {
 }
 
 extension ClusterView {
-    /// The group that the shard would be in if no rule had moved it. The group may have been dissolved since. All shards
-    /// of declared tables share the home `.none`.
+    /// The group that the shard would be in if the controller had never chosen to move it. The group may have been
+    /// dissolved since.
     func home(of shard: Shard) -> GroupID {
-        if tables[shard.table]?.colocation?.isDeclared == true { return .none }
-        return homeByHistory(of: shard)
-    }
-
-    func homeByHistory(of shard: Shard) -> GroupID {
         // The history is written when an operation ends, but its shard changes groups before that.
         let running = operations.working(on: shard.id)?.record
         let parent = running?.work.flatMap { $0.upper == shard.id ? histories[$0.shard] : nil }
         if let home = (histories[shard.id] ?? parent)?.home, home != .none { return home }
-        guard let running, running.rule != nil, let work = running.work, work.moving == shard.id
-        else {
-            return shard.group
-        }
+        guard let running, running.isAutomatic, let work = running.work, work.moving == shard.id
+        else { return shard.group }
         return work.isTurned ? work.target : work.source
     }
 }

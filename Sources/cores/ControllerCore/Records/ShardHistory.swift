@@ -71,7 +71,7 @@ extension Controller {
                 history.movedAt = at
                 guard hasMoved else { return }
                 let home = history.home == .none ? work.source : history.home
-                history.home = record.rule == nil || home == work.target ? .none : home
+                history.home = !record.isAutomatic || home == work.target ? .none : home
             }
         }
         if isJoined {

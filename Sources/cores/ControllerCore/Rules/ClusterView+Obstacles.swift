@@ -133,7 +133,7 @@ extension ClusterView {
     func hasFailedRepair(_ group: GroupID, now: Instant) -> Bool {
         let hold = runtime.time(.holdAfterCancel)
         return operations.elements.contains {
-            $0.record.step == .failed && $0.record.group == group
+            $0.record.step == .failed && $0.record.group == group && $0.record.work == nil
                 && $0.record.origin == RuleName.repair.rawValue && age($0, now: now) < hold
         }
     }

@@ -26,14 +26,15 @@ struct DomainSpreadRule: Rule {
         var receiving = running.map(\.new)
         var searches = Self.searchesMax
         var proposals: [Proposal] = []
-        let stops = cluster.stops(of: .repair, now: now)
+        let stops = cluster.stops(of: .repair, now: now).filter { $0.work == nil }
         for id in search.groups.filter({ $0 > cursor }) + search.groups.filter({ $0 <= cursor }) {
             guard slots > 0, searches > 0 else { break }
             guard let old = search.misplacedReplica(of: id),
                 cluster.operations.working(on: id) == nil,
                 !stops.contains(where: { $0.group == id }),
                 !cluster.hasFailedRepair(id, now: now), !cluster.hasPlacedReplica(of: id, now: now),
-                mode == .auto || !cluster.isProposed(.repair, where: { $0.group == id })
+                mode == .auto
+                    || !cluster.isProposed(.repair, where: { $0.work == nil && $0.group == id })
             else { continue }
             (cursor, searches) = (id, searches - 1)
             switch search.move(old, of: id) {

@@ -46,4 +46,7 @@ struct Proposal: Sendable {
 extension OperationRecord {
     /// The rule that started or proposed it, if any.
     var rule: RuleName? { RuleName(rawValue: origin) }
+
+    /// The controller chose its shards and groups: for a rule, or as a part of `kvctl rebalance`.
+    var isAutomatic: Bool { rule != nil || parent != .none }
 }

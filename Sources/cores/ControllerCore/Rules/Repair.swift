@@ -182,7 +182,7 @@ struct Repair: Sendable {
         let open = operations.filter {
             $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
         }
-        let stops = cluster.stops(of: .repair, now: now)
+        let stops = cluster.stops(of: .repair, now: now).filter { $0.work == nil }
         // Operations on the members or the leader of a group. For look-up only.
         var working: [GroupID: OperationStatus] = [:]
         for status in operations where !status.isProposed && status.record.work == nil {
@@ -205,7 +205,8 @@ struct Repair: Sendable {
                 cluster.serves(group), !stops.contains(where: { $0.group == id }),
                 mode == .auto
                     || !cluster.isProposed(
-                        .repair, where: { $0.group == id && $0.old == damage.old })
+                        .repair, where: { $0.work == nil && $0.group == id && $0.old == damage.old }
+                    )
             else { continue }
             if let emptying = operations.first(where: { $0.empties(damage.old.node) }) {
                 guard cluster.isHeldUp(emptying) else { continue }

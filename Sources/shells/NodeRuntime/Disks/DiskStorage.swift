@@ -41,6 +41,8 @@ struct DiskStorage {
         if volume.lacks(DiskSpace.reserveBytesMax / 4) { volume.removeFirstReserve() }
         if volume.lacks(1 << 20) { volume.removeReserves() }
         let pacers = try DiskPacers()
+        var isOpen = false
+        defer { if !isOpen { pacers.logDeleter.close() } }
         var lsmOptions = LSMOptions()
         lsmOptions.expectExisting = request.expectExisting
         lsmOptions.cache = cache
@@ -66,6 +68,7 @@ struct DiskStorage {
         }
         let (log, recovered) = try ReplicatedLog.open(
             directory: "\(path)/log", options: logOptions, progress: progress)
+        isOpen = true
         return DiskStorage(
             volume: volume, lsm: lsm, btree: btree, log: log, recovered: recovered, pacers: pacers)
     }

@@ -132,7 +132,7 @@ final class Handovers {
         // The source's log may hold acknowledged writes, which it applies only once its own group has a quorum.
         let end = source.core.lastPosition.index
         sourceLogEnd = min(sourceLogEnd ?? end, end)
-        if readiness == .pending, source.store.state.applied.index < sourceLogEnd ?? end {
+        if source.isFollowingLog, source.store.state.applied.index < sourceLogEnd ?? end {
             return nil
         }
         guard let holders = source.store.state.completeHolders(of: shard) else { return .refuse }
