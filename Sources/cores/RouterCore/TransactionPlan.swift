@@ -9,6 +9,7 @@ public struct TransactionPlan: Sendable {
     public struct Place: Hashable, Sendable {
         public var table: TableID
         public var key: Bytes
+        public var shard: ShardID
     }
 
     /// Why it cannot be carried out.
@@ -21,19 +22,38 @@ public struct TransactionPlan: Sendable {
         case leaderless(Place)
     }
 
+    /// One operation.
+    public struct Step: Sendable {
+        /// For whom its answer is.
+        public let destination: Destination
+        let route: ClusterMap.Route
+        let isWrite: Bool
+        /// Both are in `operations`.
+        fileprivate let bytes: Range<Int>
+        fileprivate let key: Range<Int>
+    }
+
     private struct Watched {
-        var location: ShardLocation
+        var route: ClusterMap.Route
         /// Its bytes among all keys.
         var key: Range<Int>
         var sequencer: Sequencer
     }
 
+    /// Group, shard and epoch, with which an encoded operation begins.
+    private static let locationByteCount = 12
+
+    /// The first one that was met.
     public private(set) var obstacle: Obstacle?
-    /// For whom the answers are, one for each operation.
-    public private(set) var destinations: [Destination] = []
+    /// False once operations are discarded. Those behind `.apart` are kept, since the plan may be divisible.
+    public private(set) var isComplete = true
+    public private(set) var steps: [Step] = []
     /// Where it is to be sent: that of the first record. Nil when there is nothing to do.
     public private(set) var route: ClusterMap.Route?
-    private var first = Place(table: .none, key: [])
+    private var first = Place(table: .none, key: [], shard: .none)
+    /// Of the first record that differs from `first`. Nil while the plan names a single key.
+    private(set) var secondShard: ShardID?
+    private var hasQuorumTable = false
     private var watched: [Watched] = []
     private var watchedKeys: Bytes = []
     private var operations = ByteWriter()
@@ -51,7 +71,7 @@ public struct TransactionPlan: Sendable {
         watchedKeys.append(contentsOf: key)
         watched.append(
             Watched(
-                location: route.location, key: start..<watchedKeys.count, sequencer: sequencer))
+                route: route, key: start..<watchedKeys.count, sequencer: sequencer))
         checkSize()
     }
 
@@ -64,11 +84,18 @@ public struct TransactionPlan: Sendable {
         guard admits(key, at: route) else { return }
         // One log entry has them all.
         if route.acks == .all { self.route?.acks = .all }
-        destinations.append(destination)
+        let start = operations.count
         operations.writeOperation(
             group: route.location.group, shard: route.location.shard, epoch: route.location.epoch,
             code: code, flags: flags, expected: expected, key: key, value: value)
-        if code == .updateName { updateBytes[Bytes(key), default: 0] += value.count }
+        let keyEnd = operations.count - value.count
+        steps.append(
+            Step(
+                destination: destination, route: route, isWrite: code.isWrite,
+                bytes: start..<operations.count, key: keyEnd - key.count..<keyEnd))
+        if code == .updateName, obstacle == nil {
+            updateBytes[Bytes(key), default: 0] += value.count
+        }
         checkSize()
     }
 
@@ -83,42 +110,82 @@ public struct TransactionPlan: Sendable {
         watchedKeys.withUnsafeBytes { keys in
             let records = watched.map {
                 Transaction.Watched(
-                    shard: $0.location.shard, epoch: $0.location.epoch,
+                    shard: $0.route.location.shard, epoch: $0.route.location.epoch,
                     key: UnsafeRawBufferPointer(rebasing: keys[$0.key]), sequencer: $0.sequencer)
             }
-            writer.writeTransaction(watched: records, operations: destinations.count)
+            writer.writeTransaction(watched: records, operations: steps.count)
         }
         writer.writeRaw(operations.bytes)
         return writer.take()
+    }
+
+    /// Whether it has to be atomic only within each shard: it watches nothing, and all its tables say so.
+    public func isDivisible(in map: ClusterMap) -> Bool {
+        guard watched.isEmpty, !hasQuorumTable, !steps.isEmpty else { return false }
+        var previous = TableID.none
+        for step in steps where step.route.table != previous {
+            previous = step.route.table
+            guard map.tables[previous]?.transactionScope == .shard else { return false }
+        }
+        return true
+    }
+
+    /// Of the watched records, then of the operations.
+    func forEachRoute(_ body: (ClusterMap.Route) -> Void) {
+        for record in watched { body(record.route) }
+        for step in steps { body(step.route) }
+    }
+
+    func withKey<R>(of step: Step, _ body: (UnsafeRawBufferPointer) -> R) -> R {
+        operations.bytes.withUnsafeBytes { body(UnsafeRawBufferPointer(rebasing: $0[step.key])) }
+    }
+
+    /// Appends the encoded operation, addressed to `location`.
+    func write(_ step: Step, at location: ShardLocation, into writer: inout ByteWriter) {
+        writer.write(location.group)
+        writer.write(location.shard)
+        writer.write(location.epoch)
+        operations.bytes.withUnsafeBytes {
+            writer.writeRaw(
+                UnsafeRawBufferPointer(rebasing: $0[step.bytes.dropFirst(Self.locationByteCount)]))
+        }
     }
 
     /// With the counts of both lists; a watched record has 28 bytes beside its key.
     private var byteCount: Int { 8 + 28 * watched.count + watchedKeys.count + operations.count }
 
     private mutating func checkSize() {
-        if max(destinations.count, watched.count) > Limits.atomicOperationsMax
+        if max(steps.count, watched.count) > Limits.atomicOperationsMax
             || byteCount > Limits.atomicBytesMax
         {
-            obstacle = .tooLarge
+            (obstacle, isComplete) = (obstacle ?? .tooLarge, false)
         }
     }
 
     private mutating func admits(
         _ key: UnsafeRawBufferPointer, at route: ClusterMap.Route
     ) -> Bool {
-        guard obstacle == nil else { return false }
+        guard isComplete else { return false }
+        func place() -> Place {
+            Place(table: route.table, key: Bytes(key), shard: route.location.shard)
+        }
         guard route.isLed else {
-            self.route = route
-            obstacle = .leaderless(Place(table: route.table, key: Bytes(key)))
+            if obstacle == nil { (self.route, obstacle) = (route, .leaderless(place())) }
+            (hasQuorumTable, isComplete) = (true, false)
             return false
         }
         guard let home = self.route else {
-            self.route = route
-            first = Place(table: route.table, key: Bytes(key))
+            (self.route, first) = (route, place())
             return true
         }
-        guard home.location.group != route.location.group else { return true }
-        obstacle = .apart(first, Place(table: route.table, key: Bytes(key)))
-        return false
+        if secondShard == nil,
+            route.table != first.table || first.key.withUnsafeBytes({ compareBytes($0, key) != 0 })
+        {
+            secondShard = route.location.shard
+        }
+        if obstacle == nil, home.location.group != route.location.group {
+            obstacle = .apart(first, place())
+        }
+        return true
     }
 }

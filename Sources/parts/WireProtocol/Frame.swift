@@ -104,6 +104,8 @@ public enum FrameKind: UInt8, Sendable {
     case telemetry = 64
     /// Node to node, from format version 7: client latency at a leader, or background work at a follower (`StrainReport`).
     case strain = 65
+    /// Router to the active controller, from format version 7: what transactions need in one group (`LinkReport`).
+    case transactionLinks = 66
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70
     case hubEvent = 71

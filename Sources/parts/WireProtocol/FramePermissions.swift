@@ -28,7 +28,8 @@ public enum FramePermissions {
         case .watchMap, .unreachable, .telemetry:
             receiver == .controller && (sender == .node || sender == .router)
         case .mapUpdate: sender == .controller && (receiver == .node || receiver == .router)
-        case .tableRequest, .clientHeat, .quotaUsage: way == (.router, .controller)
+        case .tableRequest, .clientHeat, .quotaUsage, .transactionLinks:
+            way == (.router, .controller)
         case .tableResponse, .quotaShares: way == (.controller, .router)
         case .standing, .security: sender == .controller && receiver.isDaemon
         case .introduction, .introduced: way == (.controller, .controller)

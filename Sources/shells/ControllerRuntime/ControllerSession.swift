@@ -118,6 +118,13 @@ final class ControllerSession: RPCConnectionDelegate {
             var usage: [QuotaUsage] = []
             while !reader.isAtEnd { usage.append(try QuotaUsage(from: &reader)) }
             server.observe(usage, from: id)
+        case .transactionLinks:
+            // `FramePermissions` covers only authenticated connections.
+            guard connection.peer?.role == .router else {
+                throw DatabaseError(.malformed, "protocol error: only routers report transactions")
+            }
+            let report = try LinkReport(from: &reader)
+            if server.controller?.isActing == true { server.step(.transactionLinks(report.links)) }
         case .telemetry:
             guard let daemonName else {
                 throw DatabaseError(

@@ -100,6 +100,12 @@ final class ControllerLink {
         }
     }
 
+    /// A report that reaches no active controller is dropped, since the next transaction repeats it.
+    func report(_ report: LinkReport) {
+        guard let acting else { return }
+        ends[acting].connection?.send(.transactionLinks) { report.encode(into: &$0) }
+    }
+
     /// Also to standbys, so that the history survives a failover.
     func sendTelemetry() { for end in ends { end.sendTelemetry() } }
 

@@ -51,6 +51,7 @@ extension RouterLoop: RouterHost {
     var controllersSilentSince: Instant? { controllers.silentSince }
     func refreshMap() { controllers.refresh(now: router.now) }
     func reportUnreachable(_ node: NodeID) { controllers.reportUnreachable(node) }
+    func report(_ links: [TransactionLink]) { controllers.report(LinkReport(links)) }
 
     // MARK: Clients
 

@@ -41,7 +41,7 @@ import Testing
         add("a", "1", route(1, 3), part: 0, to: &plan)
         add("b", "22", route(2, 3), part: 1, to: &plan)
         #expect(plan.obstacle == nil && plan.route?.location.group == GroupID(3))
-        #expect(plan.destinations.map(\.part) == [0, 1])
+        #expect(plan.steps.map(\.destination.part) == [0, 1])
         try plan.encode().withRawBytes { (bytes) throws(DatabaseError) in
             var reader = ByteReader(bytes)
             let transaction = try Transaction(from: &reader)

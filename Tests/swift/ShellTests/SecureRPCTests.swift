@@ -115,7 +115,7 @@ private final class Talker: RPCConnectionDelegate {
             .router, .controller,
             [
                 .watchMap, .unreachable, .tableRequest, .clientHeat, .quotaUsage, .admission,
-                .telemetry,
+                .telemetry, .transactionLinks,
             ]
         ),
         (

@@ -123,6 +123,8 @@ struct ResponseHandler: SessionComponent {
             collector.receive(destination, id, answer)
         case .scan: scans.receive(destination, answer)
         case .exchange: exchange.receive(destination, answer)
+        case .transaction where dividedBlock.isWaiting(for: destination):
+            dividedBlock.receive(destination, answer)
         case .transaction: session.transactionDidEnd(answer)
         case .nameLookup: session.nameLookDidEnd(destination.slot, answer)
         // The response to a wait that was cancelled.

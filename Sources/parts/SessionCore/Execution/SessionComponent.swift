@@ -28,6 +28,7 @@ extension SessionComponent {
     var inlineHashes: InlineHashExecutor { InlineHashExecutor(session: session) }
     var scans: ScanExecutor { ScanExecutor(session: session) }
     var multiKey: MultiKeyExecutor { MultiKeyExecutor(session: session) }
+    var dividedBlock: DividedBlockExecutor { DividedBlockExecutor(session: session) }
     var exchange: ExchangeExecutor { ExchangeExecutor(session: session) }
     var databases: DatabaseCommands { DatabaseCommands(session: session) }
     var quorum: QuorumExecutor { QuorumExecutor(session: session) }

@@ -164,7 +164,7 @@ struct TransactionEvaluator: SessionComponent {
     {
         let pending = session.evaluatorState.pending!
         guard result.replies.count == pending.commands.count,
-            answers.count == session.transaction.destinations.count
+            answers.count == session.transaction.steps.count
         else { throw ProgramSender.invalidReplyCount }
         reset()
         programSender.forgetClaim()

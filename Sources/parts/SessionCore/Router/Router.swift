@@ -58,6 +58,7 @@ public final class Router {
     /// For RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
     var growth = HashGrowth()
+    @exclusivity(unchecked) var links = LinkReporter()
     var scriptCache = ScriptCache()
     /// Scratch space for encoding an update.
     @exclusivity(unchecked) var updates = ByteWriter()
@@ -358,7 +359,9 @@ public final class Router {
 
     /// When the host must call `advance`; `.distantFuture` for never. Read it after each turn.
     public var nextWake: Instant {
-        min(core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture, hub.nextWake)
+        min(
+            core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture, hub.nextWake,
+            links.nextWake)
     }
 
     /// A shutdown is complete when this holds.
@@ -389,6 +392,7 @@ public final class Router {
         core.flush { node, body, _ in host.send(body, to: node) }
         flushQuorum()
         hub.flush()
+        if let report = links.takeReport(now: now) { host.report(report) }
         // A client that has its reply finds it in the histograms.
         reportLatencies()
         clients.flush()

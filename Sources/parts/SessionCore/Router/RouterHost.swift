@@ -45,6 +45,8 @@ public protocol RouterHost: AnyObject {
     var controllersSilentSince: Instant? { get }
     func refreshMap()
     func reportUnreachable(_ node: NodeID)
+    /// Tells the active controller, if there is one. Called only from format version 7.
+    func report(_ links: [TransactionLink])
 
     // MARK: Clients
 

@@ -3,7 +3,7 @@
 // Commands after MULTI are queued verbatim. EXEC runs them as usual, but collects their operations
 // in a `TransactionPlan` and sends them as one. Each command has its own slot and reply, after
 // EXEC's array header. If one cannot be planned yet, for example because a table must be created,
-// planning is undone and EXEC is retried.
+// planning is undone and EXEC is retried. A plan that may span groups goes to `DividedBlockExecutor`.
 
 import KVBase
 import RESP
@@ -231,18 +231,25 @@ extension ClientSession {
         // Else a command waits for a table.
         guard let plan = transaction.endPlan() else { return }
         if need == .required, plan.route != nil { return endTransaction(ProgramSender.usesTable) }
-        if plan.route != nil, plan.obstacle == nil {
+        let isDivisible = !isEvaluated && plan.isDivisible(in: router.core.map)
+        if isDivisible, !plan.isComplete { return endTransaction(Self.tooMuchAtOnce) }
+        if plan.route != nil, plan.obstacle == nil || isDivisible {
             for (charge, table) in transaction.takeRequestCharges() {
                 chargeQuotas(charge, table: table)
             }
         }
         if isEvaluated { return evaluator.endPlanning(plan) }
         guard plan.route != nil else { return transactionDidCommit([]) }
-        submit(plan, Destination(client, slot, 0))
+        // Within one group nothing is applied in part, so EXEC can start over as usual, and is divided then.
+        if isDivisible, plan.obstacle != nil { return dividedBlock.execute(plan, slot: slot) }
+        submit(plan, Destination(client, slot, 0), needsOneGroup: !isDivisible)
     }
 
     /// Sends what is to take effect at once, or answers why not.
-    func submit(_ plan: TransactionPlan, _ destination: Destination) {
+    func submit(_ plan: TransactionPlan, _ destination: Destination, needsOneGroup: Bool = true) {
+        if needsOneGroup, router.level >= .seventh {
+            router.links.observe(plan, in: router.core.map) { clientDescription }
+        }
         if let obstacle = plan.obstacle {
             return responses.receive(destination, error(for: obstacle))
         }
@@ -258,19 +265,32 @@ extension ClientSession {
             DatabaseError(
                 .refused,
                 "\(describe(first)) and \(describe(second)) are in different groups, and a"
-                    + " transaction cannot span groups. Keys with the same prefix up to the first"
-                    + " } stay together, as {cart:7}:a and {cart:7}:b; or send the commands"
+                    + " transaction cannot span groups. \(remedy(first, second)); or send the commands"
                     + " without MULTI (redis-py: pipeline(transaction=False))")
         case .leaderless(let place): .needsLeader("a transaction with \(describe(place))")
         }
     }
 
+    private func remedy(_ first: TransactionPlan.Place, _ second: TransactionPlan.Place) -> String {
+        guard userTableName(of: first) != nil || userTableName(of: second) != nil else {
+            return
+                "Keys with the same prefix up to the first } stay together, as {cart:7}:a and {cart:7}:b"
+        }
+        return
+            "Keep the data in one group with kvctl table colocate; or, if atomicity within each shard"
+            + " is enough, use kvctl table set TABLE --transactions shard"
+    }
+
     private func describe(_ place: TransactionPlan.Place) -> String {
         let key = "'\(String(decoding: place.key.prefix(64), as: UTF8.self))'"
-        guard let table = router.core.map.tables[place.table]?.name,
-            DatabaseID(tableName: table) == nil
-        else { return key }
-        return "\(key) of table \(table)"
+        return userTableName(of: place).map { "\(key) of table \($0)" } ?? key
+    }
+
+    private func userTableName(of place: TransactionPlan.Place) -> String? {
+        guard let table = router.core.map.tables[place.table], table.database == nil else {
+            return nil
+        }
+        return table.name
     }
 
     func transactionDidEnd(_ answer: OperationAnswer) {
@@ -288,10 +308,10 @@ extension ClientSession {
         }
         do throws(DatabaseError) {
             let parts = try answer.parts()
-            guard parts.count == transaction.destinations.count else {
+            guard parts.count == transaction.steps.count else {
                 throw DatabaseError(
                     .malformed,
-                    "protocol error: received \(parts.count) responses to \(transaction.destinations.count) requests"
+                    "protocol error: received \(parts.count) responses to \(transaction.steps.count) requests"
                 )
             }
             transactionDidCommit(parts)
@@ -324,16 +344,16 @@ extension ClientSession {
 
     /// `answers`: those of the planned operations.
     func transactionDidCommit(_ answers: [OperationAnswer]) {
-        let (slot, count, destinations) = (
-            replies.ring.head, transaction.count, transaction.destinations
+        let (slot, count, steps) = (
+            replies.ring.head, transaction.count, transaction.steps
         )
         let responses = transaction.responseCharges(sizes: answers.lazy.map { $0.payload.count })
         for (charge, table) in responses { chargeQuotas(charge, table: table) }
         transaction.reset()
         self.count(.other, nil, slot: slot)
         finish(slot) { $0.array(count: count) }
-        for (destination, answer) in zip(destinations, answers) {
-            self.responses.receive(destination, answer)
+        for (step, answer) in zip(steps, answers) {
+            self.responses.receive(step.destination, answer)
         }
     }
 

@@ -12,6 +12,13 @@ extension ClientSession {
             host: address.host)
     }
 
+    /// The name, user and address by which `kvctl who` identifies the client.
+    var clientDescription: String {
+        let key = key
+        let origin = "\(key.user) at \(key.host)"
+        return key.name.isEmpty ? origin : "\(key.name) (\(origin))"
+    }
+
     /// What is used from now on is of that table; what was gathered goes into the books.
     func use(_ table: TableID) {
         let (former, used) = (usage.table, usage.turn(to: table))

@@ -16,11 +16,7 @@ extension ClientSession {
     func startOver() {
         takeBack()
         guard lateAnswer(since: openedAt) == nil else {
-            return giveUp(
-                DatabaseError(
-                    .unavailable,
-                    "the keys or tables of the command keep changing concurrently; nothing was applied"
-                ))
+            return giveUp(.keepsChanging)
         }
         proceed()
     }
@@ -219,4 +215,10 @@ extension ClientSession {
         error.code == .tableNotFound
             ? DatabaseError(.overloaded, error.message) : failure(ofRequest: error)
     }
+}
+
+extension DatabaseError {
+    static let keepsChanging = DatabaseError(
+        .unavailable,
+        "the keys or tables of the command keep changing concurrently; nothing was applied")
 }

@@ -56,6 +56,7 @@ public final class ClientSession {
     @exclusivity(unchecked) var programSenderState = ProgramSender.State()
     @exclusivity(unchecked) var scriptState = ScriptResolver.State()
     @exclusivity(unchecked) var standaloneState = StandaloneProgram.State()
+    @exclusivity(unchecked) var dividedBlockState = DividedBlockExecutor.State()
     var controllerRequestState = ControllerRequests.State()
     var scanState = ScanExecutor.State()
     var exchangeState = ExchangeExecutor.State()
@@ -79,6 +80,7 @@ public final class ClientSession {
     /// Values that have arrived for replies that are not yet complete.
     var collectedBytes: Int {
         collector.bufferedBytes + multiKey.bufferedBytes + programs.bufferedBytes
+            + dividedBlock.bufferedBytes
     }
 
     /// What must hold at the end of every turn.
@@ -249,6 +251,9 @@ public final class ClientSession {
 
     /// Drops the slots and replies of the running barrier.
     func takeBack() {
+        invariant(
+            !dividedBlock.isWaiting(for: Destination(client, replies.ring.head, 0)),
+            "a part may have been applied")
         replies.removeSlots()
         transaction.cancelPlan()
         collector.reset()
@@ -426,6 +431,9 @@ public final class ClientSession {
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
         invariant(destination.client == client)
         guard isWaiting(for: destination) else { return }
+        if dividedBlock.isWaiting(for: destination) {
+            dividedBlock.attributeResponse(to: destination)
+        }
         charge(sent: answer.payload.count, destination)
         if answer.holders == .leader { hasUnconfirmedWrite = true }
         responses.receive(destination, answer)

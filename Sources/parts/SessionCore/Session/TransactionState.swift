@@ -18,8 +18,8 @@ struct TransactionState {
     private(set) var evaluationFailure: EvaluationFailure?
     /// Collects the operations while EXEC runs the queued commands.
     private var draft: TransactionPlan?
-    /// Where the responses to the operations of the last plan belong.
-    private(set) var destinations: [Destination] = []
+    /// The operations of the last plan, which say where their responses belong.
+    private(set) var steps: [TransactionPlan.Step] = []
     private var tables = TableRequests()
     private var charges = TransactionCharges()
     private(set) var watched: [WatchedKey] = []
@@ -143,7 +143,7 @@ struct TransactionState {
 
     /// Nil if the plan was cancelled.
     mutating func endPlan() -> TransactionPlan? {
-        destinations = draft?.destinations ?? []
+        steps = draft?.steps ?? []
         return draft.take()
     }
 

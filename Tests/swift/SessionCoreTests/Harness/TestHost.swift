@@ -40,6 +40,9 @@ final class TestHost: RouterHost {
     private(set) var sentFrames: [Bytes] = []
     private(set) var tableRequests: [TableRequest] = []
     private(set) var commandLatencies: [Nanoseconds] = []
+    private(set) var linkReports: [[TransactionLink]] = []
+    /// Applied to each table of the next map.
+    var configureTable: (inout Table) -> Void = { _ in } { didSet { revision += 1 } }
     private var clients: [TestClient] = []
     private var timers: [(at: Instant, body: () -> Void)] = []
     /// The controller's tables, in order of their IDs. Nil once dropped.
@@ -83,9 +86,10 @@ final class TestHost: RouterHost {
             changes += [.node(node), .group(group), .leader(leader)]
         }
         for case (let id, let name?) in zip(UInt32(1)..., tables) {
-            let table = Table(
+            var table = Table(
                 id: TableID(id), name: name, partitioning: .range, engine: .lsm, replicas: 3,
                 state: name == creatingTable ? .creating : .active)
+            configureTable(&table)
             changes.append(.table(table))
             let ranges =
                 id == 1
@@ -295,6 +299,7 @@ final class TestHost: RouterHost {
         Issue.record("no quorum tables")
     }
 
+    func report(_ links: [TransactionLink]) { linkReports.append(links) }
     func mapDidChange() {}
     func reportUnreachable(_ node: NodeID) {}
     func checkReadiness() -> String? { nil }

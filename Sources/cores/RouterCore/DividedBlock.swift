@@ -1,0 +1,204 @@
+// A MULTI block that is atomic only within each shard, and therefore travels as one transaction per group.
+
+import KVBase
+import ShardCore
+
+/// Divides a plan into parts, routes a rejected part again, and puts the responses into the order of the plan.
+///
+/// Invariants: each operation is in exactly one pending part or has its result. The operations on one key are in the same
+/// part, in their order. A part ends once and its number is never used again, so no operation can be applied twice.
+public struct DividedBlock: Sendable {
+    /// A `transact` that the owner must send. It is pending from the moment that it is returned.
+    public struct Request: Sendable {
+        public let part: UInt32
+        public let route: ClusterMap.Route
+        public let value: Bytes
+    }
+
+    private struct Part {
+        var route: ClusterMap.Route
+        /// Positions in the plan, ascending.
+        var steps: [Int] = []
+    }
+
+    private struct StepResult {
+        var error: ErrorCode?
+        var found = false
+        var sequencer = Sequencer.zero
+        var isOnAllReplicas = false
+        /// In `payloads`.
+        var payload = 0..<0
+    }
+
+    private static let tableWasDropped = DatabaseError(
+        .overloaded, "the table was dropped; nothing applied")
+    private static let valuesTooLarge = DatabaseError(
+        .tooLarge, "reply too large: the transaction reads too many bytes; read less at once")
+    private static let invalidResponse = DatabaseError(
+        .unknownOutcome,
+        "protocol error: the node's response does not match the request; the write may have been applied"
+    )
+
+    private let plan: TransactionPlan
+    private let valueBytesMax: Int
+    /// As the client named the tables. For look-up only.
+    private var names: [TableID: Bytes] = [:]
+    /// By number; nil once a part has ended.
+    private var parts: [Part?] = []
+    private var results: [StepResult]
+    private var unansweredCount: Int
+    private var payloads: Bytes = []
+    private var firstError: DatabaseError?
+    private var mayHaveApplied = false
+
+    /// Precondition: the plan `isDivisible` in the map. Reads fail once the results exceed `valueBytesMax`, because a
+    /// node limits only its own part.
+    public init(_ plan: TransactionPlan, in map: ClusterMap, valueBytesMax: Int) {
+        precondition(plan.isComplete)
+        self.plan = plan
+        self.valueBytesMax = valueBytesMax
+        results = Array(repeating: StepResult(), count: plan.steps.count)
+        unansweredCount = plan.steps.count
+        for step in plan.steps where names[step.route.table] == nil {
+            names[step.route.table] = map.tables[step.route.table].map { Bytes($0.name.utf8) }
+        }
+    }
+
+    public var isFinished: Bool { unansweredCount == 0 }
+    /// Of the results so far.
+    public var bufferedBytes: Int { payloads.count }
+
+    /// Nil unless the part is pending.
+    public func route(of part: UInt32) -> ClusterMap.Route? {
+        part < parts.count ? parts[Int(part)]?.route : nil
+    }
+
+    // MARK: Requests
+
+    public mutating func start() -> [Request] {
+        precondition(parts.isEmpty)
+        return divide(plan.steps.enumerated().map { ($0.offset, $0.element.route) })
+    }
+
+    /// Replaces a part that was rejected without effect by one for each group that has its keys now.
+    public mutating func reroute(_ part: UInt32, in map: ClusterMap) -> [Request] {
+        var routed: [(step: Int, route: ClusterMap.Route)] = []
+        for step in end(part) {
+            if let route = currentRoute(of: plan.steps[step], in: map) {
+                routed.append((step, route))
+            } else {
+                fail([step], Self.tableWasDropped)
+            }
+        }
+        return divide(routed)
+    }
+
+    /// Like a command outside a transaction, an operation follows its table's name through a swap, but not through a drop.
+    private func currentRoute(of step: TransactionPlan.Step, in map: ClusterMap)
+        -> ClusterMap.Route?
+    {
+        guard let name = names[step.route.table], map.tables[step.route.table]?.state == .active
+        else { return nil }
+        var route = name.withUnsafeBytes { name in
+            plan.withKey(of: step) { map.route(tableNamed: name, key: $0) }
+        }
+        route?.acks = step.route.acks
+        return route?.isLed == true ? route : nil
+    }
+
+    private mutating func divide(_ routed: [(step: Int, route: ClusterMap.Route)]) -> [Request] {
+        var added: [(part: Part, operations: ByteWriter)] = []
+        var places: [GroupID: Int] = [:]
+        for (step, route) in routed {
+            let place = places[route.location.group] ?? added.count
+            if place == added.count {
+                places[route.location.group] = place
+                added.append((Part(route: route), ByteWriter()))
+            }
+            // One log entry has the whole part.
+            if route.acks == .all { added[place].part.route.acks = .all }
+            added[place].part.steps.append(step)
+            plan.write(plan.steps[step], at: route.location, into: &added[place].operations)
+        }
+        return added.map { part, operations in
+            var value = ByteWriter(reserving: 8 + operations.count)
+            value.writeTransaction(watched: [], operations: part.steps.count)
+            value.writeRaw(operations.bytes)
+            parts.append(part)
+            return Request(part: UInt32(parts.count - 1), route: part.route, value: value.take())
+        }
+    }
+
+    /// Returns no steps unless the part was pending.
+    private mutating func end(_ part: UInt32) -> [Int] {
+        part < parts.count ? parts[Int(part)].take()?.steps ?? [] : []
+    }
+
+    // MARK: Responses
+
+    /// The part was applied, and `payload` is the node's response.
+    public mutating func commit(
+        _ part: UInt32, _ payload: UnsafeRawBufferPointer, isOnAllReplicas: Bool = false
+    ) {
+        let steps = end(part)
+        guard let answers = try? TransactionAnswer.list(payload), answers.count == steps.count
+        else { return fail(steps, Self.invalidResponse) }
+        for (step, answer) in zip(steps, answers) {
+            mayHaveApplied = true
+            // A write has been applied, so its result is kept in any case.
+            guard
+                plan.steps[step].isWrite || answer.payload.isEmpty
+                    || payloads.count + answer.payload.count <= valueBytesMax
+            else {
+                fail([step], Self.valuesTooLarge)
+                continue
+            }
+            results[step] = StepResult(
+                error: answer.error, found: answer.found, sequencer: answer.sequencer,
+                isOnAllReplicas: isOnAllReplicas, payload: keep(answer.payload))
+            unansweredCount -= 1
+        }
+    }
+
+    /// The part is not sent again, and each of its operations has the error as its result.
+    public mutating func fail(_ part: UInt32, _ error: DatabaseError) { fail(end(part), error) }
+
+    private mutating func fail(_ steps: [Int], _ error: DatabaseError) {
+        guard !steps.isEmpty else { return }
+        firstError = firstError ?? error
+        if error.code == .unknownOutcome { mayHaveApplied = true }
+        let message = keep(error.message.utf8)
+        for step in steps { results[step] = StepResult(error: error.code, payload: message) }
+        unansweredCount -= steps.count
+    }
+
+    private mutating func keep(_ bytes: some Sequence<UInt8>) -> Range<Int> {
+        let start = payloads.count
+        payloads.append(contentsOf: bytes)
+        return start..<payloads.count
+    }
+
+    // MARK: Outcome
+
+    /// The error of the whole block, if it is certain that no part was applied. Precondition: it is finished.
+    public var failure: DatabaseError? {
+        precondition(isFinished)
+        return mayHaveApplied ? nil : firstError
+    }
+
+    /// Calls `body` with a result for each operation, in the order of the plan. Precondition: it is finished.
+    public func withAnswers<R>(
+        _ body: ([(answer: TransactionAnswer, isOnAllReplicas: Bool)]) -> R
+    ) -> R {
+        precondition(isFinished)
+        return payloads.withUnsafeBytes { bytes in
+            body(
+                results.map { result in
+                    let answer = TransactionAnswer(
+                        error: result.error, found: result.found, sequencer: result.sequencer,
+                        payload: UnsafeRawBufferPointer(rebasing: bytes[result.payload]))
+                    return (answer, result.isOnAllReplicas)
+                })
+        }
+    }
+}

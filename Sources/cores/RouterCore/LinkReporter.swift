@@ -1,0 +1,95 @@
+// Tells the controller which data transactions need in one group, so that no rule separates it.
+
+import KVBase
+import ShardCore
+
+/// Collects the links for the next report. Nothing is remembered beyond a report: while the map lacks a colocation, the
+/// next transaction yields the link again, which also replaces a report that was lost or had no room for it.
+public struct LinkReporter: Sendable {
+    public static let interval = Nanoseconds.seconds(1)
+    /// Refusals over a table that stays spread never end, and must leave room for the links that prevent new ones.
+    public static let refusalsMax = TransactionLink.countMax / 2
+
+    /// The lower ID comes first.
+    private enum Key: Hashable {
+        /// Tables are colocated as a whole, so any two of their shards stand for all.
+        case tables(TableID, TableID)
+        case refusal(ShardID, ShardID)
+    }
+
+    private var links: [TransactionLink] = []
+    /// Of `links`. For look-up only.
+    private var keys: Set<Key> = []
+    private var refusalCount = 0
+    private var nextReportAt = Instant.origin
+
+    public init() {}
+
+    /// Notes a plan that is sent or refused. Allocates nothing and does not call `client` unless there is a new link.
+    public mutating func observe(
+        _ plan: TransactionPlan, in map: ClusterMap, client: () -> String
+    ) {
+        switch plan.obstacle {
+        case nil: observeRunnable(plan, in: map, client: client)
+        case .apart(let one, let other):
+            guard refusalCount < Self.refusalsMax,
+                admits(.refusal(min(one.shard, other.shard), max(one.shard, other.shard)))
+            else { return }
+            refusalCount += 1
+            append(one.shard, other.shard, isRefused: true, client())
+        case .tooLarge, .leaderless: break
+        }
+    }
+
+    private mutating func observeRunnable(
+        _ plan: TransactionPlan, in map: ClusterMap, client: () -> String
+    ) {
+        guard let second = plan.secondShard, let home = plan.route,
+            let table = map.tables[home.table]
+        else { return }
+        let set = table.colocation?.set
+        var previous = home.table
+        var hasOtherTables = false
+        plan.forEachRoute { route in
+            guard route.table != home.table, route.table != previous else { return }
+            (previous, hasOtherTables) = (route.table, true)
+            guard set == nil || map.tables[route.table]?.colocation?.set != set,
+                admits(.tables(min(home.table, route.table), max(home.table, route.table)))
+            else { return }
+            append(home.location.shard, route.location.shard, isRefused: false, client())
+        }
+        // A link to another table colocates each of the two within itself as well.
+        guard !hasOtherTables, set == nil, table.database == nil,
+            admits(.tables(home.table, home.table))
+        else { return }
+        append(home.location.shard, second, isRefused: false, client())
+    }
+
+    private mutating func admits(_ key: Key) -> Bool {
+        links.count < TransactionLink.countMax && keys.insert(key).inserted
+    }
+
+    private mutating func append(
+        _ first: ShardID, _ second: ShardID, isRefused: Bool, _ client: String
+    ) {
+        var byteCount = 0
+        let name = client.prefix { character in
+            byteCount += character.utf8.count
+            return byteCount <= Colocation.clientBytesMax
+        }
+        links.append(
+            TransactionLink(
+                first: first, second: second, isRefused: isRefused, client: String(name)))
+    }
+
+    /// When `takeReport` will return links; `.distantFuture` if there are none.
+    public var nextWake: Instant { links.isEmpty ? .distantFuture : nextReportAt }
+
+    /// Nil unless a report is due. After a quiet interval, it is due at once.
+    public mutating func takeReport(now: Instant) -> [TransactionLink]? {
+        guard !links.isEmpty, now >= nextReportAt else { return nil }
+        defer { (links, keys, refusalCount) = ([], [], 0) }
+        nextReportAt = now + Self.interval
+        return links
+    }
+}

@@ -1,0 +1,31 @@
+// What a router tells the active controller about the data that transactions need together.
+
+import KVBase
+import ShardCore
+
+/// The body of a `transactionLinks` frame.
+public struct LinkReport: Hashable, Sendable {
+    public let links: [TransactionLink]
+
+    public init(_ links: [TransactionLink]) {
+        precondition(links.count <= TransactionLink.countMax)
+        self.links = links
+    }
+
+    public func encode(into writer: inout ByteWriter) {
+        for link in links { link.encode(into: &writer) }
+    }
+
+    /// Reads to the end.
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        var links: [TransactionLink] = []
+        while !reader.isAtEnd {
+            guard links.count < TransactionLink.countMax else {
+                throw DatabaseError(
+                    .malformed, "protocol error: a report has too many transaction links")
+            }
+            links.append(try TransactionLink(from: &reader))
+        }
+        self.links = links
+    }
+}
