@@ -200,7 +200,10 @@ import Testing
     /// `words | what may stand in place of the last`
     static let completions: [(words: [String], candidates: [String])] = [
         (["ta"], ["table"]),
-        (["table", ""], ["create", "list", "describe", "swap", "drop"]),
+        (
+            ["table", ""],
+            ["create", "list", "describe", "swap", "drop", "colocate", "release", "set"]
+        ),
         (["table", "create", "--par"], ["--partition"]),
         (["config", ""], ["list", "get", "set"]),
         (["ops", "p"], ["pause"]),

@@ -380,13 +380,19 @@ import Testing
         var swapped = leaderless
         swapped.renamedAt = 1_800_000_000_000
         try roundTrip(swapped, { $0.encode(into: &$1) }, decode)
+        var colocated = table(.majority)
+        colocated.colocation = Colocation(set: 4)
+        colocated.colocation?.client = "shop"
+        try roundTrip(colocated, { $0.encode(into: &$1) }, decode)
+        var newest = swapped
+        newest.transactionScope = .shard
         // What the first release writes, and reads.
         #expect(encoded(table(.majority)).last == Table.State.active.rawValue)
         // A newer program may have one more option.
-        var newer = encoded(swapped)
-        newer[newer.count - 21] += 1
+        var newer = encoded(newest)
+        newer[newer.count - 23] += 1
         newer += [9]
-        #expect(try ByteReader.decode(newer, decode) == swapped)
+        #expect(try ByteReader.decode(newer, decode) == newest)
     }
 
     @Test func whatDependsOnTheRecordBeforeItNeedsAMajority() throws {
