@@ -133,6 +133,33 @@ import Testing
                 && stored("t").colocation?.awaitsReunion == false)
     }
 
+    @Test func aRuleThatWasRefusedActsSoonAfterARelease() throws {
+        report(try shard("t"), try shard("u"))
+        ask(.configure(name: "split.sustain", value: "2s"))
+        ask(.configure(name: "split.rate", value: "2000"))
+        simulation.traffic?.setRate(75)
+        simulation.run(for: .seconds(15))
+        #expect(
+            simulation.controller?.hotGroups.first?.obstacle?.contains("client shop") == true, log)
+        ask(.colocation(.release(["t", "u"])))
+        simulation.run(for: .seconds(10)) { groups.count > 1 }
+        #expect(groups.count > 1, log)
+    }
+
+    @Test func aSplitByAnOperatorStaysEvenIfItGoesToTheShardsHome() throws {
+        let (id, home) = (try shard("t").id, try shard("t").group)
+        ask(.move(id, to: .any))
+        simulation.controller?.histories.update(id) { $0.home = home }
+        try #require(
+            ask(.split(SplitRequest(table: "t", at: Bytes("k00020".utf8), to: .group(home)))) == nil
+        )
+        simulation.run(for: .seconds(10))
+        let halves = try simulation.store.durable.shards.filter { try $0.table == stored("t").id }
+        try #require(Set(halves.map(\.group)).count == 2, log)
+        report(halves[0], halves[1])
+        #expect(try stored("t").colocation == nil, log)
+    }
+
     @Test func aDeclaredTableGetsItsUndeclaredPartnerBack() throws {
         ask(.colocation(.declare(["t"])))
         try loadUntilSeparated()

@@ -46,8 +46,10 @@ public struct KeyspacePolicy {
     /// Why `allowsSplit` is false.
     func reason(keeping id: TableID) -> String {
         guard tables[id]?.database != nil, isKeptWhole(id) else {
+            let client = tables[id]?.colocation?.client ?? ""
             return
                 "table \(tables[id]?.name ?? "\(id)") is kept together because it serves multi-record transactions"
+                + (client.isEmpty ? "" : " of client \(client)")
         }
         return id == table ? Self.reason : Self.indivisible
     }

@@ -102,6 +102,7 @@ extension Controller {
             }
             text = "the operator made transactions on table \(name) atomic per \(scope)"
         }
+        refusals.forget(of: [.hotShard, .largeShard, .coldShards])
         for table in records {
             if table.colocation == nil { tables.didRelease(table.id, now: now) }
             keepColocation(of: table)

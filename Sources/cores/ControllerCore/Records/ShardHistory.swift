@@ -73,10 +73,25 @@ extension Controller {
                 let home = history.home == .none ? work.source : history.home
                 history.home = !record.isAutomatic || home == work.target ? .none : home
             }
+            if hasMoved, !record.isAutomatic { forgetHomes(leftBehindBy: work, in: &transaction) }
         }
         if isJoined {
             note(work.shard, in: &transaction) { $0.joinedAt = at }
             forgetHistory(of: work.neighbour, in: &transaction)
+        }
+    }
+
+    /// An operator has moved a shard to the home of shards that stay in its source. They must not seem to have been
+    /// separated from it by a rule.
+    private mutating func forgetHomes(
+        leftBehindBy work: ShardWork, in transaction: inout MetadataTransaction
+    ) {
+        let related = Set(tables.colocated.memberIDs(with: work.table) + [work.table])
+        for history in histories.elements where history.home == work.target {
+            guard let shard = shards[history.shard], shard.group == work.source,
+                related.contains(shard.table)
+            else { continue }
+            note(shard.id, in: &transaction) { $0.home = .none }
         }
     }
 

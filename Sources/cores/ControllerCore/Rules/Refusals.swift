@@ -43,6 +43,9 @@ struct Refusals: Sendable {
         }
     }
 
+    /// Lets the rules retry at once, because an obstacle has gone.
+    mutating func forget(of rules: [RuleName]) { list.removeAll { rules.contains($0.rule) } }
+
     /// Whether the refusal is to be logged, as number `decision`. `oldest` is the first decision still in the log.
     mutating func take(
         _ rule: RuleName, _ subject: Subject, _ text: String, decision: UInt64, oldest: UInt64,
