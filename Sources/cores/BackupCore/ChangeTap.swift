@@ -181,10 +181,7 @@ public struct ChangeTap: Sendable {
         for held in groups.elements where held.lacks || held.lacksSince != nil {
             groups.update(held.group) { $0.noteLack(at: now) }
         }
-        let due = groups.elements.filter { held in
-            let hasWaited = held.lacksSince.map { now - $0 >= Self.lackPatience } ?? true
-            return held.duty != nil && !held.pieces.isEmpty && hasWaited
-        }
+        let due = groups.elements.filter { !$0.pieces.isEmpty && Self.mayStore($0, at: now) }
         let waiting = isSpoolsTurn ? oldestSpooled(of: due) : nil
         guard let shipment = waiting ?? newest(of: due, at: now) ?? oldestSpooled(of: due) else {
             return nil
@@ -192,6 +189,11 @@ public struct ChangeTap: Sendable {
         isSpoolsTurn = shipment.spooled == nil
         isSending = true
         return shipment
+    }
+
+    private static func mayStore(_ held: HeldChanges, at now: Instant) -> Bool {
+        guard held.duty != nil else { return false }
+        return !held.lacks || held.lacksSince.map { now - $0 >= lackPatience } == true
     }
 
     /// From memory, of the groups that have nothing older on disk.
@@ -251,7 +253,14 @@ public struct ChangeTap: Sendable {
         }
         failures = 0
         for part in shipment.parts {
-            groups.update(part.run.group) { $0.didStore(part.run.end, by: part.run) }
+            groups.update(part.run.group) { held in
+                // An object on disk also carries runs of groups that are not due. If one that lies behind a hole counted
+                // as stored, the nodes that have the missing changes would drop them.
+                guard Self.mayStore(held, at: now) || part.run.goesOn(from: held.stored) else {
+                    return
+                }
+                held.didStore(part.run.end, by: part.run)
+            }
         }
     }
 

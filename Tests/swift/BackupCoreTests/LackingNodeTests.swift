@@ -50,6 +50,24 @@ import Testing
         #expect(tap.report("", at: start + .seconds(1)).duties.map(\.gap) == [.none])
     }
 
+    @Test func aRunBehindAHoleDoesNotCountBecauseItSharesAnObjectWithAnotherGroup() throws {
+        var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 1 << 30, memoryBytes: 8 << 30))
+        var (otherRun, otherDuty) = (run(0, 5), duty(stored: 0))
+        (otherRun.group, otherDuty.group) = (GroupID(2), GroupID(2))
+        tap.follow([duty(stored: 20), otherDuty])
+        tap.hold(run(50, 60), at: start) { _ in }
+        tap.hold(otherRun, at: start) { _ in }
+        var next = tap.nextToSpool(
+            at: start, urgent: [GroupID(1): LogIndex(60), GroupID(2): LogIndex(5)])
+        tap.didSpool(try #require(next), as: 1, bytes: 100)
+        next = tap.nextToSend(at: start)
+        let shipment = try #require(next)
+        try #require(shipment.parts.count == 2)
+        tap.didSend(shipment, isStored: true, at: start)
+        #expect(tap.progress.map(\.position) == [position(20), position(5)])
+        #expect(tap.report("", at: start).lacking == [GroupID(1)])
+    }
+
     /// However much comes meanwhile.
     @Test func whatNobodyHasIsNotWaitedForLong() {
         var tap = lackingTap()

@@ -50,7 +50,7 @@ extension Controller {
             decisions += 1
             decide(
                 "\(Self.list(joined)) will stay in one group: client \(link.client) sent a transaction"
-                    + (link.isRefused
+                    + (link.isRefused && isSeparated
                         ? " that failed because a rule had separated its keys"
                         : " over several records"),
                 event: .plain(.ruleNotice), table: joined[0].name, now: now, into: &effects)
