@@ -181,7 +181,7 @@ final class CollectionRecord {
 }
 
 extension StoredValue {
-    /// Of a collection's pages, which are three quarters full on average; 0 for other values.
+    /// Of a collection's pages, if they are three quarters full and hold no large elements; 0 for other values.
     public var estimatedPageBytes: Int {
         guard pageOwner != 0 else { return 0 }
         var rest = ByteSlice(content.dropFirst(8).prefix(8))

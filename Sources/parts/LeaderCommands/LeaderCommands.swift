@@ -22,7 +22,7 @@ public enum LeaderCommands {
 
     private static let recordIndex = CommandIndex(
         DataCommand.topLevel.filter { $0.target == .records }.map(LeaderCommand.init(adapting:)) + [
-            RecordOperations.identity
+            RecordOperations.identity, KeySize.command,
         ] + KeyTransfer.commands)
 
     /// The name of a command that tells whether the parts of a long read have seen the same hash.

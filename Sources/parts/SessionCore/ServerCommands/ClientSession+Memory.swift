@@ -2,6 +2,7 @@
 
 import CollectionCore
 import KVBase
+import LeaderCommands
 import RESP
 import RedisCommands
 import RouterCore
@@ -48,7 +49,7 @@ extension CommandTable {
             ) { session, _ in session.reply { $0.ok() } },
         ]
 
-    /// MEMORY USAGE of a key that is not a table in the map.
+    /// MEMORY USAGE from the record of a key alone, where no leader can measure its pages.
     static let keyMemoryUsage: CommandDefinition = {
         let spec = CommandSpec(
             name: "memory|usage", arity: -3, group: .server, access: .names(.read), keyPosition: 2,
@@ -56,11 +57,10 @@ extension CommandTable {
         let reply = ReplyFormat.parameterized { command in
             let keyBytes = command[2].count
             return { result, writer in
-                guard let value = result.value else { return writer.null() }
-                // A record begins with a flags byte, and its expiry time if it has one.
-                let record = keyBytes + (result.deadline == .never ? 1 : 9) + value.count
-                let pages = StoredValue(kind: result.kind, content: value).estimatedPageBytes
-                writer.integer(Int64(record + pages))
+                guard let content = result.value else { return writer.null() }
+                let value = StoredValue(
+                    kind: result.kind, deadline: result.deadline, content: content)
+                writer.integer(Int64(keyBytes + value.recordBytes + value.estimatedPageBytes))
             }
         }
         var definition = CommandDefinition(
@@ -79,8 +79,35 @@ extension ClientSession {
             else { return refuseSyntax() }
             samples = wanted == 0 ? .max : Int(wanted)
         }
-        guard isTable(command[2]) else { return dispatcher.run(command, .keyMemoryUsage) }
-        scans.estimateSize(of: command.bytes(2), samples: samples, CommandTable.find(command)!)
+        let id = CommandTable.find(command)!
+        if isTable(command[2]) {
+            scans.estimateSize(of: command.bytes(2), samples: samples, id)
+        } else if router.level >= .seventh, keyRoute(command[2]) != nil {
+            measureAtLeader(command, id, samples: samples)
+        } else {
+            dispatcher.run(command, .keyMemoryUsage)
+        }
+    }
+
+    private func measureAtLeader(_ command: ParsedCommand, _ id: CommandID, samples: Int) {
+        postpone(command, .working)
+        let slot = openSlot(id)
+        let request = StandaloneProgram.Request(
+            command: KeySize.measure(command.bytes(2), samples: samples), database: database,
+            isWrite: false)
+        standalone.run(request, slot: slot) { session, result in
+            switch result {
+            // The reply is in RESP2, whose null differs from that of RESP3.
+            case .success(let reply) where (try? RESPReply(parsing: reply)) == .null:
+                session.count(id.traits.operationClass, nil, slot: slot)
+                session.finish(slot) { $0.null() }
+            case .success(let reply): session.programSender.finish(slot, with: reply)
+            case .failure(var error):
+                if error.code == .unknownOutcome { error.code = .unavailable }
+                session.count(id.traits.operationClass, error.code, slot: slot)
+                session.finish(slot) { $0.error(error) }
+            }
+        }
     }
 
     fileprivate func tellMemory() {

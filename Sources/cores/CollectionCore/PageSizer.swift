@@ -1,0 +1,82 @@
+// Measures the pages of a collection, within the limit on the work of one command.
+
+import KVBase
+import ValueCore
+
+struct PageSizer {
+    /// What the lookup of a page counts against the budgets, beside its bytes.
+    private static let lookupBytes = 1_024
+    /// A measurement may spend this once, and `sampleBudget` for each tree: three quarters of the limit in all.
+    private static let walkBudget = Limits.programReadBytesMax * 3 / 8
+    private static let sampleBudget = Limits.programReadBytesMax * 3 / 16
+    /// 2^32 divided by the golden ratio. Any number of its multiples is spread evenly, so sampling can end at any time.
+    private static let sampleStep: UInt32 = 0x9E37_79B9
+
+    private let pages: PageCache
+    private let trees: [CountedTree]
+
+    init(_ record: CollectionRecord) {
+        pages = record.pages
+        trees = [record.primary, record.secondary].filter { !$0.root.isLeaf && $0.count > 0 }
+    }
+
+    /// Exact if `samples` covers all elements and the budget all pages. Precondition: `samples` is positive.
+    func byteCount(samples: Int) throws(DatabaseError) -> Int {
+        if trees.allSatisfy({ $0.count <= samples }), let exact = try walk() { return exact }
+        var total = 0
+        for tree in trees { total += try estimate(tree, samples: samples) }
+        return total
+    }
+
+    /// Nil if the pages exceed the budget.
+    private func walk() throws(DatabaseError) -> Int? {
+        let bytesMax = Self.walkBudget - min(pages.count, Self.walkBudget) * Self.lookupBytes
+        var (branches, total) = (trees.map(\.root), 0)
+        while let parent = branches.popLast() {
+            for slot in try parent.slots() {
+                guard total <= bytesMax else { return nil }
+                let page = try pages.child(slot, of: parent, keepsLeaf: false)
+                total += page.size
+                if !page.isLeaf { branches.append(page) }
+            }
+        }
+        return total
+    }
+
+    /// Each sampled element bears an equal share of every page on its path.
+    private func estimate(_ tree: CountedTree, samples: Int) throws(DatabaseError) -> Int {
+        var (shares, taken, cost) = (0.0, 0, 0)
+        var fraction: UInt32 = 1 << 31
+        while taken < samples, cost < Self.sampleBudget {
+            var (page, position) = (tree.root, Int((UInt64(fraction) * UInt64(tree.count)) >> 32))
+            while !page.isLeaf {
+                let (slot, before) = try page.child(holding: position)
+                let elementCount = try page.child(slot).count
+                page = try pages.child(slot, of: page, keepsLeaf: false)
+                position -= before
+                shares += Double(page.size) / Double(max(1, elementCount))
+                cost += page.size + Self.lookupBytes
+            }
+            taken += 1
+            fraction &+= Self.sampleStep
+        }
+        return Int(shares / Double(taken) * Double(tree.count))
+    }
+}
+
+extension RecordStore {
+    /// The uncompressed size of a key with its record and pages; nil if it is missing. The pages are extrapolated from
+    /// at most `samples` elements, which must be positive.
+    public func byteCount(of key: Bytes, samples: Int) throws(DatabaseError) -> Int? {
+        guard let value = try value(of: key) else { return nil }
+        let (record, owner) = try value.withStored { ($0.recordBytes, $0.pageOwner) }
+        guard owner != 0 else { return key.count + record }
+        let sizer = PageSizer(try CollectionRecord(value, key: key, in: self))
+        return try key.count + record + sizer.byteCount(samples: samples)
+    }
+}
+
+extension StoredValue {
+    /// A record has a flags byte, its expiry time if it has one, and the content.
+    public var recordBytes: Int { (deadline == .never ? 1 : 9) + content.count }
+}

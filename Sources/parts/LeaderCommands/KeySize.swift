@@ -1,0 +1,27 @@
+// The leader's part of MEMORY USAGE.
+
+import CollectionCore
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+
+/// Only routers send this command, from format version 7.
+public enum KeySize {
+    /// Replies as MEMORY USAGE does. `samples` must be positive.
+    public static func measure(_ key: Bytes, samples: Int) -> [Bytes] {
+        [Bytes(spec.name.utf8), key, Bytes(String(samples).utf8)]
+    }
+
+    static let command = LeaderCommand(spec) { (command, evaluation) throws(DatabaseError) in
+        guard let samples = command.integer(2), samples > 0 else {
+            throw .invalid("the number of samples must be positive")
+        }
+        let size = try evaluation.store.byteCount(of: command.bytes(1), samples: Int(samples))
+        if let size { evaluation.reply.integer(Int64(size)) } else { evaluation.reply.null() }
+    }
+
+    private static let spec = CommandSpec(
+        name: "kv.size", arity: 3, group: .rangekeeper, access: .names(.read), keyPosition: 1,
+        summary: "")
+}
