@@ -586,7 +586,8 @@ def test_info_is_read_whatever_tables_are_called(client):
     name = f"proto{next(names)}:b,c=d%"
     client.execute_command("KV.CREATE", name)
     info = client.info()
-    assert info["db0"]["keys"] == info["tables"] <= client.dbsize()
+    assert info["tables"] <= info["db0"]["keys"]
+    wait_for(lambda: client.info("keyspace")["db0"]["keys"] == client.dbsize(), what="INFO to agree with DBSIZE")
     shown = name.replace("%", "%25").replace(":", "%3A").replace(",", "%2C").replace("=", "%3D")
     assert info["used_memory"] > 0 and info["blocked_clients"] == 0
     if info["tables"] <= 100:

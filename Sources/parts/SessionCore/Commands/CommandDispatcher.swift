@@ -22,7 +22,9 @@ struct CommandDispatcher: SessionComponent {
 
     /// Checks the name, the arity and the permissions. Nil after an error reply.
     func resolve(_ command: ParsedCommand) -> CommandID? {
-        guard let id = CommandTable.find(command) else {
+        let id = CommandTable.find(command)
+        recorder.begin(id)
+        guard let id else {
             refuseUnknown(command)
             return nil
         }
@@ -41,6 +43,7 @@ struct CommandDispatcher: SessionComponent {
     }
 
     func run(_ command: ParsedCommand, _ id: CommandID) {
+        recorder.admit()
         session.profile.tableProbe.observe(id)
         guard !id.definition.spec.isOfSecondLevel || router.hasPlainKeys else {
             return refuseLevel(command)

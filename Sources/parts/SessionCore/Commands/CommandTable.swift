@@ -58,6 +58,8 @@ enum CommandTable {
         }()
 
     static let ids = listed.indices.map { CommandID(rawValue: UInt16(unlisted.count + $0)) }
+    /// Including those that clients cannot name.
+    static var idCount: Int { definitions.count }
     static let specs = listed.map(\.spec)
     /// Without subcommands.
     static let commands = specs.filter { !$0.isSubcommand }
@@ -85,6 +87,13 @@ enum CommandTable {
             command[start + 1].count <= CommandIndex.nameBytesMax
         else { return id }
         return find("\(id.spec.name)|\(command.text(start + 1))") ?? id
+    }
+
+    /// The IDs under which a command can run.
+    static func forms(of id: CommandID) -> [CommandID] {
+        let isMemoryUsage = id.definition.spec.name == keyMemoryUsage.spec.name
+        return [id] + id.definition.variantIDs.map(CommandID.init)
+            + (isMemoryUsage ? [.keyMemoryUsage] : [])
     }
 
     static func subcommands(of spec: CommandSpec) -> [CommandSpec] { subcommands[spec.name] ?? [] }

@@ -69,7 +69,7 @@ struct ScanExecutor: SessionComponent {
                 GlobPattern(Bytes("*".utf8)), in: session.database, within: prefix,
                 isCountOnly: true)
             (query, step) = (search.query, .search(search))
-        case .count: (query, step) = (countQuery(of: name), .replyCount)
+        case .count: (query, step) = (router.countQuery(of: name), .replyCount)
         case .page(let cursor, let options):
             guard
                 var page = ScanPage(
@@ -122,15 +122,6 @@ struct ScanExecutor: SessionComponent {
         advance()
     }
 
-    private func countQuery(of table: Bytes) -> ListWalk.Query {
-        var query = ListWalk.Query(table: table)
-        query.isCountOnly = true
-        query.isRoutedCount = router.level >= .sixth
-        query.limit = .max
-        query.bytesMax = .max
-        return query
-    }
-
     /// A page of a quorum table asks each virtual range: so it has a few records of each, whatever
     /// COUNT says.
     private func pageSizeMin(_ table: Bytes) -> Int {
@@ -149,8 +140,7 @@ struct ScanExecutor: SessionComponent {
             var writer = ByteWriter()
             request.page.encode(into: &writer)
             let destination = Destination(
-                session.client, running.slot,
-                Self.part(plan: running.walk.plan, source: request.source))
+                session.client, running.slot, running.walk.part(source: request.source))
             guard writer.count <= router.listRequestBytesMax else {
                 responses.receive(
                     destination,
@@ -181,24 +171,15 @@ struct ScanExecutor: SessionComponent {
         }
     }
 
-    /// A page's plan and source in the 32 bits of a destination's part.
-    private static func part(plan: UInt32, source: UInt32) -> UInt32 {
-        (plan & 0xFFF) << 20 | source
-    }
-
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        guard let plan = session.scanState.running?.walk.plan,
-            destination.part >> 20 == plan & 0xFFF
-        else {
-            return
-        }
+        guard walk?.source(ofPart: destination.part) != nil else { return }
         if answer.error == .staleEpoch {
             guard let requests = session.scanState.running!.walk.restart(router.core.map) else {
                 return fail(
                     DatabaseError(.unavailable, "the table's shards keep changing: try again"))
             }
             if requests.isEmpty, router.core.map.tables[replies[destination.slot].table] == nil {
-                let part = Self.part(plan: session.scanState.running!.walk.plan, source: 0)
+                let part = walk!.part(source: 0)
                 return droppedTables.reportMissingIfNameIsFree(
                     Destination(session.client, destination.slot, part))
             }
@@ -215,12 +196,7 @@ struct ScanExecutor: SessionComponent {
     }
 
     func receive(_ destination: Destination, _ page: ListPage) {
-        guard let plan = session.scanState.running?.walk.plan,
-            destination.part >> 20 == plan & 0xFFF
-        else {
-            return
-        }
-        let source = destination.part & 0xFFFFF
+        guard let source = walk?.source(ofPart: destination.part) else { return }
         session.charge(page, of: session.scanState.running!.walk.shards(of: source))
         ask(session.scanState.running!.walk.receive(source: source, page, router.core.map))
         advance()
@@ -253,7 +229,7 @@ struct ScanExecutor: SessionComponent {
             let (records, hasMore) = found
             guard hasMore else { return end(count: records.byteCount) }
             proceed(
-                countQuery(of: walk!.query.table),
+                router.countQuery(of: walk!.query.table),
                 then: .estimateSize(sample: (records.count, records.byteCount)))
         case .estimateSize(let sample?):
             let total = Int128(sample.byteCount) * Int128(walk!.count)
@@ -413,6 +389,27 @@ struct ScanExecutor: SessionComponent {
             session?.router.tick()
             session?.scans.writeNextPart()
         }
+    }
+}
+
+extension Router {
+    func countQuery(of table: Bytes) -> ListWalk.Query {
+        var query = ListWalk.Query(table: table)
+        query.isCountOnly = true
+        query.isRoutedCount = level >= .sixth
+        query.limit = .max
+        query.bytesMax = .max
+        return query
+    }
+}
+
+extension ListWalk {
+    /// The plan and the source of a page, in the 32 bits of a destination's part.
+    func part(source: UInt32) -> UInt32 { (plan & 0xFFF) << 20 | source }
+
+    /// Nil for a page of an earlier plan.
+    func source(ofPart part: UInt32) -> UInt32? {
+        part >> 20 == plan & 0xFFF ? part & 0xFFFFF : nil
     }
 }
 

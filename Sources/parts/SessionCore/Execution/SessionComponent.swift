@@ -47,6 +47,7 @@ extension SessionComponent {
     var pubSub: PubSubExecutor { PubSubExecutor(session: session) }
     var reauthorization: Reauthorization { Reauthorization(session: session) }
     var controllerRequests: ControllerRequests { ControllerRequests(session: session) }
+    var recorder: CallRecorder { CallRecorder(session: session) }
     var pushes: PushWriter { PushWriter(session: session) }
 
     var router: Router { session.router }

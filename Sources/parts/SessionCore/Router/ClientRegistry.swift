@@ -18,8 +18,10 @@ public final class ClientRegistry {
     /// As of the last `measureUnreadReplies`.
     private(set) var isFullOfReplies = false
 
-    /// Nil if the client has left.
-    subscript(client: UInt32) -> ClientSession? { sessions[Int(client)] }
+    /// Nil if the client has left, or is the router itself.
+    subscript(client: UInt32) -> ClientSession? {
+        Int(client) < sessions.count ? sessions[Int(client)] : nil
+    }
 
     var all: [ClientSession] { sessions.compactMap { $0 } }
 

@@ -53,6 +53,7 @@ public final class Router {
 
     private(set) lazy var hub = HubLink(router: self)
     private(set) lazy var subscribers = Subscribers(router: self)
+    private(set) lazy var keyCounter = KeyCounter(router: self)
 
     var cursors: CursorTable
     /// For RANDOMKEY and HRANDFIELD.
@@ -64,6 +65,7 @@ public final class Router {
     @exclusivity(unchecked) var updates = ByteWriter()
 
     @exclusivity(unchecked) public internal(set) var statistics = RouterStatistics()
+    @exclusivity(unchecked) var commandStatistics = CommandStatistics()
     @exclusivity(unchecked) public var meter = ClientMeter()
     public internal(set) var slowLog = SlowLog()
     /// Not yet reported to the host.
@@ -275,8 +277,12 @@ public final class Router {
         observe(code, took: now - submitted)
         answering = (node, submitted)
         defer { answering = nil }
-        // An answer before this one may have ended its client.
-        clients[destination.client]?.receive(destination, OperationAnswer(response))
+        if let session = clients[destination.client] {
+            session.receive(destination, OperationAnswer(response))
+        } else {
+            // It ignores the response if an earlier one has ended the client.
+            keyCounter.receive(destination, OperationAnswer(response))
+        }
     }
 
     // MARK: Map
@@ -416,9 +422,12 @@ public final class Router {
         if current.wantsMapRefresh { host.refreshMap() }
         for table in current.unknownTables { ask(about: table) }
         for failure in current.failures {
-            // The client may have left since.
-            clients[failure.destination.client]?.responses.receive(
-                failure.destination, failure.error)
+            if let session = clients[failure.destination.client] {
+                session.responses.receive(failure.destination, failure.error)
+            } else {
+                // It ignores the failure of a client that has left since.
+                keyCounter.receive(failure.destination, failure.error)
+            }
         }
     }
 

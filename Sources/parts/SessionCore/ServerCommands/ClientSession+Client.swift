@@ -249,8 +249,10 @@ extension ClientSession {
             reply { $0.ok() }
         } else if command.argument(2, is: "OFF") {
             setReplies(.off)
+            recorder.didReply(isError: false)
         } else if command.argument(2, is: "SKIP") {
             if replies.delivery != .off { setReplies(.skipNext) }
+            recorder.didReply(isError: false)
         } else {
             refuseSyntax()
         }

@@ -4,6 +4,7 @@ import KVBase
 import RESP
 import RedisCommands
 import RouterCore
+import SecurityCore
 import ShardCore
 
 extension CommandTable {
@@ -32,6 +33,7 @@ private struct InfoSection: Sendable {
     var name: String
     /// Told when no section is asked for.
     var isDefault = true
+    var countsKeys = false
     var lines: @Sendable (ClientSession) -> [(String, String)]
 
     static let all = [
@@ -59,7 +61,7 @@ private struct InfoSection: Sendable {
         InfoSection(name: "Commandstats", isDefault: false, lines: \.router.commandInfo),
         InfoSection(name: "Errorstats", lines: \.router.errorInfo),
         InfoSection(name: "Cluster") { _ in [("cluster_enabled", "0")] },
-        InfoSection(name: "Keyspace", lines: \.keyspaceInfo),
+        InfoSection(name: "Keyspace", countsKeys: true, lines: \.keyspaceInfo),
     ]
 
     private static func decimal(_ time: Nanoseconds) -> String {
@@ -75,12 +77,28 @@ private func fixed(_ value: UInt64, digits: Int) -> String {
     return text
 }
 
+/// In the format of Redis: `512B`, `1.50M`.
+private func humanSize(_ byteCount: Int) -> String {
+    for (shift, unit) in [(40, "T"), (30, "G"), (20, "M"), (10, "K")] where byteCount >> shift > 0 {
+        return fixed(UInt64((byteCount * 100 + 1 << (shift - 1)) >> shift), digits: 2) + unit
+    }
+    return "\(byteCount)B"
+}
+
 extension ClientSession {
-    /// Of the tables that its user may read.
+    /// A count would reveal keys that the user may not read. Operators see the same in `kvctl database list`.
+    private var maySeeKeyCounts: Bool { hasEverywhere(.read) || has(.viewer) }
+
+    /// Of the keys and tables that its user may read.
     fileprivate var keyspaceInfo: [(String, String)] {
         let tables = readableTables
         var lines = [("tables", String(tables.count))]
-        if !tables.isEmpty { lines.append(("db0", "keys=\(tables.count),expires=0,avg_ttl=0")) }
+        for database in DatabaseID.all {
+            let counted = maySeeKeyCounts ? router.keyCounter.keyCount(of: database) : nil
+            // Each table is a key, and those are known without a count.
+            let count = max(counted ?? 0, database.hasTables ? UInt64(tables.count) : 0)
+            if count > 0 { lines.append(("db\(database)", "keys=\(count),expires=0,avg_ttl=0")) }
+        }
         for database in DatabaseID.all.dropFirst() {
             guard let named = router.core.map.table(of: database) else { continue }
             let sharded = named.table.partitioning.usesSlots ? 1 : 0
@@ -114,14 +132,31 @@ extension ClientSession {
         let wanted = (1..<command.count).map { command.text($0).lowercased() }
         let isAll = wanted.contains("all") || wanted.contains("everything")
         let isDefault = wanted.isEmpty || wanted.contains("default")
+        let sections = InfoSection.all.filter {
+            isAll || $0.isDefault && isDefault || wanted.contains($0.name.lowercased())
+        }
+        let needsCounts = maySeeKeyCounts && sections.contains(where: \.countsKeys)
+        if needsCounts { router.keyCounter.refresh() }
+        guard needsCounts, router.keyCounter.isWorthAwaiting, !transaction.isPlanning else {
+            let text = infoText(sections)
+            return reply { $0.bulk(text) }
+        }
+        let destination = Destination(client, openSlot(CommandTable.find(command)!), 0)
+        waitForEarlier()
+        router.keyCounter.notify { [weak self] in
+            guard let self, isWaiting(for: destination) else { return }
+            let text = infoText(sections)
+            finish(destination.slot) { $0.bulk(text) }
+        }
+    }
+
+    private func infoText(_ sections: [InfoSection]) -> String {
         var text = ""
-        for section in InfoSection.all
-        where isAll || section.isDefault && isDefault || wanted.contains(section.name.lowercased())
-        {
+        for section in sections {
             text += (text.isEmpty ? "" : "\r\n") + "# \(section.name)\r\n"
             for (key, value) in section.lines(self) { text += "\(key):\(value)\r\n" }
         }
-        reply { $0.bulk(text) }
+        return text
     }
 }
 
@@ -152,8 +187,9 @@ extension Router {
         let usage = host.processUsage
         let memory = String(usage.residentBytes)
         return [
-            ("used_memory", memory), ("used_memory_rss", memory),
-            ("used_memory_peak", String(usage.peakBytes)),
+            ("used_memory", memory), ("used_memory_human", humanSize(usage.residentBytes)),
+            ("used_memory_rss", memory), ("used_memory_peak", String(usage.peakBytes)),
+            ("used_memory_peak_human", humanSize(usage.peakBytes)),
             ("maxmemory", "0"), ("maxmemory_policy", "noeviction"),
         ]
     }
@@ -175,21 +211,34 @@ extension Router {
         ]
     }
 
-    /// By kind of operation, as the router's metrics have it.
+    /// By command, and then by kind of operation, as in earlier releases. GET takes the place of its kind.
     fileprivate var commandInfo: [(String, String)] {
-        OperationClass.allCases.compactMap { operation in
-            let results = CommandResult.allCases.map { statistics[operation, $0] }
-            let calls = results.reduce(0, +)
-            guard calls > 0 else { return nil }
-            let refused = statistics[operation, .invalid] + statistics[operation, .overloaded]
-            let took = latencies(of: operation).sum.count / 1_000
+        let kinds = OperationClass.allCases.map { (name: $0.name, totals: totals(of: $0)) }
+            .filter { $0.totals.calls > 0 }
+        let commands = CommandTable.ids
+            .map { (name: $0.definition.spec.name, totals: commandStatistics[$0]) }
+            .filter { name, totals in
+                totals.calls + totals.rejected > 0 || kinds.contains { $0.name == name }
+            }
+        let lines = commands + kinds.filter { CommandTable.find($0.name) == nil }
+        return lines.map { name, totals in
+            let took = totals.time.count / 1_000
+            let average = fixed(took * 100 / max(1, totals.calls), digits: 2)
             return (
-                "cmdstat_\(operation.name)",
-                "calls=\(calls),usec=\(took),usec_per_call=\(fixed(took * 100 / calls, digits: 2)),"
-                    + "rejected_calls=\(refused),"
-                    + "failed_calls=\(calls - refused - statistics[operation, .ok])"
+                "cmdstat_\(name)",
+                "calls=\(totals.calls),usec=\(took),usec_per_call=\(average),"
+                    + "rejected_calls=\(totals.rejected),failed_calls=\(totals.failed)"
             )
         }
+    }
+
+    /// As the router's metrics have them.
+    private func totals(of operation: OperationClass) -> CommandStatistics.Totals {
+        let calls = CommandResult.allCases.reduce(0) { $0 + statistics[operation, $1] }
+        let refused = statistics[operation, .invalid] + statistics[operation, .overloaded]
+        return CommandStatistics.Totals(
+            calls: calls, time: latencies(of: operation).sum, rejected: refused,
+            failed: calls - refused - statistics[operation, .ok])
     }
 
     /// By the word that an error begins with.

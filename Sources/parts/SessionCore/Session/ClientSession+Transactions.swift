@@ -350,6 +350,7 @@ extension ClientSession {
         let responses = transaction.responseCharges(sizes: answers.lazy.map { $0.payload.count })
         for (charge, table) in responses { chargeQuotas(charge, table: table) }
         transaction.reset()
+        recorder.transactionDidCommit()
         self.count(.other, nil, slot: slot)
         finish(slot) { $0.array(count: count) }
         for (step, answer) in zip(steps, answers) {

@@ -57,6 +57,7 @@ public final class ClientSession {
     @exclusivity(unchecked) var scriptState = ScriptResolver.State()
     @exclusivity(unchecked) var standaloneState = StandaloneProgram.State()
     @exclusivity(unchecked) var dividedBlockState = DividedBlockExecutor.State()
+    @exclusivity(unchecked) var recorderState = CallRecorder.State()
     var controllerRequestState = ControllerRequests.State()
     var scanState = ScanExecutor.State()
     var exchangeState = ExchangeExecutor.State()
@@ -178,6 +179,7 @@ public final class ClientSession {
             }
         case .oversized(let command):
             transaction.refuse()
+            recorder.begin(nil)
             reply(
                 DatabaseError(
                     .tooLarge,
@@ -199,6 +201,7 @@ public final class ClientSession {
         case .delay: postpone(command, .waitingForEarlier)
         case .refuse(let error):
             router.statistics.quotaRefusals += 1
+            recorder.begin(CommandTable.find(command))
             reject(error)
         }
         return false
@@ -215,6 +218,7 @@ public final class ClientSession {
         guard !isExempt, flow.keepsRefusing(unread: transport.pendingWriteBytes) else {
             return false
         }
+        recorder.begin(CommandTable.find(command))
         reject(FlowControl.tooManyUnread)
         return true
     }
@@ -261,6 +265,7 @@ public final class ClientSession {
         programs.reset()
         evaluator.reset()
         standalone.reset()
+        recorder.reset()
     }
 
     /// Ends the wait. The deferred command runs at the end of the turn.
@@ -451,7 +456,11 @@ public final class ClientSession {
 
     /// Writes the slot's reply, which is sent after those of earlier slots.
     func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
-        guard replies.finish(slot, body) else { return }
+        let (id, opened) = (commandID(slot), replies[slot].opened)
+        var isError = false
+        let isReady = replies.finish(slot) { isError = $0.writesError(body) }
+        recorder.didFinish(id, opened: opened, isError: isError)
+        guard isReady else { return }
         scheduleFlush()
         if mode != .open || replay.isPending || programs.isPending { maybeResume() }
     }
@@ -467,7 +476,9 @@ public final class ClientSession {
         if let reopened = replay.slot {
             finish(reopened, body)
         } else if replies.ring.isEmpty {
-            writePart(body)
+            var isError = false
+            writePart { isError = $0.writesError(body) }
+            recorder.didReply(isError: isError)
         } else {
             finish(replies.open(kind: CommandID.other.rawValue, now: router.now), body)
         }
@@ -532,6 +543,7 @@ public final class ClientSession {
 
     /// Closes with `error` as the last reply, after a protocol error or an invalid certificate.
     func fail(_ error: DatabaseError) {
+        recorder.begin(nil)
         reply { $0.error(error) }
         closeAfterReplies()
     }
@@ -577,5 +589,15 @@ public final class ClientSession {
         guard replies.ring.isEmpty, !lifecycle.isFlushScheduled else { return }
         invariant(isClosed || replies.readyBytes == 0)
         transport.close(after: [])
+    }
+}
+
+extension RESPWriter {
+    /// Runs `body`, and returns whether what it wrote begins with an error.
+    @inline(__always)
+    fileprivate mutating func writesError(_ body: (inout RESPWriter) -> Void) -> Bool {
+        let start = count
+        body(&self)
+        return count > start && bytes[start] == UInt8(ascii: "-")
     }
 }

@@ -213,7 +213,7 @@ final class TestHost: RouterHost {
     var controllersSilentSince: Instant?
     let localAddress = SocketAddress(host: "192.0.2.9", port: 6_379)
     let processIdentity = ProcessIdentity(version: "test", processID: 1, runID: "run")
-    let processUsage = ProcessUsage()
+    var processUsage = ProcessUsage()
 
     func schedule(after delay: Nanoseconds, _ body: @escaping () -> Void) {
         timers.append((now + delay, body))
