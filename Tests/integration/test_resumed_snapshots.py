@@ -15,6 +15,8 @@ pytestmark = pytest.mark.fault
 
 NO_LOG = {"KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_LOG_SPILL": "0"}
 MIB = 1 << 20
+# In MiB. A follower has room for 30, and can free up to two log segments of 64.
+MORE_THAN_THE_LOG_FREES = 170
 
 
 @pytest.fixture
@@ -152,17 +154,25 @@ def leave_behind(cluster, small_disk, engine, held, written):
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
 @pytest.mark.extended_cases("BTREE")
 def test_a_follower_without_room_for_two_copies_catches_up(small_disk, cluster, engine):
-    table, node, _ = leave_behind(cluster, small_disk, engine, held=128, written=16)
+    table, node, _ = leave_behind(cluster, small_disk, engine, held=MORE_THAN_THE_LOG_FREES, written=16)
     cluster.start(node)
     wait_for(lambda: logged(cluster, node, "snapshot_installed"), 60, "the snapshot")
     assert logged(cluster, node, "outdated records")
-    assert copied(cluster, node) < 140 * MIB
+    assert copied(cluster, node) < (MORE_THAN_THE_LOG_FREES + 12) * MIB
+    table.check(node)
+
+
+def test_a_follower_frees_its_log_before_it_drops_records(small_disk, cluster):
+    table, node, _ = leave_behind(cluster, small_disk, "LSM", held=80, written=16)
+    cluster.start(node)
+    wait_for(lambda: logged(cluster, node, "snapshot_installed"), 60, "the snapshot")
+    assert not logged(cluster, node, "outdated records")
     table.check(node)
 
 
 @pytest.mark.extended
 def test_records_are_dropped_only_beside_a_majority_and_a_kill_loses_nothing(small_disk, cluster):
-    table, node, _ = leave_behind(cluster, small_disk, "LSM", held=128, written=16)
+    table, node, _ = leave_behind(cluster, small_disk, "LSM", held=MORE_THAN_THE_LOG_FREES, written=16)
     [other] = set(table.followers()) - {node}
     cluster.kill(other)
     cluster.kvctl("playground", "start", node, "--timeout", "1s")

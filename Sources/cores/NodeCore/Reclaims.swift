@@ -31,6 +31,13 @@ public struct Reclaims: Sendable {
         isSaved = false
     }
 
+    /// Asks for a round without a pause, even if no range waits. An engine then deletes the files that it has replaced.
+    public mutating func addSweep(of engine: EngineKind) {
+        waiting[engine] = waiting[engine] ?? []
+        // A round that found no room keeps its pause.
+        if hasUntried || waiting.values.allSatisfy(\.isEmpty) { pauseEnd = .origin }
+    }
+
     /// Begins a round with all that waits, if it is time for one. A disk that lacks room makes no pause, except before
     /// it tries the same again.
     public mutating func begin(at now: Instant, lacksRoom: Bool) -> Work? {

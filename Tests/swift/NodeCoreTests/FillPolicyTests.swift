@@ -67,6 +67,17 @@ struct FillPolicyTests {
         #expect(firstDrop == expected)
     }
 
+    @Test func aCopyWithoutRoomAsksForUnusedSpaceAtOnceAndThenAtIntervals() {
+        var (admission, lease, room) = (FillAdmission(), FillLease(), FillRoom())
+        lease.groupBytes = 60 << 20
+        let seconds = (UInt64(1)...20).filter { second in
+            room.freeBytes = (3...14).contains(second) ? 40 << 20 : 90 << 20
+            admission.review(lease, room: room, copiedBytes: 0, otherClaims: 0, now: at(second))
+            return admission.shouldReleaseSpace
+        }
+        #expect(seconds == [3, 8, 13])
+    }
+
     @Test func aCopyClaimsItsRestAndLeavesOtherClaimsAlone() {
         let unit: UInt64 = 1 << 20
         var (admission, lease, room) = (FillAdmission(), FillLease(), FillRoom())

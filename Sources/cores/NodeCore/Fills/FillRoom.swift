@@ -37,11 +37,16 @@ public struct FillAdmission: Sendable {
     private static let neededBytesMin: UInt64 = 1 << 20
     /// A shorter lack of room, as during a compaction, costs no records.
     private static let dropAfter = Nanoseconds.seconds(3)
+    private static let releaseInterval = Nanoseconds.seconds(5)
 
     /// What other fills must leave to this one; 0 while it may not copy.
     public private(set) var claimedBytes: UInt64 = 0
     public private(set) var shortage: SpaceShortage?
     public private(set) var shouldDropRecords = false
+    /// The disk should free the space that its log and engines no longer need. They do so by themselves only when
+    /// they are written to, which a replica that waits for its copy is not.
+    public private(set) var shouldReleaseSpace = false
+    private var nextRelease = Instant.origin
     private var groupBytes: UInt64 = 0
     private var droppableSince: Instant?
 
@@ -59,6 +64,8 @@ public struct FillAdmission: Sendable {
         claimedBytes = fits ? room.neededBytes : 0
         shortage =
             fits ? nil : SpaceShortage(neededBytes: room.neededBytes, availableBytes: available)
+        shouldReleaseSpace = !fits && now >= nextRelease
+        if shouldReleaseSpace { nextRelease = now + Self.releaseInterval }
         // Other fills free their old records when they end.
         let isDroppable =
             room.verdict == .fitsWithoutOldRecords && otherClaims == 0 && lease.hasMajority

@@ -352,6 +352,12 @@ final class Disk {
             }, completion: {})
     }
 
+    /// Deletes the log segments and engine files that nothing needs any more.
+    func releaseUnusedSpace(of kind: EngineKind) {
+        wantsLogTrimmed = true
+        reclaims.addSweep(of: kind)
+    }
+
     func isReclaimPending(in range: KeyRange, of kind: EngineKind) -> Bool {
         reclaims.includes(partOf: range, of: kind)
     }

@@ -48,6 +48,7 @@ final class FillSpace {
                     LogField("available_bytes", shortage.availableBytes),
                 ])
         }
+        if admission.shouldReleaseSpace { disk.releaseUnusedSpace(of: replica.store.engineKind) }
         if admission.shouldDropRecords { dropRecords() }
     }
 
