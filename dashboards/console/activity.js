@@ -63,7 +63,7 @@ const overflow = (items) => items.length > ROWS && note(`and ${items.length - RO
 /** @type {(who: any, data: Responses, address: Address) => Content} */
 function load({tables, clients}, data, address) {
     const findings = data.doctor?.findings?.filter((finding) => LOAD_FINDINGS.includes(finding.code)) ?? [];
-    const dominant = clients.length > 1 && clients[0].routersPercent > 50 && clientOf(clients[0]);
+    const dominant = clients.length > 1 && clients[0].nodesPercent > 50 && clientOf(clients[0]);
     return [
         tables.length ? rows(tables, (table) => [
             h('a', {href: address.to('heat', {...UNSELECTED, table: table.name === DROPPED ? undefined : table.name})}, name(table.name)),

@@ -1,10 +1,10 @@
-// The Top clients page: load by client and by table, and slow requests.
+// The Top clients page: load by client, table and command, and slow requests.
 
 import {UNSELECTED} from './address.js';
 import {call} from './api.js';
 import {badge, card, dataTable, empty, meter, pageHeader, properties} from './components.js';
 import {bar, h, name} from './dom.js';
-import {before, bytes, count, duration, list, moment, percent, several} from './words.js';
+import {before, bytes, count, duration, latency, list, moment, percent, several} from './words.js';
 
 const SLOW_MAX = 100;
 /** Commands that return all keys or values of a table. */
@@ -50,6 +50,7 @@ function loadTables(who, view) {
             {title: 'Client', cell: (client) => h('a', {href: address.to('clients', {client: clientOf(client)})}, name(client.name || '(unnamed)'))},
             {title: 'User', cell: (client) => name(client.user || '-')},
             {title: 'Address', cell: (client) => name(client.address)},
+            share('Node time', 'nodesPercent'),
             ...figures,
             {title: 'Keys', cell: (client) => client.tables.length
                 ? h('a', {href: address.to('heat', {client: clientOf(client), table: undefined}), title: list(client.tables)}, 'Heat map') : ''},
@@ -60,6 +61,12 @@ function loadTables(who, view) {
             ...figures,
             {title: 'Keys', cell: (table) => table.name === DROPPED ? '' : h('a', {href: address.to('heat', {table: table.name, client: undefined})}, 'Heat map')},
         ], who.tables.filter((table) => matches('table', table.name)), (table) => table.name),
+        who.commands?.length ? section('Commands and scripts', [
+            {title: 'Command', cell: (command) => name(command.name)},
+            share('Node time', 'nodesPercent'),
+            figure('Calls/s', 'calls', count), figure('Errors/s', 'errors', count), figure('Aborts/s', 'aborts', count),
+            figure('p99', 'p99Ms', (millis) => latency(1_000 * millis)),
+        ], who.commands, (command) => command.name) : [],
     ];
 }
 

@@ -43,6 +43,7 @@ public struct Controller: Sendable {
     public internal(set) var shards: Shards
     public internal(set) var owners = Owners()
     public internal(set) var loads = Loads()
+    var prices = PriceEstimate()
     var heat = HeatMinute()
     var operations: Operations
     var formations = GroupFormations()

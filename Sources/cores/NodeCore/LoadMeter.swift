@@ -13,7 +13,7 @@ import ShardCore
 /// group that was not counted before starts from zero. Only a shard that another group has handed over is taken
 /// to have been asked before as it is since: its load leaves one group and is in the other at once.
 ///
-/// Memory: 160 bytes for each shard asked within 20 s, `countedShardsMax` of them at most; samples of
+/// Memory: 184 bytes for each shard asked within 20 s, `countedShardsMax` of them at most; samples of
 /// `sampledShardsMax` shards, 2 x `KeyReservoir.samplesMax` keys of up to
 /// `ShardLoad.sampledKeyBytesMax` bytes each.
 public struct LoadMeter: Sendable {
@@ -92,8 +92,10 @@ public struct LoadMeter: Sendable {
         /// Of keys and values.
         var bytesRead = Tally()
         var bytesWritten = Tally()
-        /// Records that lists returned.
-        var listed = Tally()
+        /// Of the pages of lists, which `timed` accounts for.
+        var bytesListed = Tally()
+        /// CPU time, in nanoseconds.
+        var timed = Tally()
         /// The place in `samples`; -1 for none.
         var samples = -1
         /// When another group handed it over to this one; nil once that no longer matters.
@@ -103,9 +105,17 @@ public struct LoadMeter: Sendable {
 
         /// Of the window that runs.
         var heat: Heat {
-            Heat(
+            let counted = NodeTime(
+                reads: reads.current, writes: writes.current, bytesRead: bytesRead.current,
+                bytesWritten: bytesWritten.current)
+            return Heat(
                 reads: reads.current, writes: writes.current,
-                bytes: bytesRead.current + bytesWritten.current, listed: listed.current)
+                bytes: bytesRead.current + bytesWritten.current + bytesListed.current,
+                time: counted.weight / 1_000 + timed.current / 1_000)
+        }
+
+        var timedHeat: TimedHeat {
+            (ShardHeat(shard: shard, heat: heat), UInt32(clamping: timed.current / 1_000))
         }
 
         mutating func turn() {
@@ -113,26 +123,30 @@ public struct LoadMeter: Sendable {
             writes.turn()
             bytesRead.turn()
             bytesWritten.turn()
-            listed.turn()
+            bytesListed.turn()
+            timed.turn()
         }
     }
 
-    /// What requests carry, per second.
+    /// `timed`: the timed part of the heat's time.
+    private typealias TimedHeat = (shard: ShardHeat, timed: UInt32)
+
+    /// What requests carry and take, per second.
     private struct Payload {
         var bytesRead: UInt64 = 0
         var bytesWritten: UInt64 = 0
-        var listed: UInt64 = 0
+        /// In microseconds.
+        var timed: UInt64 = 0
 
         mutating func add(_ other: Payload) {
             bytesRead += other.bytesRead
             bytesWritten += other.bytesWritten
-            listed += other.listed
+            timed += other.timed
         }
 
         func cost(reads: UInt64, writes: UInt64) -> LoadCost {
-            LoadCost(
-                reads: reads, writes: writes, bytesRead: bytesRead, bytesWritten: bytesWritten,
-                listed: listed)
+            LoadCost(reads: reads, writes: writes, bytesRead: bytesRead, bytesWritten: bytesWritten)
+                + LoadCost(leader: UInt32(clamping: timed), follower: 0)
         }
     }
 
@@ -144,7 +158,7 @@ public struct LoadMeter: Sendable {
 
     private var slots: [Slot] = []
     /// What shards took up in the window that runs, before they were handed over.
-    private var departed: [ShardHeat] = []
+    private var departed: [TimedHeat] = []
     /// From shard to place in `slots`. Never walked.
     private var places: [ShardID: Int] = [:]
     /// Places of shards asked lately, by the lowest bits of their ids: cheaper than `places`.
@@ -280,11 +294,10 @@ public struct LoadMeter: Sendable {
         key: (Int) -> Bytes? = { _ in nil }
     ) {
         guard let first = parts.first else { return }
-        let sources = first.partitioning == .range ? parts.prefix(1) : parts[...]
+        let sources = Self.sources(of: parts)
         for owned in sources {
             guard let place = place(of: owned.shard.id, group) else { return }
-            slots[place].listed.total &+= UInt64(records / sources.count)
-            slots[place].bytesRead.total &+= UInt64(bytes / sources.count)
+            slots[place].bytesListed.total &+= UInt64(bytes / sources.count)
         }
         let cost = LoadCost(reads: 0, writes: 0, bytesRead: UInt64(bytes), listed: UInt64(records))
         let weight = min(
@@ -298,6 +311,29 @@ public struct LoadMeter: Sendable {
             else { continue }
             routed.withUnsafeBytes { sample(place, $0) }
         }
+    }
+
+    private static func sources(of parts: [OwnedShard]) -> ArraySlice<OwnedShard> {
+        parts.first?.partitioning == .range ? parts.prefix(1) : parts[...]
+    }
+
+    /// Adds the CPU time of a request on one shard, or of a page of a list over `parts`.
+    public mutating func add(time: Nanoseconds, to parts: [OwnedShard], group: GroupID) {
+        let sources = Self.sources(of: parts)
+        for owned in sources {
+            guard let place = place(of: owned.shard.id, group) else { return }
+            slots[place].timed.total &+= time.count / UInt64(sources.count)
+        }
+    }
+
+    /// Samples the key of a timed command as often as that of small reads with the same cost.
+    public mutating func sample(
+        _ routedKey: UnsafeRawBufferPointer, of owned: OwnedShard, group: GroupID, time: Nanoseconds
+    ) {
+        let cost = LoadCost(leader: UInt32(clamping: time.count / 1_000), follower: 0)
+        let weight = min(Self.weight(of: cost), Self.samplesPerPageMax * Self.sampleInterval)
+        guard weight > 0, let place = place(of: owned.shard.id, group) else { return }
+        for _ in 0..<samplesDue(after: weight) { sample(place, routedKey) }
     }
 
     private mutating func place(of shard: ShardID, _ group: GroupID) -> Int? {
@@ -367,7 +403,8 @@ public struct LoadMeter: Sendable {
         upper.writes = slots[place].writes.split(part.above, of: part.all)
         upper.bytesRead = slots[place].bytesRead.split(part.above, of: part.all)
         upper.bytesWritten = slots[place].bytesWritten.split(part.above, of: part.all)
-        upper.listed = slots[place].listed.split(part.above, of: part.all)
+        upper.bytesListed = slots[place].bytesListed.split(part.above, of: part.all)
+        upper.timed = slots[place].timed.split(part.above, of: part.all)
         _ = add(upper)
     }
 
@@ -381,7 +418,8 @@ public struct LoadMeter: Sendable {
         slots[place].writes.take(taken.writes)
         slots[place].bytesRead.take(taken.bytesRead)
         slots[place].bytesWritten.take(taken.bytesWritten)
-        slots[place].listed.take(taken.listed)
+        slots[place].bytesListed.take(taken.bytesListed)
+        slots[place].timed.take(taken.timed)
         releaseSamples(of: place)
     }
 
@@ -400,8 +438,7 @@ public struct LoadMeter: Sendable {
             groups[index].reads.give(slots[place].reads)
             groups[index].writes.give(slots[place].writes)
         }
-        let heat = slots[place].heat
-        if !heat.isNothing { departed.append(ShardHeat(shard: shard, heat: heat)) }
+        if !slots[place].heat.isNothing { departed.append(slots[place].timedHeat) }
         remove(place)
     }
 
@@ -443,7 +480,7 @@ public struct LoadMeter: Sendable {
     ) -> LoadReport {
         reportsCosts = withCosts
         note(totals)
-        var heat: [ShardHeat] = []
+        var heat: [TimedHeat] = []
         if now - windowStart >= Self.window {
             heat = heatOfWindow()
             turn(now)
@@ -459,11 +496,17 @@ public struct LoadMeter: Sendable {
         // For look-up only.
         var payloads: [GroupID: Payload] = [:]
         for slot in slots { payloads[slot.group, default: Payload()].add(payload(slot, now)) }
-        return LoadReport(
+        var report = LoadReport(
             groups: groups.map { load($0, payloads[$0.group] ?? Payload(), newcomers, now) },
-            shards: busy.map { load($0.place, $0.owned, now) }, heat: heat,
+            shards: busy.map { load($0.place, $0.owned, now) }, heat: heat.map(\.shard),
             transactionalTables: transactionalTables.latest(
                 LoadReport.transactionalTablesMax, now: now))
+        var timings = LoadTimings()
+        timings.groups = groups.map { UInt32(clamping: payloads[$0.group]?.timed ?? 0) }
+        timings.shards = busy.map { UInt32(clamping: payload(slots[$0.place], now).timed) }
+        timings.heat = heat.map(\.timed)
+        report.timings = timings
+        return report
     }
 
     /// With what shards that came a moment ago had before.
@@ -485,7 +528,7 @@ public struct LoadMeter: Sendable {
         return Payload(
             bytesRead: rate(slot.bytesRead, since: slot.since, now),
             bytesWritten: rate(slot.bytesWritten, since: slot.since, now),
-            listed: rate(slot.listed, since: slot.since, now))
+            timed: rate(slot.timed, since: slot.since, now) / 1_000)
     }
 
     /// The figure by which shards are ranked; 0 for a shard that is left out.
@@ -504,16 +547,12 @@ public struct LoadMeter: Sendable {
     }
 
     /// What the window that ends has taken up, of the shards that took up most time.
-    private func heatOfWindow() -> [ShardHeat] {
-        let present = slots.compactMap { slot in
-            let heat = slot.heat
-            return heat.isNothing ? nil : ShardHeat(shard: slot.shard, heat: heat)
-        }
-        let all = departed + present
+    private func heatOfWindow() -> [TimedHeat] {
+        let all = departed + slots.map(\.timedHeat).filter { !$0.shard.heat.isNothing }
         guard all.count > LoadReport.heatMax else { return all }
         // By the magnitude of their time, which takes no sorting: of the least that is named, those that come first.
-        func magnitude(_ shard: ShardHeat) -> Int {
-            UInt64.bitWidth - shard.heat.time.leadingZeroBitCount
+        func magnitude(_ entry: TimedHeat) -> Int {
+            UInt64.bitWidth - entry.shard.heat.time.leadingZeroBitCount
         }
         var counts = [Int](repeating: 0, count: UInt64.bitWidth + 1)
         for shard in all { counts[magnitude(shard)] += 1 }

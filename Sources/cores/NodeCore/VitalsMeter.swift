@@ -12,6 +12,7 @@ public struct VitalsMeter: Sendable {
 
     private var windowStart: Instant
     private var cpuTimeAtStart: Nanoseconds
+    private var processTimeAtStart = Nanoseconds.zero
     private var stalled = Nanoseconds.zero
     /// Time after this counts as stalled, until the next wake-up.
     private var overdueAt = Instant.distantFuture
@@ -27,16 +28,20 @@ public struct VitalsMeter: Sendable {
         overdueAt = now + Self.sleepTime + Self.tolerance
     }
 
-    /// Ends the window. `cpuTime` is cumulative.
-    public mutating func sample(cpuTime: Nanoseconds, now: Instant) -> NodeVitals {
+    /// Ends the window. `cpuTime`, of the event loop, and `processTime` are cumulative. `quota` is in thousandths of a core.
+    public mutating func sample(
+        cpuTime: Nanoseconds, processTime: Nanoseconds = .zero, quota: UInt64? = nil, now: Instant
+    ) -> NodeVitals {
         let window = now - windowStart
         func permille(_ time: Nanoseconds) -> UInt32 {
             UInt32(UInt64(1_000).share(min(time, window).count, of: max(1, window.count)))
         }
         // After a stall the caller may run before the sleeping thread does.
-        let vitals = NodeVitals(
+        var vitals = NodeVitals(
             window: window, cpu: permille(cpuTime - cpuTimeAtStart),
             stalled: permille(stalled + (now - overdueAt)))
+        let used = processTime - exchange(&processTimeAtStart, with: processTime)
+        if let quota { vitals.quotaUse = permille(Nanoseconds(used.count / max(1, quota) * 1_000)) }
         (windowStart, cpuTimeAtStart, stalled) = (now, cpuTime, .zero)
         overdueAt = max(overdueAt, now)
         return vitals

@@ -27,7 +27,7 @@ public struct ClientMeter: Sendable {
         var reads: UInt64 = 0
         var writes: UInt64 = 0
         var bytes: UInt64 = 0
-        var listed: UInt64 = 0
+        var time = NodeTime()
     }
 
     private var round: UInt64 = 1
@@ -61,14 +61,17 @@ public struct ClientMeter: Sendable {
         let place = place(client, shard)
         if isWrite { cells[place].writes += 1 } else { cells[place].reads += 1 }
         cells[place].bytes += UInt64(bytes)
+        cells[place].time += NodeTime(isWrite: isWrite, bytes: bytes)
     }
 
-    /// What an operation has brought. `listed`: records of a list.
-    public mutating func add(bytes: Int, listed: Int, of shard: ShardID, by ticket: Ticket) {
+    /// What an operation has returned, or has cost its node.
+    public mutating func add(
+        bytes: Int = 0, time: NodeTime = NodeTime(), of shard: ShardID, by ticket: Ticket
+    ) {
         guard let client = ticket.client else { return }
         let place = place(client, shard)
         cells[place].bytes += UInt64(bytes)
-        cells[place].listed += UInt64(listed)
+        cells[place].time += time
     }
 
     private mutating func place(_ client: UInt32, _ shard: ShardID) -> Int {
@@ -92,7 +95,8 @@ public struct ClientMeter: Sendable {
         var told = names.map { ClientHeat(name: $0, shards: []) }
         for cell in cells {
             let heat = Heat(
-                reads: cell.reads, writes: cell.writes, bytes: cell.bytes, listed: cell.listed)
+                reads: cell.reads, writes: cell.writes, bytes: cell.bytes,
+                time: cell.time.nominal / 1_000)
             times[Int(cell.client)] += heat.time
             told[Int(cell.client)].shards.append(ShardHeat(shard: cell.shard, heat: heat))
         }

@@ -74,6 +74,13 @@ extension RequestRouter {
         return .deliver(destination, operation.code, submitted: operation.submitted)
     }
 
+    /// Nil unless a client waits for the node's response to this token.
+    public func destination(of token: UInt32, sentTo node: NodeID) -> Destination? {
+        guard token < operations.count, let place = linkPlace(of: node) else { return nil }
+        let operation = operations[Int(token)]
+        return operation.state == .sent && operation.link == place ? operation.destination : nil
+    }
+
     /// Errors that may depend on what a record holds, or have changed it: they have a place in the order of its commands,
     /// as a success has.
     private static let tellOfRecords: [ErrorCode] = [

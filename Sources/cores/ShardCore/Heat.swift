@@ -7,7 +7,7 @@ public struct Heat: Hashable, Sendable {
     public var writes: UInt64
     /// Of keys and values, received and sent.
     public var bytes: UInt64
-    /// That a node works for it, by the estimate of `Usage.effort`, in microseconds.
+    /// The CPU time of nodes, in microseconds.
     public var time: UInt64
 
     public init(reads: UInt64 = 0, writes: UInt64 = 0, bytes: UInt64 = 0, time: UInt64 = 0) {
@@ -15,15 +15,6 @@ public struct Heat: Hashable, Sendable {
         self.writes = writes
         self.bytes = bytes
         self.time = time
-    }
-
-    /// With the time that this takes. `listed`: records that lists have brought.
-    public init(reads: UInt64, writes: UInt64, bytes: UInt64, listed: UInt64) {
-        var usage = Usage()
-        usage.operations = reads &+ writes
-        usage.records = usage.operations &+ listed
-        usage.receivedBytes = bytes
-        self.init(reads: reads, writes: writes, bytes: bytes, time: usage.effort / 1_000)
     }
 
     public var isNothing: Bool { self == Heat() }

@@ -1,12 +1,23 @@
-// The estimated CPU cost of requests: the unit in which the controller balances nodes.
+// The CPU cost of requests: the unit in which the controller balances nodes.
 
 import KVBase
 
-/// Estimated CPU time, in microseconds per second.
+/// CPU time per second, in nominal microseconds, of which a small read costs 10.
 ///
-/// The estimate comes from counts, because reading a clock for each request would be too expensive. The ratios
-/// of its weights matter more than their scale, which depends on the hardware and on batching.
+/// Requests that nodes do not time are counted, with fixed weights. The controller converts timed work with the
+/// measured `RequestPrice`. So a request costs the same on every node, and plans can add costs up.
 public struct LoadCost: Hashable, Sendable {
+    /// In nominal nanoseconds. Every replica applies a write, and the leader also replicates it.
+    enum Weights {
+        static let read: UInt64 = 10_000
+        static let byteRead: UInt64 = 3
+        static let listedRecord: UInt64 = 1_000
+        static let apply: UInt64 = 15_000
+        static let byteApplied: UInt64 = 6
+        static let replicate: UInt64 = 10_000
+        static let byteReplicated: UInt64 = 4
+    }
+
     public static let zero = LoadCost(leader: 0, follower: 0)
 
     public var leader: UInt32
@@ -18,7 +29,7 @@ public struct LoadCost: Hashable, Sendable {
         self.follower = follower
     }
 
-    /// All arguments are per second. `listed` is the number of records that lists return.
+    /// All arguments are per second. `listed` is the number of records that lists return, where they are not timed.
     public init(
         reads: UInt64, writes: UInt64, bytesRead: UInt64 = 0, bytesWritten: UInt64 = 0,
         listed: UInt64 = 0
@@ -28,10 +39,14 @@ public struct LoadCost: Hashable, Sendable {
             min(count, 1 << 44) * nanoseconds
         }
         let reading =
-            time(reads, nanoseconds: 10_000) + time(bytesRead, nanoseconds: 3)
-            + time(listed, nanoseconds: 1_000)
-        let applying = time(writes, nanoseconds: 15_000) + time(bytesWritten, nanoseconds: 6)
-        let replicating = time(writes, nanoseconds: 10_000) + time(bytesWritten, nanoseconds: 4)
+            time(reads, nanoseconds: Weights.read) + time(bytesRead, nanoseconds: Weights.byteRead)
+            + time(listed, nanoseconds: Weights.listedRecord)
+        let applying =
+            time(writes, nanoseconds: Weights.apply)
+            + time(bytesWritten, nanoseconds: Weights.byteApplied)
+        let replicating =
+            time(writes, nanoseconds: Weights.replicate)
+            + time(bytesWritten, nanoseconds: Weights.byteReplicated)
         leader = UInt32(clamping: (reading + applying + replicating) / 1_000)
         follower = UInt32(clamping: applying / 1_000)
     }

@@ -81,6 +81,8 @@ public struct LoadReport: Hashable, Sendable {
     /// Tables that recently served a transaction over several records. Reported below format version 6 too, because
     /// balancing does not wait for an upgrade to be finalized.
     public var transactionalTables: [TableID] = []
+    /// Nil below format version 7.
+    public var timings: LoadTimings?
 
     public init(
         groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = [], vitals: NodeVitals? = nil,
@@ -98,7 +100,7 @@ public struct LoadReport: Hashable, Sendable {
         func isDerived(_ cost: LoadCost, _ reads: UInt32, _ writes: UInt32) -> Bool {
             cost == LoadCost(reads: UInt64(reads), writes: UInt64(writes))
         }
-        return vitals != nil || !transactionalTables.isEmpty
+        return vitals != nil || timings != nil || !transactionalTables.isEmpty
             || !groups.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
             || !shards.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
     }

@@ -481,11 +481,14 @@ public struct NodeHeartbeat: Hashable, Sendable {
             entry.1.encode(into: &writer)
         }
         if hasCosts { load?.encodeCosts(into: &writer) }
-        guard !inspected.isEmpty else { return }
+        guard !inspected.isEmpty || load?.timings != nil else { return }
         writer.write(list: inspected) { writer, index in
             writer.write(UInt32(index))
             digests[index].collections?.encode(into: &writer)
         }
+        guard let timings = load?.timings else { return }
+        timings.encode(into: &writer)
+        writer.write(UInt16(clamping: load?.vitals?.quotaUse ?? 0))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -594,6 +597,10 @@ public struct NodeHeartbeat: Hashable, Sendable {
         for (index, report) in inspected where index < digests.count {
             digests[index].collections = report
         }
+        guard !reader.isAtEnd else { return }
+        let (timings, quotaUse) = (try LoadTimings(from: &reader), try reader.readUInt16())
+        load?.timings = timings
+        load?.vitals?.quotaUse = UInt32(min(quotaUse, 1_000))
     }
 }
 

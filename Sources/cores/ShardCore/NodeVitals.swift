@@ -13,6 +13,12 @@ public struct NodeVitals: Hashable, Sendable {
     /// Thousandths of the window in which the process was due to run but did not: it was stopped, throttled
     /// by a CPU quota, or its machine was paused.
     public var stalled: UInt32
+    /// CPU time of the whole process, in thousandths of its control group's quota. Zero without a quota. Sent with
+    /// `LoadTimings`.
+    public var quotaUse: UInt32 = 0
+
+    /// In thousandths of the CPU time that the node may use: one core for requests, or its quota.
+    public var utilization: UInt32 { max(cpu, quotaUse) }
 
     public init(window: Nanoseconds = .seconds(1), cpu: UInt32 = 0, stalled: UInt32 = 0) {
         self.window = window

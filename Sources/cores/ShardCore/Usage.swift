@@ -11,12 +11,15 @@ public struct Usage: Hashable, Sendable {
     /// Of keys and values: of requests, and of answers.
     public var receivedBytes: UInt64 = 0
     public var sentBytes: UInt64 = 0
+    public var nodeTime = NodeTime()
 
     public init() {}
 
     public mutating func add(
-        operations: UInt64 = 0, records: Int = 0, received: Int = 0, sent: Int = 0
+        operations: UInt64 = 0, records: Int = 0, received: Int = 0, sent: Int = 0,
+        nodeTime: NodeTime = NodeTime()
     ) {
+        self.nodeTime += nodeTime
         self.operations &+= operations
         self.records &+= UInt64(records)
         receivedBytes &+= UInt64(received)
@@ -28,6 +31,7 @@ public struct Usage: Hashable, Sendable {
         left.records &+= right.records
         left.receivedBytes &+= right.receivedBytes
         left.sentBytes &+= right.sentBytes
+        left.nodeTime += right.nodeTime
     }
 
     /// What was added since `earlier`.
@@ -37,6 +41,7 @@ public struct Usage: Hashable, Sendable {
         rest.records &-= earlier.records
         rest.receivedBytes &-= earlier.receivedBytes
         rest.sentBytes &-= earlier.sentBytes
+        rest.nodeTime = left.nodeTime - earlier.nodeTime
         return rest
     }
 
@@ -46,10 +51,13 @@ public struct Usage: Hashable, Sendable {
     public var json: String {
         "\"operations\":\(operations),\"records\":\(records),\"received_bytes\":\(receivedBytes)"
             + ",\"sent_bytes\":\(sentBytes),\"effort\":\(effort)"
+            + ",\"node_timed_ns\":\(nodeTime.timed),\"node_weight\":\(nodeTime.weight)"
     }
 
-    /// About how long a loop works for it beside others, in nanoseconds. To read a clock for each request would cost more
-    /// than to count; so the time that the loop was busy is shared out by this.
+    /// What reports are ordered by.
+    fileprivate var rank: UInt64 { effort &+ nodeTime.nominal }
+
+    /// A router's estimated work, in nanoseconds. Routers only forward requests, so counts predict it.
     public var effort: UInt64 {
         operations &* 2_000 &+ records &* 200 &+ (receivedBytes &+ sentBytes) &* 2
     }
@@ -109,7 +117,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
     /// Those that take up most first.
     private func lines(_ usage: (Account) -> Usage) -> [Line] {
         accounts.map { Line(key: $0.key, usage: usage($0.value)) }
-            .sorted { ($1.usage.effort, $0.key) < ($0.usage.effort, $1.key) }
+            .sorted { ($1.usage.rank, $0.key) < ($0.usage.rank, $1.key) }
     }
 
     /// A new span begins. Keys that nothing was added to in the last two are forgotten.
@@ -146,9 +154,12 @@ public struct TableUsage: Sendable {
     public init() {}
 
     public mutating func add(
-        operations: UInt64 = 0, records: Int = 0, received: Int = 0, sent: Int = 0
+        operations: UInt64 = 0, records: Int = 0, received: Int = 0, sent: Int = 0,
+        nodeTime: NodeTime = NodeTime()
     ) {
-        usage.add(operations: operations, records: records, received: received, sent: sent)
+        usage.add(
+            operations: operations, records: records, received: received, sent: sent,
+            nodeTime: nodeTime)
     }
 
     /// What was gathered, for the book; from now on it is `table` that is used.

@@ -38,6 +38,15 @@ public struct LatencyHistogram: Hashable, Sendable {
         return nil
     }
 
+    public mutating func add(_ value: UInt64) {
+        let doublings =
+            UInt64.bitWidth - ((max(value, 1) - 1) / Self.firstBound).leadingZeroBitCount
+        let bucket = min(doublings, Self.bucketCount - 1)
+        while counts.count <= bucket { counts.append(0) }
+        counts[bucket].addClamping(1)
+        maximum = max(maximum, value)
+    }
+
     public mutating func merge(_ other: LatencyHistogram) {
         while counts.count < other.counts.count { counts.append(0) }
         for (bucket, count) in other.counts.enumerated() { counts[bucket].addClamping(count) }

@@ -13,6 +13,8 @@ public struct ProgramRunner {
         public var effects: [ProgramEffect] = []
         /// The first key of each command that was run, for load accounting.
         public var keys: [Bytes] = []
+        /// The commands that were evaluated, in order, including those that were rolled back.
+        public var runs: [CommandRun] = []
         /// Set if the result is `blocked`.
         public var wait: Wait?
         /// Something was found expired that a successor with a slower clock would revive. The result must be logged.
@@ -36,7 +38,9 @@ public struct ProgramRunner {
     private let workspace: Workspace
     private let evaluation: Evaluation
     private let scripts: ScriptRunner
+    private let engine: any ScriptEngine
     private var output = Output()
+    private var runs: [CommandRun] = []
     private var replyBytes = 0
     /// The engine has failed.
     private var fault: DatabaseError?
@@ -49,6 +53,7 @@ public struct ProgramRunner {
         if program.isTransaction { try runner.runTransaction() } else { try runner.runPipeline() }
         if let fault = runner.fault { throw fault }
         if host.isObstructed, runner.output.result.replies.isEmpty { return nil }
+        runner.output.runs = runner.runs
         runner.output.effects = runner.workspace.changes
         runner.output.hasUnloggedExpiry = runner.workspace.hasUnloggedExpiry
         return runner.output
@@ -57,6 +62,7 @@ public struct ProgramRunner {
     private init(_ program: Program, _ host: any ProgramHost, _ engine: any ScriptEngine) {
         self.program = program
         self.host = host
+        self.engine = engine
         workspace = Workspace(
             host, droppedTable: program.droppedTable, tableNames: program.tableNames)
         evaluation = Evaluation(
@@ -165,12 +171,29 @@ public struct ProgramRunner {
         return spec.accepts(command.count) ? spec.firstKey(of: command) : nil
     }
 
-    private func evaluate(_ command: ParsedCommand) -> (reply: Bytes, error: DatabaseError?) {
+    private mutating func evaluate(_ command: ParsedCommand) -> (
+        reply: Bytes, error: DatabaseError?
+    ) {
         evaluation.wait = nil
-        if let definition = LeaderCommands.findIncludingRecords(command) {
-            return evaluation.run(definition, command, in: workspace)
-        }
-        return (scripts.evaluate(command), nil)
+        let (began, definition) = (host.elapsed, LeaderCommands.findIncludingRecords(command))
+        let result =
+            definition.map { evaluation.run($0, command, in: workspace) }
+            ?? (reply: scripts.evaluate(command), error: nil)
+        // The router sends an obstructed command again, or one whose key a table claims.
+        guard !host.isObstructed, workspace.failure?.table == nil else { return result }
+        let isError = result.reply.first == UInt8(ascii: "-")
+        runs.append(
+            CommandRun(
+                name: definition?.spec.name ?? scriptName(command),
+                outcome: workspace.failure != nil ? .aborted : isError ? .failed : .succeeded,
+                duration: host.elapsed - began))
+        return result
+    }
+
+    private func scriptName(_ command: ParsedCommand) -> String {
+        guard command.count >= 3, !command.argument(0, is: "SCRIPT") else { return "script" }
+        let digest = ScriptCommands.text(ofDigest: engine.sha1(command[1]))
+        return "script \(String(decoding: digest, as: UTF8.self))"
     }
 }
 

@@ -12,7 +12,7 @@ public enum FramePermissions {
         return switch kind {
         case .hello, .goodbye, .ping, .pong, .secure, .renewed: true
         case .requests, .writeInquiry, .hubInput: way == (.router, .node)
-        case .responses, .writeFates, .hubEvent: way == (.node, .router)
+        case .responses, .requestCosts, .writeFates, .hubEvent: way == (.node, .router)
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)

@@ -7,14 +7,17 @@ import OperatorClient
 extension Command {
     static let whoCommands: [Command] = [
         Command(
-            path: ["who"], summary: "show the busiest tables and clients, p99 latency and errors",
+            path: ["who"], summary: "show the busiest tables, clients and commands, p99 and errors",
             details: """
                 Covers the last one to two minutes. TIME is the share of all request processing time
-                on routers or nodes, estimated from requests, records and bytes. Errors count cluster
-                failures, not invalid commands. A final line sums up the last day's slow requests and
-                errors, if there were any.
+                on routers, where it is estimated, or on nodes, where it is measured. The first
+                errors count cluster failures, not invalid commands. The commands listed are those
+                that nodes evaluate: scripts, collection commands and scans. A final line sums up the
+                last day's slow requests and errors, if there were any.
                 """,
-            flags: [.option("limit", "N", "tables and clients shown; default: 10 of each")],
+            flags: [
+                .option("limit", "N", "tables, clients and commands shown; default: 10 of each")
+            ],
             examples: ["who --dir /tmp/rk", "who --limit 50 --dir /tmp/rk -o json"], run: who),
         Command(
             path: ["slow"], summary: "show the slow request log, with a latency breakdown",
@@ -107,23 +110,47 @@ extension WhoReport {
                     + Self.figures(line))
         }
         var clientLines = TextTable(
-            [.text("CLIENT"), .text("USER"), .text("ADDRESS"), .number("ROUTER TIME")] + figures
+            [
+                .text("CLIENT"), .text("USER"), .text("ADDRESS"), .number("ROUTER TIME"),
+                .number("NODE TIME"),
+            ] + figures
         )
         for line in clients.prefix(limit) {
             let name = line.name.map { $0.isEmpty ? "-" : $0 }
-            clientLines.add(name + [Self.percent(line.routers)] + Self.figures(line))
+            clientLines.add(
+                name + [Self.percent(line.routers), Self.percent(line.nodes)] + Self.figures(line))
         }
         return ["over the last \(Quantity.duration(seconds: seconds))", answerLine]
             + tableLines.lines(palette)
-            + [""] + clientLines.lines(palette) + troubleLines
+            + [""] + clientLines.lines(palette) + commandLines(palette) + troubleLines
+    }
+
+    private func commandLines(_ palette: Palette) -> [String] {
+        guard !commands.isEmpty else { return [] }
+        var table = TextTable([
+            .text("COMMAND"), .number("NODE TIME"), .number("CALLS/S"), .number("ERRORS/S"),
+            .number("ABORTS/S"), .number("P99"),
+        ])
+        for command in commands.prefix(limit) {
+            table.add([
+                command.name, Self.percent(command.nodesPercent), Quantity.rate(command.calls),
+                Quantity.rate(command.errors), Quantity.rate(command.aborts),
+                Self.duration(command.p99Ms),
+            ])
+        }
+        return [""] + table.lines(palette)
+    }
+
+    private static func duration(_ milliseconds: Double) -> String {
+        milliseconds < 10
+            ? "\(Quantity.decimal(milliseconds)) ms" : Quantity.milliseconds(Int(milliseconds))
     }
 
     private var answerLine: String {
         var parts = ["\(Quantity.rate(operations)) requests/s"]
         guard let answers else { return parts[0] }
         if let time = answers.slowestPercentMs {
-            let text = time < 10 ? "\(Quantity.decimal(time)) ms" : Quantity.milliseconds(Int(time))
-            parts.append("p99 about \(text)")
+            parts.append("p99 about \(Self.duration(time))")
         }
         let commands = Quantity.of(Int(answers.commands), "command")
         parts.append(

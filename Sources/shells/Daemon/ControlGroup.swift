@@ -33,6 +33,12 @@ struct ControlGroup {
             .map { Int(clamping: $0[0] / $0[1] + min(1, $0[0] % $0[1])) }.min()
     }
 
+    /// The same in thousandths of a core.
+    var cpuQuota: UInt64? {
+        numbers(in: "cpu.max").filter { $0.count == 2 && $0[1] > 0 }
+            .map { min($0[0], 1 << 50) * 1_000 / $0[1] }.min()
+    }
+
     /// For each directory, the words of a file that are numbers. Without a limit it says `max`.
     private func numbers(in name: String) -> [[UInt64]] {
         directories.map { directory in

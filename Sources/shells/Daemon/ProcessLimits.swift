@@ -19,6 +19,9 @@ public enum ProcessLimits {
         return max(1, counts.compactMap { $0 }.min() ?? 1)
     }
 
+    /// In thousandths of a core; nil without a quota. Operators can change it while the process runs.
+    public static func cpuQuota() -> UInt64? { ControlGroup.own.cpuQuota }
+
     /// By affinity and cpuset. `status`: as /proc/self/status, which has them as a mask in hexadecimal.
     static func allowedProcessors(_ status: String) -> Int? {
         let name = "Cpus_allowed:"

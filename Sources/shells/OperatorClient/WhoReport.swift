@@ -30,6 +30,8 @@ public struct WhoReport {
     public let answers: ResponseReport?
     public private(set) var tables: [Line] = []
     public private(set) var clients: [Line] = []
+    /// The costliest first.
+    public private(set) var commands: [WhoView.Command] = []
 
     /// `tableNames`: by id, for nodes know no others. Routers know those of tables that were dropped lately.
     public init(
@@ -38,7 +40,7 @@ public struct WhoReport {
         self.limit = limit
         answers = ResponseReport(routers)
         let (routers, nodes) = (routers.map(\.page), nodes.map(\.page))
-        seconds = routers.map { Self.seconds($0) }.max() ?? 0
+        seconds = routers.map(\.spanSeconds).max() ?? 0
         var known = tableNames
         for line in routers.flatMap({ $0["tables"].elements }) {
             guard let id = line["id"].int, line["table"].text != "table \(id)" else { continue }
@@ -49,10 +51,12 @@ public struct WhoReport {
         var tables: [[String]: Line] = [:]
         var clients: [[String]: Line] = [:]
         let routersEffort = Self.effort(routers)
+        let price = NodeTimeShares.price(of: nodes)
+        let clientShares = NodeTimeShares(of: routers, price: price)
         for page in routers {
             let share = Self.share(of: page, in: routersEffort)
-            for line in page["tables"].elements + [page["other_tables"]] {
-                operations += (line["operations"].number ?? 0) / Self.seconds(page)
+            for line in page.tableLines {
+                operations += (line["operations"].number ?? 0) / page.spanSeconds
             }
             for line in page["tables"].elements {
                 let table = [line["id"].int.map(name(of:)) ?? line["table"].text]
@@ -61,43 +65,57 @@ public struct WhoReport {
             for line in page["clients"].elements {
                 let name = ["name", "user", "address"].map { line[$0].text }
                 Self.add(line, page, to: &clients[name, default: Line(name: name)], share)
+                clients[name]?.nodes += clientShares.percent(of: line, on: page)
             }
         }
-        let nodesEffort = Self.effort(nodes)
+        let shares = NodeTimeShares(of: nodes, price: price)
         for page in nodes {
-            let share = Self.share(of: page, in: nodesEffort)
             for line in page["tables"].elements {
                 let table = [name(of: line["table"].int ?? 0)]
-                tables[table, default: Line(name: table)].nodes +=
-                    (line["effort"].number ?? 0) * share
+                tables[table, default: Line(name: table)].nodes += shares.percent(
+                    of: line, on: page)
             }
         }
         self.tables = Self.sorted(tables)
         self.clients = Self.sorted(clients)
+        commands = Self.commands(of: nodes, shares)
     }
 
-    private static func seconds(_ page: JSONValue) -> Double {
-        max((page["span_ms"].number ?? 0) / 1_000, 0.001)
+    private static func commands(of nodes: [JSONValue], _ shares: NodeTimeShares) -> [WhoView
+        .Command]
+    {
+        var commands: [String: WhoView.Command] = [:]
+        for page in nodes {
+            for line in page["commands"].elements {
+                let name = line["name"].text
+                var command = commands[name] ?? WhoView.Command(name: name)
+                command.nodesPercent += shares.percent(ofTime: line["cpu_ns"].number ?? 0, on: page)
+                command.calls += (line["calls"].number ?? 0) / page.spanSeconds
+                command.errors += (line["errors"].number ?? 0) / page.spanSeconds
+                command.aborts += (line["aborts"].number ?? 0) / page.spanSeconds
+                command.p99Ms = max(command.p99Ms, (line["p99_us"].number ?? 0) / 1_000)
+                commands[name] = command
+            }
+        }
+        return commands.values.sorted { ($1.nodesPercent, $0.name) < ($0.nodesPercent, $1.name) }
     }
 
-    /// Of all of them, in a second. For how long each was busy does not count: a node is so for the groups that it follows
-    /// too, and knows the tables of those only that it leads.
+    /// The estimated work of all routers, per second.
     private static func effort(_ pages: [JSONValue]) -> Double {
         pages.reduce(0) { sum, page in
-            let lines = page["tables"].elements + [page["other_tables"]]
-            return sum + lines.reduce(0) { $0 + ($1["effort"].number ?? 0) } / seconds(page)
+            sum + page.tableLines.reduce(0) { $0 + ($1["effort"].number ?? 0) } / page.spanSeconds
         }
     }
 
     /// How many percent of the effort of `all` one unit is there.
     private static func share(of page: JSONValue, in all: Double) -> Double {
-        all > 0 ? 100 / seconds(page) / all : 0
+        all > 0 ? 100 / page.spanSeconds / all : 0
     }
 
     private static func add(
         _ counted: JSONValue, _ page: JSONValue, to line: inout Line, _ share: Double
     ) {
-        let seconds = seconds(page)
+        let seconds = page.spanSeconds
         line.routers += (counted["effort"].number ?? 0) * share
         line.operations += (counted["operations"].number ?? 0) / seconds
         line.records += (counted["records"].number ?? 0) / seconds
@@ -108,7 +126,8 @@ public struct WhoReport {
 
     private static func sorted(_ lines: [[String]: Line]) -> [Line] {
         lines.values.sorted { left, right in
-            let (one, other) = (left.routers + left.nodes, right.routers + right.nodes)
+            // Nodes come first, since an expensive script costs its router next to nothing.
+            let (one, other) = ((left.nodes, left.routers), (right.nodes, right.routers))
             return one == other
                 ? left.name.lexicographicallyPrecedes(right.name) : one > other
         }
@@ -126,9 +145,9 @@ public struct WhoReport {
             clients: clients.prefix(limit).map {
                 WhoView.Client(
                     name: $0.name[0], user: $0.name[1], address: $0.name[2],
-                    tables: $0.tables.sorted(), routersPercent: $0.routers,
+                    tables: $0.tables.sorted(), routersPercent: $0.routers, nodesPercent: $0.nodes,
                     operations: $0.operations, records: $0.records, receivedBytes: $0.receivedBytes,
                     sentBytes: $0.sentBytes)
-            })
+            }, commands: Array(commands.prefix(limit)))
     }
 }

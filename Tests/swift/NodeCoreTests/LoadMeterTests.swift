@@ -167,19 +167,44 @@ private struct MeteredNode {
                 ) {
                     Self.key(UInt64($0))
                 }
+                node.meter.add(time: .milliseconds(4), to: [node.shards[1]], group: node.group)
             }
             report = node.run(seconds: 1, perSecond: 300) { Self.key($0.below(100)) }
         }
-        let scans = LoadCost(reads: 2, writes: 0, bytesRead: 1_000_000, listed: 10_000)
+        let scans = LoadCost(reads: 2, writes: 0) + LoadCost(leader: 8_000, follower: 0)
         let reads = LoadCost(reads: 300, writes: 0)
         #expect(report.shards.map(\.cost) == [scans, reads])
         #expect(report.groups.map(\.cost) == [scans + reads])
+        #expect(report.timings?.shards == [8_000, 0] && report.timings?.groups == [8_000])
         let median = try #require(report.shards[0].median)
         #expect((36...64).contains(Self.percent(below: median, of: (0..<5_000).map(Self.key))))
 
         report = node.report(withCosts: false)
         #expect(report.shards.map(\.cost) == [reads, LoadCost(reads: 2, writes: 0)])
         #expect(report.groups == [GroupLoad(group: node.group, reads: 302, writes: 0)])
+    }
+
+    @Test func theKeyOfAnExpensiveScriptIsTheHottestAndItsTimeFollowsASplit() throws {
+        var node = MeteredNode([Self.shard(1), Self.shard(2)], seed: 25)
+        var report = node.report()
+        for _ in 0..<20 {
+            for _ in 0..<20 {
+                node.count(0, Self.key(500), isWrite: true)
+                node.meter.add(time: .milliseconds(5), to: [node.shards[0]], group: node.group)
+                Self.key(500).withUnsafeBytes {
+                    node.meter.sample(
+                        $0, of: node.shards[0], group: node.group, time: .milliseconds(5))
+                }
+            }
+            report = node.run(seconds: 1, perSecond: 500) { Self.key($0.below(400)) }
+        }
+        let load = try #require(report.shards.first)
+        #expect(load.cost.leader == 100_000 + 20 * 25 + 500 * 10)
+        #expect(load.hottest == Self.key(500) && load.hottestPercent > 85)
+        node.meter.split(ShardID(1), at: Self.key(450), into: ShardID(2))
+        #expect(try #require(node.report().shards.first).shard == ShardID(2))
+        node.meter.merge(ShardID(1), with: ShardID(2))
+        #expect(node.report().timings?.shards == [100_000])
     }
 
     /// Half of the requests are for one large value.
@@ -243,15 +268,16 @@ private struct MeteredNode {
             for _ in 0..<30 { node.count(0, Self.key(1), isWrite: second > 10) }
             node.meter.add(bytes: 1_000, to: node.shards[0], group: node.group)
             node.meter.addList(node.shards, group: node.group, records: 50, bytes: 500)
+            node.meter.add(time: .microseconds(70), to: node.shards, group: node.group)
             node.now = node.now + .seconds(1)
             told += node.report().heat.map(\.heat)
         }
-        // 2 us for each request, 200 ns for each record, 2 ns for each byte.
-        let time: UInt64 = 300 * 2 + (300 + 500) / 5 + 15_000 * 2 / 1_000
+        // The lists are timed. A byte of the other responses weighs 3 ns, a read 10 us, and a write 55 us.
+        let time: UInt64 = 700 + 30
         #expect(
             told == [
-                Heat(reads: 300, bytes: 15_000, time: time),
-                Heat(writes: 300, bytes: 15_000, time: time),
+                Heat(reads: 300, bytes: 15_000, time: time + 3_000),
+                Heat(writes: 300, bytes: 15_000, time: time + 16_500),
             ])
     }
 

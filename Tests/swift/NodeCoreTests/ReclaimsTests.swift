@@ -23,6 +23,18 @@ import Testing
         return copy.begin(at: second(number), lacksRoom: lacksRoom) != nil
     }
 
+    @Test func aSweepRunsAtOnceUnlessItWouldRepeatAFailedRound() {
+        var reclaims = Reclaims()
+        reclaims.addSweep(of: .lsm)
+        #expect(reclaims.begin(at: second(0), lacksRoom: false) == [.lsm: []])
+        reclaims = afterRound(of: 5, lackedRoom: false)
+        reclaims.addSweep(of: .lsm)
+        #expect(reclaims.begin(at: second(6), lacksRoom: false) == [.lsm: [ranges[1]]])
+        reclaims.end(at: second(7), failed: [.lsm])
+        reclaims.addSweep(of: .lsm)
+        #expect(!isDue(reclaims, at: 8, lacksRoom: true))
+    }
+
     @Test func whatComesDuringARoundWaitsForTheNext() {
         var reclaims = Reclaims()
         #expect(!isDue(reclaims, at: 1, lacksRoom: true))

@@ -12,14 +12,14 @@ import Testing
         meter.count(isWrite: true, bytes: 100, of: ShardID(1), by: tickets[0])
         meter.count(isWrite: false, bytes: 5, of: ShardID(1), by: tickets[2])
         meter.count(isWrite: false, bytes: 0, of: ShardID(2), by: tickets[1])
-        meter.add(bytes: 50_000, listed: 500, of: ShardID(2), by: tickets[1])
+        meter.add(bytes: 50_000, time: NodeTime(timed: 400_000), of: ShardID(2), by: tickets[1])
         func told(_ name: String, _ shard: UInt32, _ heat: Heat) -> ClientHeat {
             ClientHeat(name: name, shards: [ShardHeat(shard: ShardID(shard), heat: heat)])
         }
         #expect(
             meter.take() == [
-                told("report", 2, Heat(reads: 1, bytes: 50_000, time: 202)),
-                told("cart", 1, Heat(reads: 1, writes: 1, bytes: 105, time: 4)),
+                told("report", 2, Heat(reads: 1, bytes: 50_000, time: 410)),
+                told("cart", 1, Heat(reads: 1, writes: 1, bytes: 105, time: 67)),
             ])
         #expect(!meter.isValid(tickets[0]) && !meter.isValid(ClientMeter.Ticket()))
         #expect(meter.take().isEmpty)

@@ -53,6 +53,45 @@ import Testing
         #expect(try decoded(encoded(sent)) == sent)
     }
 
+    @Test func timingsAndTheUseOfAQuotaComeLast() throws {
+        var sent = heartbeat(cost: nil, vitals: NodeVitals(cpu: 60))
+        let before = encoded(sent)
+        var timings = LoadTimings()
+        (timings.groups, timings.shards, timings.heat) = ([7], [5, 2], [9])
+        (timings.untimed, timings.weight) = (300, 100)
+        sent.load?.timings = timings
+        sent.load?.vitals?.quotaUse = 900
+        #expect(try decoded(encoded(sent)) == sent)
+        #expect(encoded(sent).starts(with: before))
+    }
+
+    @Test func thePriceIsNominalWithoutLoadAndHasBounds() {
+        func price(_ cpuTime: UInt64, _ weight: UInt64) -> UInt64 {
+            RequestPrice(cpuTime: cpuTime, weight: weight, over: .seconds(1)).permille
+        }
+        #expect(price(0, 0) == 1_000 && price(1_000_000, 10_000) < 1_200)
+        #expect(price(995_000_000, 245_000_000) == 4_000)
+        #expect(price(.max, 0) == 10_000 && price(0, .max) == 100)
+    }
+
+    @Test func aPriceConvertsTimedWorkInCostsAndCountedWorkInHeat() {
+        let cost = LoadCost(leader: 9_000, follower: 600)
+        var report = LoadReport(
+            groups: [GroupLoad(group: GroupID(1), reads: 0, writes: 40, cost: cost)],
+            shards: [
+                ShardLoad(shard: ShardID(1), epoch: Epoch(1), reads: 0, writes: 40, cost: cost)
+            ],
+            heat: [ShardHeat(shard: ShardID(1), heat: Heat(time: 9_000))])
+        let price = RequestPrice(cpuTime: 995_000_000, weight: 245_000_000, over: .seconds(1))
+        #expect(report.priced(at: price) == report)
+        var timings = LoadTimings()
+        (timings.groups, timings.shards, timings.heat) = ([8_000], [.max], [8_000])
+        report.timings = timings
+        let priced = report.priced(at: price)
+        #expect(priced.groups[0].cost == LoadCost(leader: 3_000, follower: 600))
+        #expect(priced.shards[0].cost.leader == 2_250 && priced.heat[0].heat.time == 12_000)
+    }
+
     @Test func transactionalTablesAreSentWithoutCostsOrVitals() throws {
         var sent = heartbeat(cost: nil, vitals: nil)
         sent.load?.transactionalTables = [TableID(3), TableID(9)]

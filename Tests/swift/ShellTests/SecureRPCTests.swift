@@ -94,7 +94,10 @@ private final class Talker: RPCConnectionDelegate {
         (.router, .node, [.requests, .writeInquiry, .quorumRequests, .hubInput]),
         (
             .node, .router,
-            [.responses, .writeFates, .leaderNotice, .finished, .quorumAnswers, .hubEvent]
+            [
+                .responses, .requestCosts, .writeFates, .leaderNotice, .finished, .quorumAnswers,
+                .hubEvent,
+            ]
         ),
         (
             .node, .node,

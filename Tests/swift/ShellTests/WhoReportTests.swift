@@ -26,6 +26,46 @@ import Testing
         #expect(report.tables.map { $0.nodes.rounded() } == [75, 25])
     }
 
+    @Test func aScriptOutranksManyReadsAtTheMeasuredPrice() throws {
+        func line(_ name: String, id: Int64, effort: Int64, timed: Int64, weight: Int64)
+            -> JSONValue
+        {
+            [
+                "table": .integer(id), "id": .integer(id), "name": .string(name),
+                "effort": .integer(effort),
+                "node_timed_ns": .integer(timed * 1_000_000),
+                "node_weight": .integer(weight * 1_000_000),
+            ]
+        }
+        let lines = [
+            line("shop", id: 1, effort: 90, timed: 0, weight: 495),
+            line("reports", id: 2, effort: 10, timed: 2_970, weight: 0),
+        ]
+        func node(_ tables: [JSONValue], untimed: Int64, p99: Int64) -> DaemonPage {
+            let script: JSONValue = [
+                "name": "script 1f", "calls": 10, "errors": 0, "aborts": 1, "cpu_ns": 1_485_000_000,
+                "p99_us": .integer(p99),
+            ]
+            return DaemonPage(
+                name: "node",
+                page: [
+                    "span_ms": 1_000, "untimed_ns": .integer(untimed * 1_000_000),
+                    "tables": .array(tables), "commands": [script],
+                ])
+        }
+        let view = WhoReport(
+            routers: [page(lines, clients: lines)],
+            nodes: [node(lines, untimed: 600, p99: 2_000), node([], untimed: 395, p99: 7_000)],
+            tableNames: [1: "a", 2: "b"], limit: 9
+        ).view
+        #expect(view.clients.map(\.name) == ["reports", "shop"])
+        #expect(view.clients.map(\.nodesPercent) == [75, 25])
+        #expect(view.tables.map(\.nodesPercent) == [75, 25])
+        let script = try #require(view.commands.first)
+        #expect(
+            [script.nodesPercent, script.calls, script.aborts, script.p99Ms] == [75, 20, 2, 7])
+    }
+
     @Test func aTableHasOneLineAndThoseWithoutANameShareOne() {
         let router = page([
             ["table": "a", "id": 1, "effort": 4], ["table": "a", "id": 2, "effort": 4],

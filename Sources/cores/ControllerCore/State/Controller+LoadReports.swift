@@ -15,7 +15,12 @@ extension Controller {
     public var hotGroups: [HotGroup] { rules.groupRate.hotGroups(in: self) }
 
     /// Keeps what a node tells of the load on what it leads or owns.
-    mutating func observe(_ load: LoadReport, of node: NodeID, now: Instant) {
+    mutating func observe(_ report: LoadReport, of node: NodeID, now: Instant) {
+        // The CPU time of copies says nothing about requests.
+        if let timings = report.timings, operations.open.allSatisfy(\.isProposed) {
+            prices.add(timings, now: now)
+        }
+        let load = report.priced(at: prices.price)
         let led = load.groups.filter { groups[$0.group]?.leader.node == node }
         let owned = load.groups.filter { groups[$0.group]?.record.isLed == false }
         let own = LoadReport(

@@ -70,7 +70,9 @@ public struct WhoView: Codable, Sendable {
         public var address: String
         /// The tables that it uses most.
         public var tables: [String]
+        /// Shares of all request processing time.
         public var routersPercent: Double
+        public var nodesPercent: Double
         /// Per second.
         public var operations: Double
         public var records: Double
@@ -79,18 +81,36 @@ public struct WhoView: Codable, Sendable {
 
         public init(
             name: String, user: String, address: String, tables: [String], routersPercent: Double,
-            operations: Double, records: Double, receivedBytes: Double, sentBytes: Double
+            nodesPercent: Double, operations: Double, records: Double, receivedBytes: Double,
+            sentBytes: Double
         ) {
             self.name = name
             self.user = user
             self.address = address
             self.tables = tables
             self.routersPercent = routersPercent
+            self.nodesPercent = nodesPercent
             self.operations = operations
             self.records = records
             self.receivedBytes = receivedBytes
             self.sentBytes = sentBytes
         }
+    }
+
+    /// A command or script that nodes evaluate.
+    public struct Command: Codable, Sendable {
+        /// `script` and its SHA-1 digest for a script, and `(scan)` for the pages of all scans and counts.
+        public var name: String
+        /// The share of all request processing time.
+        public var nodesPercent: Double = 0
+        /// Per second. An abort is a call that exceeded a limit and was rolled back.
+        public var calls: Double = 0
+        public var errors: Double = 0
+        public var aborts: Double = 0
+        /// The p99 of its execution time on the node where that is highest, without waiting and replication.
+        public var p99Ms: Double = 0
+
+        public init(name: String) { self.name = name }
     }
 
     /// The period covered.
@@ -101,17 +121,19 @@ public struct WhoView: Codable, Sendable {
     public var answers: Nullable<ResponseStatisticsView>
     public var tables: [Table]
     public var clients: [Client]
+    public var commands: [Command]
     public var without: [SkippedDaemonView]?
 
     public init(
         seconds: Double, operations: Double, answers: Nullable<ResponseStatisticsView>,
-        tables: [Table], clients: [Client], without: [SkippedDaemonView]? = nil
+        tables: [Table], clients: [Client], commands: [Command], without: [SkippedDaemonView]? = nil
     ) {
         self.seconds = seconds
         self.operations = operations
         self.answers = answers
         self.tables = tables
         self.clients = clients
+        self.commands = commands
         self.without = without
     }
 }

@@ -56,13 +56,13 @@ public struct Detectors {
     public mutating func record(
         _ round: [ClientHeat], from router: ConnectionID, _ controller: Controller, now: Instant
     ) {
-        let thousandReads = Heat(reads: 1_000, writes: 0, bytes: 0, listed: 0).time
+        let smallRead = NodeTime(isWrite: false, bytes: 0).nominal
         let loads = round.map { client in
             let time = client.shards.reduce(UInt64(0)) { $0 &+ $1.heat.time }
             let table = client.shards.max { $0.heat.time < $1.heat.time }
                 .flatMap { controller.shards[$0.shard] }.flatMap { controller.tables[$0.table] }
             return ClientLoads.Client(
-                name: client.name, cost: time &* 1_000 / thousandReads,
+                name: client.name, cost: time &* 1_000 / smallRead,
                 tables: table.map { [$0.name] } ?? [])
         }
         clients.record(loads, from: router.number, now: now)

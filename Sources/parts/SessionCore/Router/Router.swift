@@ -229,6 +229,18 @@ public final class Router {
         }
     }
 
+    /// A node reports the CPU time of requests that it has yet to answer.
+    public func receiveCosts(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        var reader = ByteReader(body)
+        while !reader.isAtEnd {
+            let (token, time) = (try reader.readUInt32(), try reader.readUInt32())
+            guard let destination = core.destination(of: token, sentTo: node) else { continue }
+            clients[destination.client]?.charge(timed: Nanoseconds(UInt64(time)), destination)
+        }
+    }
+
     /// A node tells what became of writes that a former leader has not answered.
     public func receiveFates(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)

@@ -53,7 +53,9 @@ extension ClientSession {
         isAdditionalKey: Bool = false
     ) {
         if usage.table != route.table { use(route.table) }
-        usage.add(operations: 1, received: byteCount)
+        usage.add(
+            operations: 1, received: byteCount,
+            nodeTime: NodeTime(isWrite: isWrite, bytes: byteCount))
         let (shard, ticket) = (route.location.shard, validTicket())
         router.meter.count(isWrite: isWrite, bytes: byteCount, of: shard, by: ticket)
         replies.recordDestination(route.table, shard, in: destination.slot)
@@ -72,10 +74,22 @@ extension ClientSession {
         }
         if usage.table != table { use(table) }
         guard scans.slot == nil else { return usage.add(sent: byteCount) }
-        usage.add(records: 1, sent: byteCount)
+        let time = NodeTime(bytesRead: UInt64(byteCount))
+        usage.add(records: 1, sent: byteCount, nodeTime: time)
         guard byteCount > 0 else { return }
         let (shard, ticket) = (replies[destination.slot].shard, validTicket())
-        router.meter.add(bytes: byteCount, listed: 0, of: shard, by: ticket)
+        router.meter.add(bytes: byteCount, time: time, of: shard, by: ticket)
+    }
+
+    /// A node has measured this CPU time for an operation of the slot.
+    func charge(timed: Nanoseconds, _ destination: Destination) {
+        guard isWaiting(for: destination) else { return }
+        let (table, shard) = (replies[destination.slot].table, replies[destination.slot].shard)
+        let time = NodeTime(timed: timed.count)
+        if usage.table != table { use(table) }
+        usage.add(nodeTime: time)
+        let ticket = validTicket()
+        router.meter.add(time: time, of: shard, by: ticket)
     }
 
     private func chargeQuotas(_ charge: QuotaCharge, slot: UInt32) {
@@ -90,16 +104,14 @@ extension ClientSession {
     }
 
     /// A page of a list has come from these shards. As nodes count it: a read of each, of which the first was counted when
-    /// it was asked for, and equal parts of the records.
+    /// it was asked for, and equal parts of the bytes.
     func charge(_ page: ListPage, of shards: [ShardID]) {
         usage.add(records: page.records.count)
         let byteCount = page.records.reduce(0) { $0 + $1.key.count + $1.value.count }
         let ticket = validTicket()
         for (place, shard) in shards.enumerated() {
             if place > 0 { router.meter.count(isWrite: false, bytes: 0, of: shard, by: ticket) }
-            router.meter.add(
-                bytes: (byteCount + place) / shards.count,
-                listed: (page.records.count + place) / shards.count, of: shard, by: ticket)
+            router.meter.add(bytes: (byteCount + place) / shards.count, of: shard, by: ticket)
         }
     }
 

@@ -2,6 +2,7 @@
 
 import EventLoop
 import KVBase
+import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
@@ -71,6 +72,11 @@ extension NodeServer {
             return owned
         }
         if level >= .sixth { report.vitals = measured }
+        let untimed = tableLoads.takeUntimed(
+            processTime: vitals.processTime, appliedEntries: metrics.appliedEntries.value, now: now)
+        report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
+        report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
+        if level < .seventh { report.timings = nil }
         return report
     }
 }

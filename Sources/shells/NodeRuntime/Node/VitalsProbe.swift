@@ -1,5 +1,6 @@
 // Measures the CPU time of the event loop, and the time in which the process does not get to run.
 
+import Daemon
 import Glibc
 import KVBase
 import NodeCore
@@ -8,6 +9,9 @@ import Synchronization
 import Threads
 
 protocol VitalsSource {
+    /// Reads the CPU time of the calling thread, which costs a system call.
+    var threadClock: @Sendable () -> Nanoseconds { get }
+    var processTime: Nanoseconds { get }
     /// Call this and `take` on the loop's thread.
     func start() throws(DatabaseError)
     /// The figures since the previous call.
@@ -18,27 +22,46 @@ protocol VitalsSource {
 /// Stalls are measured by a thread that only sleeps. The event loop is also late when it has much to do, which is
 /// no fault of the node.
 final class VitalsProbe: VitalsSource, Sendable {
+    private static let quotaInterval = Nanoseconds.seconds(2)
+
     private let meter = Mutex(VitalsMeter(cpuTime: VitalsProbe.threadCPUTime, now: .monotonic))
+    private let quota = Mutex<UInt64?>(nil)
     private let closed = Latch<Void>()
+
+    var threadClock: @Sendable () -> Nanoseconds { { Self.threadCPUTime } }
+    var processTime: Nanoseconds { Self.read(CLOCK_PROCESS_CPUTIME_ID) }
 
     func start() throws(DatabaseError) {
         _ = take()
         _ = try NamedThread(name: "stall-probe") { [self] in
+            var quotaDue = Instant.origin
             repeat {
+                if Instant.monotonic >= quotaDue {
+                    let current = ProcessLimits.cpuQuota()
+                    quota.withLock { $0 = current }
+                    quotaDue = .monotonic + Self.quotaInterval
+                }
                 meter.withLock { $0.noteWakeUp(at: .monotonic) }
             } while closed.wait(VitalsMeter.sleepTime) == nil
         }
     }
 
     func take() -> NodeVitals {
-        meter.withLock { $0.sample(cpuTime: Self.threadCPUTime, now: .monotonic) }
+        let quota = quota.withLock { $0 }
+        return meter.withLock {
+            $0.sample(
+                cpuTime: Self.threadCPUTime, processTime: processTime, quota: quota, now: .monotonic
+            )
+        }
     }
 
     func close() { closed.open(()) }
 
-    private static var threadCPUTime: Nanoseconds {
+    private static var threadCPUTime: Nanoseconds { read(CLOCK_THREAD_CPUTIME_ID) }
+
+    private static func read(_ clock: clockid_t) -> Nanoseconds {
         var time = timespec()
-        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+        clock_gettime(clock, &time)
         return Nanoseconds(UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
     }
 }

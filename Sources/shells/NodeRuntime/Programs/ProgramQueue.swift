@@ -30,6 +30,8 @@ final class ProgramQueue {
         var misses: [Bytes] = []
         var readAhead = PageReadAheadBudget()
         var notBefore = Instant.origin
+        /// Of all attempts.
+        var cpuTime = Nanoseconds.zero
 
         var byteCount: Int { program.commands.count + (transaction?.byteCount ?? 0) + 256 }
     }
@@ -219,7 +221,12 @@ final class ProgramQueue {
     private func run(_ job: inout Job, on view: ShardView, _ owned: OwnedShard)
         throws(DatabaseError) -> ProgramRunner.Output?
     {
+        let clock = node.vitals.threadClock
+        let start = clock()
         let output = try ProgramRunner.run(job.program, on: view, scripts: node.scripts)
+        let time = clock() - start
+        job.cpuTime = job.cpuTime + time
+        replica.charge(time, to: [owned], for: job.waiter)
         job.misses = []
         if !view.misses.keys.isEmpty {
             let bytes = job.readAhead.take(after: view.misses)
@@ -270,8 +277,20 @@ final class ProgramQueue {
                     bytes: job.program.commands.count / share)
             }
         }
-        node.tableLoads.add(to: owned.shard.table, sent: sent)
+        node.tableLoads.addResponse(bytes: sent, to: owned.shard.table)
         node.load.add(bytes: sent, to: owned, group: replica.group)
+        // The commands share the CPU time in proportion to their durations, which are cheaper to read.
+        let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
+        for (index, run) in output.runs.enumerated() {
+            let time = Nanoseconds(job.cpuTime.count.share(run.duration.count, of: duration))
+            node.tableLoads.add(
+                CommandCosts.Call(
+                    name: run.name, outcome: run.outcome, cpuTime: time, duration: run.duration))
+            guard index < output.keys.count else { continue }
+            output.keys[index].withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
+                node.load.sample($0, of: owned, group: replica.group, time: time)
+            }
+        }
     }
 
     private func respond(to waiter: Waiter, with result: ProgramResult) {

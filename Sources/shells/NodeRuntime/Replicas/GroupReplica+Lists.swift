@@ -57,7 +57,10 @@ extension GroupReplica {
                 (try merge.run(), [])
             }
         } else {
-            try answer(try merge.run(), of: parts, Bytes(operation.bytes), waiter)
+            let outcome = try timePage(of: parts, for: waiter) { () throws(DatabaseError) in
+                try merge.run()
+            }
+            try answer(outcome, of: parts, Bytes(operation.bytes), waiter)
         }
         return true
     }
@@ -78,6 +81,8 @@ extension GroupReplica {
         }
         node.metrics.lists.increment()
         let page = CountPage(parts, from: request.from, in: store, time: listTime(for: waiter))
+        let (began, clock) = (node.now, node.vitals.threadClock)
+        let start = clock()
         let small = disk.widePages > 0 ? try page.runIfSmall(store.engine) : nil
         // Views may be used up.
         if small == nil, page.readsRecords, let view = try? store.engine.snapshot() {
@@ -86,6 +91,7 @@ extension GroupReplica {
             }
         } else {
             let (outcome, scans) = if let small { small } else { try page.run(store.engine) }
+            chargePage(clock() - start, duration: node.now - began, to: all, for: waiter)
             for scan in scans { store.sizes.record(scan) }
             try answer(outcome, of: all, Bytes(operation.bytes), waiter)
         }
@@ -102,10 +108,12 @@ extension GroupReplica {
         routed.partitioning = .range
         if overlays == nil, try holds(operation, request, [routed], waiter: waiter) { return }
         node.metrics.lists.increment()
-        var outcome = try ListMerge(
+        let merge = ListMerge(
             engine: store.engine, store: store.id, parts: [routed], request: request,
-            withoutValue: true, time: listTime(for: waiter), overlays: overlays ?? [:]
-        ).run()
+            withoutValue: true, time: listTime(for: waiter), overlays: overlays ?? [:])
+        var outcome = try timePage(of: parts, for: waiter) { () throws(DatabaseError) in
+            try merge.run()
+        }
         switch outcome {
         case .page(let page):
             let next =
@@ -115,6 +123,23 @@ extension GroupReplica {
         case .damaged: break
         }
         try answer(outcome, of: parts, Bytes(operation.bytes), waiter)
+    }
+
+    private func timePage(
+        of parts: [OwnedShard], for waiter: Waiter,
+        read: () throws(DatabaseError) -> ListMerge.Outcome
+    ) throws(DatabaseError) -> ListMerge.Outcome {
+        let (began, clock) = (node.now, node.vitals.threadClock)
+        let start = clock()
+        defer { chargePage(clock() - start, duration: node.now - began, to: parts, for: waiter) }
+        return try read()
+    }
+
+    private func chargePage(
+        _ cpuTime: Nanoseconds, duration: Nanoseconds, to parts: [OwnedShard], for waiter: Waiter
+    ) {
+        charge(cpuTime, to: parts, for: waiter)
+        node.tableLoads.add(CommandCosts.Call(name: "(scan)", cpuTime: cpuTime, duration: duration))
     }
 
     /// As of when the list came: what ends later would have it come again and again.
@@ -131,20 +156,25 @@ extension GroupReplica {
     ) {
         let deadline = EventLoop.monotonicNow() + Self.widePatience
         disk.widePages += 1
-        node.surveys.fetch(on: disk.lister) {
+        node.surveys.fetch(on: disk.lister) { [clock = node.vitals.threadClock] in
             defer { view.release() }
-            return Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
-                guard EventLoop.monotonicNow() < deadline else {
+            let (began, start) = (EventLoop.monotonicNow(), clock())
+            let result = Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
+                guard began < deadline else {
                     throw DatabaseError(
                         .unavailable, "too many multi-shard list requests are queued")
                 }
                 return try read()
             }
-        } then: { [self] result in
+            return (
+                result: result, cpuTime: clock() - start, duration: EventLoop.monotonicNow() - began
+            )
+        } then: { [self] page in
             disk.widePages -= 1
             guard !isFailed else { return answerNotLeader(waiter) }
+            chargePage(page.cpuTime, duration: page.duration, to: parts, for: waiter)
             do throws(DatabaseError) {
-                let (outcome, scans) = try result.get()
+                let (outcome, scans) = try page.result.get()
                 for scan in scans { store.sizes.record(scan) }
                 try answer(outcome, of: parts, list, waiter)
             } catch {

@@ -43,7 +43,7 @@ extension GroupReplica {
         for (look, subject) in zip(looks, subjects) {
             let owned = try store.locate(look)
             count(look, owned)
-            node.tableLoads.add(to: owned.shard.table, sent: subject.presentBytes)
+            node.tableLoads.addResponse(bytes: subject.presentBytes, to: owned.shard.table)
             node.load.add(
                 bytes: subject.presentBytes, to: owned, group: group, routedKey: store.key.routedKey
             )

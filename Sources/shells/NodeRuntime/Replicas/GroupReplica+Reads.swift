@@ -40,7 +40,7 @@ extension GroupReplica {
             guard node.sessions[waiter]?.isBusy(for: presentBytes) != true else {
                 return .comesAgain
             }
-            node.tableLoads.add(to: owned.shard.table, sent: presentBytes)
+            node.tableLoads.addResponse(bytes: presentBytes, to: owned.shard.table)
             node.load.add(
                 bytes: presentBytes, to: owned, group: group, routedKey: store.key.routedKey)
             let place: RequestQueue.ReadPlace =

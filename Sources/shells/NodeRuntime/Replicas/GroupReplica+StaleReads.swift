@@ -74,7 +74,7 @@ extension GroupReplica {
             var payload = ByteWriter(reserving: 8 + (value?.count ?? 0))
             payload.write(age.count)
             if let value { payload.writeRaw(value) }
-            node.tableLoads.add(to: owned.shard.table, sent: value?.count ?? 0)
+            node.tableLoads.addResponse(bytes: value?.count ?? 0, to: owned.shard.table)
             if isLeader, let value {
                 node.load.add(
                     bytes: value.count, to: owned, group: group, routedKey: store.key.routedKey)

@@ -132,7 +132,8 @@ final class GroupReplica {
     func count(_ owned: OwnedShard, routedKey: UnsafeRawBufferPointer, isWrite: Bool, bytes: Int) {
         if isWrite { admittedWrites += 1 } else { admittedReads += 1 }
         node.tableLoads.add(
-            to: owned.shard.table, operations: 1, records: 1, received: bytes)
+            to: owned.shard.table, operations: 1, records: 1, received: bytes,
+            nodeTime: NodeTime(isWrite: isWrite, bytes: bytes))
         node.load.count(
             owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
@@ -142,7 +143,9 @@ final class GroupReplica {
             admittedReads += UInt64(run.count)
             node.tableLoads.add(
                 to: run.table, operations: UInt64(run.count), records: run.count,
-                received: run.receivedBytes, sent: run.sentBytes)
+                received: run.receivedBytes, sent: run.sentBytes,
+                nodeTime: NodeTime(
+                    reads: UInt64(run.count), bytesRead: UInt64(run.receivedBytes + run.sentBytes)))
         }
         node.load.count(reads, group: group)
     }
@@ -150,8 +153,22 @@ final class GroupReplica {
     /// Counts one page of a list.
     func countList(_ parts: [OwnedShard], from: Bytes) {
         admittedReads += 1
-        if let table = parts.first?.shard.table { node.tableLoads.add(to: table, operations: 1) }
+        if let table = parts.first?.shard.table {
+            node.tableLoads.add(
+                to: table, operations: 1, nodeTime: NodeTime(isWrite: false, bytes: 0))
+        }
         node.load.countList(parts, group: group, from: from)
+    }
+
+    /// Attributes measured CPU time to the shards and the table of a request, and through its router to its client.
+    /// Call this before the response is sent.
+    func charge(_ time: Nanoseconds, to parts: [OwnedShard], for waiter: Waiter) {
+        guard time > .zero, let table = parts.first?.shard.table else { return }
+        node.tableLoads.add(to: table, nodeTime: NodeTime(timed: time.count))
+        node.load.add(time: time, to: parts, group: group)
+        guard node.level >= .seventh else { return }
+        node.sessions.session(of: waiter)?.noteCost(
+            time, token: UInt32(truncatingIfNeeded: waiter.token))
     }
 
     // MARK: Events

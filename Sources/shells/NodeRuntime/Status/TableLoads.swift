@@ -1,6 +1,7 @@
-// What requests take up on this node, by table.
+// What requests cost on this node, by table and by command.
 
 import KVBase
+import NodeCore
 import ShardCore
 
 struct TableLoads {
@@ -11,17 +12,40 @@ struct TableLoads {
     private var book = UsageTotals<TableID>()
     private var recent = TableUsage()
     private var span: UsageSpan
+    /// Turns with `span`, but over the untimed CPU time.
+    private var untimedSpan: UsageSpan
+    private var commands = CommandCosts()
+    private var total = NodeTime()
+    private var untimed = UntimedWork()
     private var foundAt = Instant.origin
     private(set) var report = TableReport()
 
-    init(now: Instant) { span = UsageSpan(now: now) }
+    init(now: Instant) { (span, untimedSpan) = (UsageSpan(now: now), UsageSpan(now: now)) }
 
     mutating func add(
         to table: TableID, operations: UInt64 = 0, records: Int = 0, received: Int = 0,
-        sent: Int = 0
+        sent: Int = 0, nodeTime: NodeTime = NodeTime()
     ) {
         if recent.table != table { use(table) }
-        recent.add(operations: operations, records: records, received: received, sent: sent)
+        recent.add(
+            operations: operations, records: records, received: received, sent: sent,
+            nodeTime: nodeTime)
+        total += nodeTime
+    }
+
+    /// The size of a response that is not timed.
+    mutating func addResponse(bytes: Int, to table: TableID) {
+        add(to: table, sent: bytes, nodeTime: NodeTime(bytesRead: UInt64(bytes)))
+    }
+
+    mutating func add(_ call: CommandCosts.Call) { commands.add(call) }
+
+    /// See `UntimedWork.take`. Both arguments are cumulative.
+    mutating func takeUntimed(processTime: Nanoseconds, appliedEntries: UInt64, now: Instant)
+        -> (cpuTime: UInt64, weight: UInt64)
+    {
+        untimed.take(
+            .init(cpuTime: processTime, requests: total, appliedEntries: appliedEntries), now: now)
     }
 
     private mutating func use(_ table: TableID) {
@@ -35,9 +59,15 @@ struct TableLoads {
         guard now - foundAt >= Self.interval else { return }
         foundAt = now
         use(recent.table)
-        if span.turn(now: now, busy: busy) { book.turn() }
+        _ = untimedSpan.turn(now: now, busy: untimed.total.count)
+        if span.turn(now: now, busy: busy) {
+            book.turn()
+            commands.turn()
+        }
         report = TableReport(
-            span: span.length(at: now), busy: span.busy(busy), tables: book.busiest(Self.linesMax))
+            span: span.length(at: now), busy: span.busy(busy),
+            untimed: untimedSpan.busy(untimed.total.count), tables: book.busiest(Self.linesMax),
+            commands: commands.costliest(Self.linesMax))
     }
 }
 
@@ -46,11 +76,15 @@ struct TableReport: Sendable {
     var span = Nanoseconds.zero
     /// For how long of it the loop was at work.
     var busy = Nanoseconds.zero
+    var untimed = Nanoseconds.zero
     var tables: (lines: [UsageTotals<TableID>.Line], rest: Usage) = ([], Usage())
+    var commands: [CommandCosts.Line] = []
 
     var json: String {
         let lines = tables.lines.map { "{\"table\":\($0.key.rawValue),\($0.usage.json)}" }
         return "{\"span_ms\":\(span.count / 1_000_000),\"busy_ms\":\(busy.count / 1_000_000)"
+            + ",\"untimed_ns\":\(untimed.count)"
+            + ",\"commands\":[\(commands.map(\.json).joined(separator: ","))]"
             + ",\"tables\":[\(lines.joined(separator: ","))],\"other_tables\":{\(tables.rest.json)}}\n"
     }
 }

@@ -12,6 +12,9 @@ final class SimulatedVitals: VitalsSource {
     private let process: SimulatedProcess
     private var meter = VitalsMeter(cpuTime: .zero, now: .monotonic)
 
+    let threadClock: @Sendable () -> Nanoseconds = { .zero }
+    let processTime = Nanoseconds.zero
+
     init(_ process: SimulatedProcess) { self.process = process }
 
     func start() {

@@ -1,0 +1,24 @@
+// The cluster's current price of untimed requests.
+
+import KVBase
+import ShardCore
+
+/// Sums over all nodes, because followers spend CPU time on requests that only the leader counts.
+struct PriceEstimate: Sendable {
+    /// The time constant with which older reports fade.
+    private static let memory = Nanoseconds.seconds(20)
+
+    /// In nanoseconds.
+    private var cpuTime: UInt64 = 0
+    private var weight: UInt64 = 0
+    private var updatedAt = Instant.origin
+
+    var price: RequestPrice { RequestPrice(cpuTime: cpuTime, weight: weight, over: Self.memory) }
+
+    mutating func add(_ timings: LoadTimings, now: Instant) {
+        let kept = (Self.memory - (now - updatedAt)).count
+        cpuTime = cpuTime.share(kept, of: Self.memory.count) + UInt64(timings.untimed) * 1_000
+        weight = weight.share(kept, of: Self.memory.count) + UInt64(timings.weight) * 1_000
+        updatedAt = now
+    }
+}

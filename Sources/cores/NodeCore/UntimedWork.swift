@@ -1,0 +1,52 @@
+// The CPU time of a node that is due to requests, but that no request was timed for.
+
+import KVBase
+import ShardCore
+
+/// Subtracts timed work, and what the process uses when idle, from the process's CPU time.
+public struct UntimedWork: Sendable {
+    /// All figures are cumulative.
+    public struct Reading: Sendable {
+        public var cpuTime: Nanoseconds
+        /// Of the requests that this node admitted.
+        public var requests: NodeTime
+        /// Includes those of groups that this node follows.
+        public var appliedEntries: UInt64
+
+        public init(cpuTime: Nanoseconds, requests: NodeTime, appliedEntries: UInt64) {
+            self.cpuTime = cpuTime
+            self.requests = requests
+            self.appliedEntries = appliedEntries
+        }
+    }
+
+    /// More than this, in nanoseconds per second, is background work such as a copy or the recovery of the log.
+    private static let idleRateMax: UInt64 = 50_000_000
+
+    private var last: (reading: Reading, at: Instant)?
+    /// In nanoseconds per second.
+    private var idleRate: UInt64?
+    /// Cumulative.
+    public private(set) var total = Nanoseconds.zero
+
+    public init() {}
+
+    /// Returns the untimed CPU time and the weight of the requests since the previous reading, in nanoseconds.
+    public mutating func take(_ reading: Reading, now: Instant) -> (cpuTime: UInt64, weight: UInt64)
+    {
+        defer { last = (reading, now) }
+        guard let (earlier, since) = last, now > since else { return (0, 0) }
+        let (used, requests) = (
+            reading.cpuTime - earlier.cpuTime, reading.requests - earlier.requests
+        )
+        let milliseconds = max(1, (now - since).count / 1_000_000)
+        if requests == NodeTime(), reading.appliedEntries == earlier.appliedEntries {
+            let rate = used.count / milliseconds * 1_000
+            if rate <= Self.idleRateMax { idleRate = (3 * (idleRate ?? rate) + rate) / 4 }
+            return (0, 0)
+        }
+        let untimed = used - Nanoseconds(requests.timed + (idleRate ?? 0) * milliseconds / 1_000)
+        total = total + untimed
+        return (untimed.count, requests.weight)
+    }
+}

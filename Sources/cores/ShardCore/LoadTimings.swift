@@ -1,0 +1,63 @@
+// The measured CPU times that accompany a load report from format version 7.
+
+import KVBase
+
+/// All times are in microseconds.
+public struct LoadTimings: Hashable, Sendable {
+    /// The timed parts of the leader costs and heat times of the report, in the same order as those.
+    public var groups: [UInt32] = []
+    public var shards: [UInt32] = []
+    public var heat: [UInt32] = []
+    /// Since the previous report: the process's CPU time, without timed work and what it uses when idle.
+    public var untimed: UInt32 = 0
+    /// Since the previous report: the `NodeTime.weight` of the requests that the node admitted.
+    public var weight: UInt32 = 0
+
+    public init() {}
+
+    func encode(into writer: inout ByteWriter) {
+        for times in [groups, shards, heat] { writer.write(list: times) { $0.write($1) } }
+        writer.write(untimed)
+        writer.write(weight)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        func times() throws(DatabaseError) -> [UInt32] {
+            try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+                try reader.readUInt32()
+            }
+        }
+        groups = try times()
+        shards = try times()
+        heat = try times()
+        untimed = try reader.readUInt32()
+        weight = try reader.readUInt32()
+    }
+}
+
+extension LoadReport {
+    /// Nodes add timed and counted work at the nominal price. This corrects the sums: costs stay in nominal
+    /// microseconds, and heat becomes CPU time.
+    public func priced(at price: RequestPrice) -> LoadReport {
+        guard let timings else { return self }
+        func convert(_ cost: inout LoadCost, timed: UInt32) {
+            let timed = UInt64(min(timed, cost.leader))
+            cost.leader = UInt32(
+                clamping: UInt64(cost.leader) - timed + timed * 1_000 / price.permille)
+        }
+        var report = self
+        for (index, timed) in zip(groups.indices, timings.groups) {
+            convert(&report.groups[index].cost, timed: timed)
+        }
+        for (index, timed) in zip(shards.indices, timings.shards) {
+            convert(&report.shards[index].cost, timed: timed)
+        }
+        for (index, timed) in zip(heat.indices, timings.heat) {
+            let time = heat[index].heat.time
+            let timed = min(UInt64(timed), time)
+            report.heat[index].heat.time = timed + (time - timed) * price.permille / 1_000
+        }
+        report.timings = nil
+        return report
+    }
+}

@@ -1,0 +1,70 @@
+// The CPU time that nodes spend on requests.
+
+import KVBase
+
+/// Nodes time scripts, collection commands and lists, whose cost no count predicts. Other requests are too cheap
+/// for a clock reading each, so they share the remaining CPU time by weight.
+public struct NodeTime: Hashable, Sendable {
+    /// The weight of a write assumes this many replicas.
+    private static let replicas: UInt64 = 3
+
+    /// In nanoseconds.
+    public var timed: UInt64
+    /// Of the work that is not timed, on all replicas, in nominal nanoseconds.
+    public var weight: UInt64
+
+    public init(timed: UInt64 = 0, weight: UInt64 = 0) {
+        self.timed = timed
+        self.weight = weight
+    }
+
+    public init(reads: UInt64 = 0, writes: UInt64 = 0, bytesRead: UInt64, bytesWritten: UInt64 = 0)
+    {
+        typealias Weights = LoadCost.Weights
+        timed = 0
+        weight =
+            reads &* Weights.read &+ bytesRead &* Weights.byteRead
+            &+ writes &* (Weights.replicate + Self.replicas * Weights.apply)
+            &+ bytesWritten &* (Weights.byteReplicated + Self.replicas * Weights.byteApplied)
+    }
+
+    /// One request, with the bytes of its key and value.
+    public init(isWrite: Bool, bytes: Int) {
+        self =
+            isWrite
+            ? NodeTime(writes: 1, bytesRead: 0, bytesWritten: UInt64(bytes))
+            : NodeTime(reads: 1, bytesRead: UInt64(bytes))
+    }
+
+    /// In nanoseconds, at the nominal price.
+    public var nominal: UInt64 { timed &+ weight }
+
+    public static func += (left: inout NodeTime, right: NodeTime) {
+        left.timed &+= right.timed
+        left.weight &+= right.weight
+    }
+
+    public static func - (left: NodeTime, earlier: NodeTime) -> NodeTime {
+        NodeTime(timed: left.timed &- earlier.timed, weight: left.weight &- earlier.weight)
+    }
+}
+
+/// The CPU time that a unit of `NodeTime.weight` really takes, which depends on the hardware and on batching.
+public struct RequestPrice: Hashable, Sendable {
+    public static let nominal = RequestPrice(cpuTime: 0, weight: 0, over: .seconds(1))
+
+    /// This share of a core, in thousandths, is assumed to run at the nominal price. Without it, a few requests would be
+    /// blamed for all background work.
+    private static let assumedLoad: UInt64 = 5
+    private static let bounds: ClosedRange<UInt64> = 100...10_000
+
+    /// In thousandths of the nominal price.
+    public let permille: UInt64
+
+    /// The nanoseconds that all nodes together used for untimed work during `period`, and the weight of that work.
+    public init(cpuTime: UInt64, weight: UInt64, over period: Nanoseconds) {
+        let assumed = Double(max(1, period.count / 1_000 * Self.assumedLoad))
+        let ratio = 1_000 * (Double(cpuTime) + assumed) / (Double(weight) + assumed)
+        permille = max(Self.bounds.lowerBound, UInt64(min(ratio, Double(Self.bounds.upperBound))))
+    }
+}

@@ -1,0 +1,75 @@
+// The CPU time, calls and failures of each command and script that this node evaluates.
+
+import KVBase
+import Programs
+import TelemetryCore
+
+/// Covers the current period and the previous one.
+struct CommandCosts {
+    struct Call {
+        /// Consists of the product's own command names and hexadecimal digits, so JSON needs no escapes.
+        var name: String
+        var outcome = CommandRun.Outcome.succeeded
+        var cpuTime: Nanoseconds
+        /// The time that it ran, without waiting for its turn or for replication.
+        var duration: Nanoseconds
+    }
+
+    struct Line: Sendable {
+        let name: String
+        var calls: UInt64 = 0
+        var errors: UInt64 = 0
+        var aborts: UInt64 = 0
+        var cpuTime = Nanoseconds.zero
+        /// In microseconds.
+        var durations = LatencyHistogram()
+
+        var json: String {
+            "{\"name\":\"\(name)\",\"calls\":\(calls),\"errors\":\(errors),\"aborts\":\(aborts)"
+                + ",\"cpu_ns\":\(cpuTime.count),\"p99_us\":\(durations.percentile(perMille: 990) ?? 0)}"
+        }
+
+        fileprivate mutating func add(_ call: Call) {
+            calls += 1
+            errors += call.outcome == .failed ? 1 : 0
+            aborts += call.outcome == .aborted ? 1 : 0
+            cpuTime = cpuTime + call.cpuTime
+            durations.add(call.duration.count / 1_000)
+        }
+
+        fileprivate func merged(with other: Line) -> Line {
+            var sum = Line(
+                name: name, calls: calls + other.calls, errors: errors + other.errors,
+                aborts: aborts + other.aborts, cpuTime: cpuTime + other.cpuTime,
+                durations: durations)
+            sum.durations.merge(other.durations)
+            return sum
+        }
+    }
+
+    /// Per period. An application that builds its scripts from data has a new name for each call.
+    static let namesMax = 1_000
+
+    private var current: [String: Line] = [:]
+    private var previous: [String: Line] = [:]
+
+    mutating func add(_ call: Call) {
+        if current.count >= Self.namesMax, current[call.name] == nil {
+            for line in Self.sorted(current).dropFirst(Self.namesMax / 2) {
+                current[line.name] = nil
+            }
+        }
+        current[call.name, default: Line(name: call.name)].add(call)
+    }
+
+    /// Starts a new period.
+    mutating func turn() { previous = exchange(&current, with: [:]) }
+
+    func costliest(_ count: Int) -> [Line] {
+        Array(Self.sorted(current.merging(previous) { $0.merged(with: $1) }).prefix(count))
+    }
+
+    private static func sorted(_ lines: [String: Line]) -> [Line] {
+        lines.values.sorted { ($1.cpuTime, $0.name) < ($0.cpuTime, $1.name) }
+    }
+}

@@ -1,0 +1,53 @@
+// Turns the timed and counted work on daemons' `/debug/who` pages into shares of the nodes' CPU time.
+
+import KVBase
+import ShardCore
+
+struct NodeTimeShares {
+    /// Nanoseconds per unit of weight.
+    private let price: Double
+    /// Of all pages, in nanoseconds per second.
+    private var total = 0.0
+
+    /// `pages` are all of routers or all of nodes.
+    init(of pages: [JSONValue], price: RequestPrice) {
+        self.price = Double(price.permille) / 1_000
+        total = pages.reduce(0) { sum, page in
+            page.tableLines.reduce(sum) { $0 + time(of: $1) / page.spanSeconds }
+        }
+    }
+
+    /// The nominal price unless some node measures its CPU time.
+    static func price(of nodes: [JSONValue]) -> RequestPrice {
+        var (cpuTime, weight) = (0.0, 0.0)
+        for page in nodes {
+            cpuTime += (page["untimed_ns"].number ?? 0) / page.spanSeconds
+            for line in page.tableLines {
+                weight += (line["node_weight"].number ?? 0) / page.spanSeconds
+            }
+        }
+        func amount(_ value: Double) -> UInt64 { UInt64(min(max(value, 0), 1e18)) }
+        return RequestPrice(cpuTime: amount(cpuTime), weight: amount(weight), over: .seconds(1))
+    }
+
+    func percent(of line: JSONValue, on page: JSONValue) -> Double {
+        percent(ofTime: time(of: line), on: page)
+    }
+
+    func percent(ofTime nanoseconds: Double, on page: JSONValue) -> Double {
+        total > 0 ? 100 * nanoseconds / page.spanSeconds / total : 0
+    }
+
+    /// Daemons of earlier releases report only an estimate from counts.
+    private func time(of line: JSONValue) -> Double {
+        guard let weight = line["node_weight"].number else { return line["effort"].number ?? 0 }
+        return (line["node_timed_ns"].number ?? 0) + weight * price
+    }
+}
+
+extension JSONValue {
+    /// The period that a `/debug/who` page covers.
+    var spanSeconds: Double { Swift.max((self["span_ms"].number ?? 0) / 1_000, 0.001) }
+    /// Together they cover all of the page's requests.
+    var tableLines: [JSONValue] { self["tables"].elements + [self["other_tables"]] }
+}
