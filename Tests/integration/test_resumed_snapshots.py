@@ -15,8 +15,8 @@ pytestmark = pytest.mark.fault
 
 NO_LOG = {"KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_LOG_SPILL": "0"}
 MIB = 1 << 20
-# In MiB. A follower has room for 30, and can free up to two log segments of 64.
-MORE_THAN_THE_LOG_FREES = 170
+# In MiB. A follower has room for 30, and can free two log segments of 64 and 26.
+MORE_THAN_THE_LOG_FREES = 150
 
 
 @pytest.fixture
@@ -145,6 +145,8 @@ def leave_behind(cluster, small_disk, engine, held, written):
     node = table.followers()[0]
     assert cluster.kvctl("playground", "stop", node).returncode == 0
     directory = Path(cluster.daemons[node]["data"][0])
+    # A start would delete it, and so gain room.
+    (directory / "log" / "spare.log.tmp").unlink(missing_ok=True)
     small_disk(directory, "400m")
     (directory / "other-files").write_bytes(bytes(shutil.disk_usage(directory).free - 68 * MIB))
     table.put(written)

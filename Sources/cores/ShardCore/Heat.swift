@@ -17,6 +17,16 @@ public struct Heat: Hashable, Sendable {
         self.time = time
     }
 
+    /// The same load in small requests: each request, each KiB, and the timed work. Routers of all releases agree
+    /// on the first two, whereas they weigh requests differently in `time`.
+    public var smallRequests: UInt64 {
+        let counted = NodeTime(
+            reads: reads, writes: writes, bytesRead: writes == 0 ? bytes : 0,
+            bytesWritten: writes == 0 ? 0 : bytes)
+        let timed = time - min(time, counted.weight / 1_000)
+        return reads &+ writes &+ bytes / 1_024 &+ timed / (LoadCost.Weights.read / 1_000)
+    }
+
     public var isNothing: Bool { self == Heat() }
 
     // What is told may be wrong: a sum that is too large starts over, and ends nobody.

@@ -63,8 +63,8 @@ public struct RequestPrice: Hashable, Sendable {
 
     /// The nanoseconds that all nodes together used for untimed work during `period`, and the weight of that work.
     public init(cpuTime: UInt64, weight: UInt64, over period: Nanoseconds) {
-        let assumed = Double(max(1, period.count / 1_000 * Self.assumedLoad))
-        let ratio = 1_000 * (Double(cpuTime) + assumed) / (Double(weight) + assumed)
-        permille = max(Self.bounds.lowerBound, UInt64(min(ratio, Double(Self.bounds.upperBound))))
+        let assumed = UInt128(max(1, period.count / 1_000 * Self.assumedLoad))
+        let ratio = 1_000 * (UInt128(cpuTime) + assumed) / (UInt128(weight) + assumed)
+        permille = min(max(UInt64(clamping: ratio), Self.bounds.lowerBound), Self.bounds.upperBound)
     }
 }

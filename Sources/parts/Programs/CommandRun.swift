@@ -13,6 +13,6 @@ public struct CommandRun: Sendable {
 
     /// The command's name. For a script, `script` and its SHA-1 digest.
     public let name: String
-    public let outcome: Outcome
+    public internal(set) var outcome: Outcome
     public let duration: Nanoseconds
 }

@@ -79,6 +79,7 @@ public struct ProgramRunner {
             checkLimits(replyBytes: reply.count + retryBytes)
             if workspace.failure != nil || host.isObstructed {
                 workspace.rollBack(to: start)
+                abortRuns(from: runs.count - 1)
                 scripts.discardMessages()
                 guard let failure = workspace.failure, !stops(after: failure) else { return false }
                 (reply, error) = (RESPWriter.encode(failure), failure)
@@ -133,6 +134,7 @@ public struct ProgramRunner {
             return
         }
         workspace.rollBack(to: start)
+        abortRuns(from: 0)
         output = Output()
         if let error = workspace.failure, !stops(after: error) {
             output.result.ending = .failed(error)
@@ -179,15 +181,21 @@ public struct ProgramRunner {
         let result =
             definition.map { evaluation.run($0, command, in: workspace) }
             ?? (reply: scripts.evaluate(command), error: nil)
-        // The router sends an obstructed command again, or one whose key a table claims.
-        guard !host.isObstructed, workspace.failure?.table == nil else { return result }
         let isError = result.reply.first == UInt8(ascii: "-")
         runs.append(
             CommandRun(
                 name: definition?.spec.name ?? scriptName(command),
-                outcome: workspace.failure != nil ? .aborted : isError ? .failed : .succeeded,
+                outcome: isError ? .failed : .succeeded,
                 duration: host.elapsed - began))
         return result
+    }
+
+    /// A command that was rolled back only to be sent again is not an abort, and will be counted then.
+    private mutating func abortRuns(from first: Int) {
+        guard let failure = workspace.failure, failure.table == nil,
+            failure != Self.lacksPagedHash, !host.isObstructed
+        else { return runs.removeSubrange(first...) }
+        for index in first..<runs.count { runs[index].outcome = .aborted }
     }
 
     private func scriptName(_ command: ParsedCommand) -> String {

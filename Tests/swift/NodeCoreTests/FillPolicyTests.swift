@@ -67,15 +67,15 @@ struct FillPolicyTests {
         #expect(firstDrop == expected)
     }
 
-    @Test func aCopyWithoutRoomAsksForUnusedSpaceAtOnceAndThenAtIntervals() {
+    @Test func aCopyWithoutRoomAsksForUnusedSpaceAtOnceAndThenLessOften() {
         var (admission, lease, room) = (FillAdmission(), FillLease(), FillRoom())
         lease.groupBytes = 60 << 20
-        let seconds = (UInt64(1)...20).filter { second in
-            room.freeBytes = (3...14).contains(second) ? 40 << 20 : 90 << 20
+        let seconds = (UInt64(1)...50).filter { second in
+            room.freeBytes = (3...40).contains(second) ? 40 << 20 : 90 << 20
             admission.review(lease, room: room, copiedBytes: 0, otherClaims: 0, now: at(second))
             return admission.shouldReleaseSpace
         }
-        #expect(seconds == [3, 8, 13])
+        #expect(seconds == [3, 8, 18, 38])
     }
 
     @Test func aCopyClaimsItsRestAndLeavesOtherClaimsAlone() {

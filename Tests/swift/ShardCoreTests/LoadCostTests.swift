@@ -65,6 +65,13 @@ import Testing
         #expect(encoded(sent).starts(with: before))
     }
 
+    @Test func aClientsLoadIsTheSameAtRoutersOfAllReleasesApartFromTimedWork() {
+        for time: UInt64 in [2_400, 57_252] {
+            #expect(Heat(writes: 1_000, bytes: 102_400, time: time).smallRequests == 1_100)
+        }
+        #expect(Heat(writes: 10, time: 550 + 60_000).smallRequests == 6_010)
+    }
+
     @Test func thePriceIsNominalWithoutLoadAndHasBounds() {
         func price(_ cpuTime: UInt64, _ weight: UInt64) -> UInt64 {
             RequestPrice(cpuTime: cpuTime, weight: weight, over: .seconds(1)).permille

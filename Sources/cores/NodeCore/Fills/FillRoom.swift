@@ -37,7 +37,8 @@ public struct FillAdmission: Sendable {
     private static let neededBytesMin: UInt64 = 1 << 20
     /// A shorter lack of room, as during a compaction, costs no records.
     private static let dropAfter = Nanoseconds.seconds(3)
-    private static let releaseInterval = Nanoseconds.seconds(5)
+    /// The interval doubles while the shortage lasts, since each release costs checkpoints.
+    private static let releaseIntervals = Nanoseconds.seconds(5)...Nanoseconds.seconds(300)
 
     /// What other fills must leave to this one; 0 while it may not copy.
     public private(set) var claimedBytes: UInt64 = 0
@@ -47,6 +48,7 @@ public struct FillAdmission: Sendable {
     /// they are written to, which a replica that waits for its copy is not.
     public private(set) var shouldReleaseSpace = false
     private var nextRelease = Instant.origin
+    private var releaseInterval = releaseIntervals.lowerBound
     private var groupBytes: UInt64 = 0
     private var droppableSince: Instant?
 
@@ -65,12 +67,21 @@ public struct FillAdmission: Sendable {
         shortage =
             fits ? nil : SpaceShortage(neededBytes: room.neededBytes, availableBytes: available)
         shouldReleaseSpace = !fits && now >= nextRelease
-        if shouldReleaseSpace { nextRelease = now + Self.releaseInterval }
+        if fits { releaseInterval = Self.releaseIntervals.lowerBound }
+        if shouldReleaseSpace {
+            nextRelease = now + releaseInterval
+            releaseInterval = min(releaseInterval * 2, Self.releaseIntervals.upperBound)
+        }
         // Other fills free their old records when they end.
         let isDroppable =
             room.verdict == .fitsWithoutOldRecords && otherClaims == 0 && lease.hasMajority
             && lease.isSizeComplete && !lease.isPaused
         droppableSince = isDroppable ? droppableSince ?? now : nil
         shouldDropRecords = now - (droppableSince ?? now) >= Self.dropAfter
+        if shouldDropRecords {
+            // The drop makes the rest of the log useless.
+            releaseInterval = Self.releaseIntervals.lowerBound
+            nextRelease = min(nextRelease, now + releaseInterval)
+        }
     }
 }

@@ -6,7 +6,7 @@ extension API {
     public struct Who: APIRequest {
         public typealias Response = WhoView
         public static let endpoint = Endpoint(
-            "who", .viewer, .reads, "Show the busiest tables and clients, p99 latency and errors")
+            "who", .viewer, .reads, "Show the busiest tables, clients and commands, p99 and errors")
         public var limit: Int?
 
         public init(limit: Int? = nil) {

@@ -14,6 +14,7 @@ public struct Detectors {
     private var tenants = NoisyTenantCheck()
     private var operations = StuckOperationCheck()
     private var missing = MissingTelemetryCheck()
+    private var includesTimedWork = false
 
     /// Call once a second on the active controller.
     public mutating func observe(_ inputs: TelemetryInputs, _ views: ClusterViews) {
@@ -56,13 +57,16 @@ public struct Detectors {
     public mutating func record(
         _ round: [ClientHeat], from router: ConnectionID, _ controller: Controller, now: Instant
     ) {
-        let smallRead = NodeTime(isWrite: false, bytes: 0).nominal
+        // Routers learn what scripts and scans cost from format version 7, which is no change in a client's load.
+        if exchange(&includesTimedWork, with: controller.level >= .seventh) != includesTimedWork {
+            tenants = NoisyTenantCheck()
+        }
         let loads = round.map { client in
-            let time = client.shards.reduce(UInt64(0)) { $0 &+ $1.heat.time }
+            let cost = client.shards.reduce(UInt64(0)) { $0 &+ $1.heat.smallRequests }
             let table = client.shards.max { $0.heat.time < $1.heat.time }
                 .flatMap { controller.shards[$0.shard] }.flatMap { controller.tables[$0.table] }
             return ClientLoads.Client(
-                name: client.name, cost: time &* 1_000 / smallRead,
+                name: client.name, cost: cost,
                 tables: table.map { [$0.name] } ?? [])
         }
         clients.record(loads, from: router.number, now: now)

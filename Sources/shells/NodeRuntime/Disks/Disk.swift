@@ -57,6 +57,8 @@ final class Disk {
     private var reclaims = Reclaims()
     /// Space was short when a range was deleted: the next checkpoint also frees the log, which has those records too.
     private var wantsLogTrimmed = false
+    /// From `releaseUnusedSpace` until the log is trimmed.
+    private(set) var isReleasingLog = false
 
     private let metrics: NodeMetrics
     /// For the hints and counters that only RocksDB has; nil for a simulated engine.
@@ -295,6 +297,7 @@ final class Disk {
                     replica, upTo: position.index,
                     releasing: bound.index < position.index ? bound : position)
             }
+            if trimsLog { isReleasingLog = false }
             // The new segment needs a little room before the old ones go.
             if trimsLog, !volume.lacks(1 << 20) {
                 submit()
@@ -354,8 +357,9 @@ final class Disk {
 
     /// Deletes the log segments and engine files that nothing needs any more.
     func releaseUnusedSpace(of kind: EngineKind) {
-        wantsLogTrimmed = true
-        reclaims.addSweep(of: kind)
+        (wantsLogTrimmed, isReleasingLog) = (true, true)
+        // A round would give up the reserves of a spent disk.
+        if !isSpent { reclaims.addSweep(of: kind) }
     }
 
     func isReclaimPending(in range: KeyRange, of kind: EngineKind) -> Bool {

@@ -66,10 +66,11 @@ final class FillSpace {
         return room
     }
 
-    /// 0 while garbage is being deleted, which may make room by itself.
+    /// 0 while garbage or log segments are being deleted, which may make room by itself.
     private func measureOldRecords() -> UInt64 {
         let store = replica.store
-        guard store.state.shards.count > 0, store.garbage.isEmpty else { return 0 }
+        guard store.state.shards.count > 0, store.garbage.isEmpty, !replica.disk.isReleasingLog
+        else { return 0 }
         if let estimate = store.estimatedDiskBytes { return estimate }
         if measurement?.store != store.id { measurement = StoreMeasurement(replica) }
         return measurement?.bytes ?? 0

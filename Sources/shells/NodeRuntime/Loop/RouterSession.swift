@@ -28,8 +28,6 @@ final class RouterSession {
     /// Noted for the flush at the end of the turn.
     @exclusivity(unchecked) var isDirty = false
     private var output = ByteWriter()
-    /// The body of a `requestCosts` frame.
-    private var costs = ByteWriter()
     private var frameStart = -1
     private var frameKind = FrameKind.responses
 
@@ -62,12 +60,6 @@ final class RouterSession {
         if output.count - frameStart > Self.frameBytes { endFrame() }
     }
 
-    func noteCost(_ time: Nanoseconds, token: UInt32) {
-        costs.write(token)
-        costs.write(UInt32(clamping: time.count))
-        if costs.count > Self.frameBytes { sendCosts() }
-    }
-
     /// Hands the collected frames to the connection, which sends them at the end of the turn.
     func flush() {
         isDirty = false
@@ -84,14 +76,7 @@ final class RouterSession {
         connection.takeFrames(from: &lane.responses)
     }
 
-    private func sendCosts() {
-        connection.send(.requestCosts) { $0.writeRaw(costs.bytes) }
-        costs.removeAll()
-    }
-
     private func handOver() {
-        // The router reuses a token as soon as it has the response.
-        if costs.count > 0 { sendCosts() }
         endFrame()
         if output.count > 0 { connection.takeFrames(from: &output) }
     }

@@ -46,6 +46,7 @@ extension GroupReplica {
             }
         }
         node.metrics.lists.increment()
+        let timer = PageTimer(node.vitals.threadClock)
         // Views may be used up.
         let view = isWide ? try? store.engine.snapshot() : nil
         let merge = ListMerge(
@@ -57,10 +58,7 @@ extension GroupReplica {
                 (try merge.run(), [])
             }
         } else {
-            let outcome = try timePage(of: parts, for: waiter) { () throws(DatabaseError) in
-                try merge.run()
-            }
-            try answer(outcome, of: parts, Bytes(operation.bytes), waiter)
+            try answer(try merge.run(), of: parts, Bytes(operation.bytes), waiter, timer)
         }
         return true
     }
@@ -80,9 +78,8 @@ extension GroupReplica {
             return true
         }
         node.metrics.lists.increment()
+        let timer = PageTimer(node.vitals.threadClock)
         let page = CountPage(parts, from: request.from, in: store, time: listTime(for: waiter))
-        let (began, clock) = (node.now, node.vitals.threadClock)
-        let start = clock()
         let small = disk.widePages > 0 ? try page.runIfSmall(store.engine) : nil
         // Views may be used up.
         if small == nil, page.readsRecords, let view = try? store.engine.snapshot() {
@@ -91,9 +88,8 @@ extension GroupReplica {
             }
         } else {
             let (outcome, scans) = if let small { small } else { try page.run(store.engine) }
-            chargePage(clock() - start, duration: node.now - began, to: all, for: waiter)
             for scan in scans { store.sizes.record(scan) }
-            try answer(outcome, of: all, Bytes(operation.bytes), waiter)
+            try answer(outcome, of: all, Bytes(operation.bytes), waiter, timer)
         }
         return true
     }
@@ -108,12 +104,11 @@ extension GroupReplica {
         routed.partitioning = .range
         if overlays == nil, try holds(operation, request, [routed], waiter: waiter) { return }
         node.metrics.lists.increment()
-        let merge = ListMerge(
+        let timer = PageTimer(node.vitals.threadClock)
+        var outcome = try ListMerge(
             engine: store.engine, store: store.id, parts: [routed], request: request,
-            withoutValue: true, time: listTime(for: waiter), overlays: overlays ?? [:])
-        var outcome = try timePage(of: parts, for: waiter) { () throws(DatabaseError) in
-            try merge.run()
-        }
+            withoutValue: true, time: listTime(for: waiter), overlays: overlays ?? [:]
+        ).run()
         switch outcome {
         case .page(let page):
             let next =
@@ -122,24 +117,7 @@ extension GroupReplica {
         case .ending(_, let routedKey): outcome = .ending(parts[0], routedKey: routedKey)
         case .damaged: break
         }
-        try answer(outcome, of: parts, Bytes(operation.bytes), waiter)
-    }
-
-    private func timePage(
-        of parts: [OwnedShard], for waiter: Waiter,
-        read: () throws(DatabaseError) -> ListMerge.Outcome
-    ) throws(DatabaseError) -> ListMerge.Outcome {
-        let (began, clock) = (node.now, node.vitals.threadClock)
-        let start = clock()
-        defer { chargePage(clock() - start, duration: node.now - began, to: parts, for: waiter) }
-        return try read()
-    }
-
-    private func chargePage(
-        _ cpuTime: Nanoseconds, duration: Nanoseconds, to parts: [OwnedShard], for waiter: Waiter
-    ) {
-        charge(cpuTime, to: parts, for: waiter)
-        node.tableLoads.add(CommandCosts.Call(name: "(scan)", cpuTime: cpuTime, duration: duration))
+        try answer(outcome, of: parts, Bytes(operation.bytes), waiter, timer)
     }
 
     /// As of when the list came: what ends later would have it come again and again.
@@ -158,25 +136,25 @@ extension GroupReplica {
         disk.widePages += 1
         node.surveys.fetch(on: disk.lister) { [clock = node.vitals.threadClock] in
             defer { view.release() }
-            let (began, start) = (EventLoop.monotonicNow(), clock())
+            var timer = PageTimer(clock)
             let result = Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
-                guard began < deadline else {
+                guard EventLoop.monotonicNow() < deadline else {
                     throw DatabaseError(
                         .unavailable, "too many multi-shard list requests are queued")
                 }
                 return try read()
             }
-            return (
-                result: result, cpuTime: clock() - start, duration: EventLoop.monotonicNow() - began
-            )
+            timer.pause()
+            return (result: result, timer: timer)
         } then: { [self] page in
+            var timer = page.timer
+            timer.resume()
             disk.widePages -= 1
             guard !isFailed else { return answerNotLeader(waiter) }
-            chargePage(page.cpuTime, duration: page.duration, to: parts, for: waiter)
             do throws(DatabaseError) {
                 let (outcome, scans) = try page.result.get()
                 for scan in scans { store.sizes.record(scan) }
-                try answer(outcome, of: parts, list, waiter)
+                try answer(outcome, of: parts, list, waiter, timer)
             } catch {
                 refuse(waiter, error)
             }
@@ -185,7 +163,7 @@ extension GroupReplica {
 
     private func answer(
         _ outcome: ListMerge.Outcome, of parts: [OwnedShard], _ list: @autoclosure () -> Bytes,
-        _ waiter: Waiter
+        _ waiter: Waiter, _ timer: PageTimer
     ) throws(DatabaseError) {
         switch outcome {
         case .page(let page):
@@ -196,6 +174,9 @@ extension GroupReplica {
             node.load.addList(
                 parts, group: group, records: page.records.count, bytes: writer.count,
                 key: { page.records[$0].key })
+            let call = timer.finish(sentBytes: writer.count)
+            charge(call.cpuTime, to: parts, for: waiter)
+            node.tableLoads.add(call)
             writer.bytes.withUnsafeBytes {
                 node.answer(waiter, flags: .found, sequencer: .zero, payload: $0)
             }

@@ -161,14 +161,16 @@ final class GroupReplica {
     }
 
     /// Attributes measured CPU time to the shards and the table of a request, and through its router to its client.
-    /// Call this before the response is sent.
+    /// Call this before the response, after which the router reuses the token.
     func charge(_ time: Nanoseconds, to parts: [OwnedShard], for waiter: Waiter) {
         guard time > .zero, let table = parts.first?.shard.table else { return }
         node.tableLoads.add(to: table, nodeTime: NodeTime(timed: time.count))
         node.load.add(time: time, to: parts, group: group)
         guard node.level >= .seventh else { return }
-        node.sessions.session(of: waiter)?.noteCost(
-            time, token: UInt32(truncatingIfNeeded: waiter.token))
+        node.sessions.session(of: waiter)?.respond(as: .requestCosts) {
+            $0.write(UInt32(truncatingIfNeeded: waiter.token))
+            $0.write(UInt32(clamping: time.count))
+        }
     }
 
     // MARK: Events

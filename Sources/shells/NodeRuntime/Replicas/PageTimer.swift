@@ -1,0 +1,35 @@
+// Measures what a page of a list costs, across the threads that work on it.
+
+import EventLoop
+import KVBase
+
+struct PageTimer: Sendable {
+    /// The socket sends many responses at once, so a page's part of that is estimated.
+    private static let sendNanosecondsPerByte: UInt64 = 1
+
+    private let clock: @Sendable () -> Nanoseconds
+    private var start: (cpuTime: Nanoseconds, at: Instant)
+    private var call = CommandCosts.Call(name: "(scan)", cpuTime: .zero, duration: .zero)
+
+    /// Starts the timer. `clock` reads the CPU time of the calling thread.
+    init(_ clock: @escaping @Sendable () -> Nanoseconds) {
+        self.clock = clock
+        start = (clock(), EventLoop.monotonicNow())
+    }
+
+    /// Call on the thread that started or resumed it.
+    mutating func pause() {
+        call.cpuTime = call.cpuTime + (clock() - start.cpuTime)
+        call.duration = call.duration + (EventLoop.monotonicNow() - start.at)
+    }
+
+    mutating func resume() { start = (clock(), EventLoop.monotonicNow()) }
+
+    func finish(sentBytes: Int) -> CommandCosts.Call {
+        var timer = self
+        timer.pause()
+        var call = timer.call
+        call.cpuTime = call.cpuTime + Nanoseconds(UInt64(sentBytes) * Self.sendNanosecondsPerByte)
+        return call
+    }
+}
