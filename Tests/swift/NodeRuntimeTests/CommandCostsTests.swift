@@ -1,6 +1,8 @@
 // Statistics by command and script.
 
 import KVBase
+import Programs
+import TelemetryCore
 import Testing
 
 @testable import NodeRuntime
