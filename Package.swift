@@ -396,6 +396,7 @@ package.targets += tests([
         "StorageAPI", "LSMEngine", "ObjectStore", "DataBackup", "WireProtocol", "EventLoop",
         "Metrics",
         "SystemdSupport", "NodeRuntime", "TestKit", "StorageKit", "Programs", "RESP",
+        "TelemetryCore",
     ],
     "SessionCoreTests": [
         "PubSubCore",
