@@ -45,7 +45,8 @@ struct PageSizer {
 
     /// Each sampled element bears an equal share of every page on its path.
     private func estimate(_ tree: CountedTree, samples: Int) throws(DatabaseError) -> Int {
-        var (shares, taken, cost) = (0.0, 0, 0)
+        // `shares` is in bytes, with 32 fractional bits.
+        var (shares, taken, cost) = (Int128(0), 0, 0)
         var fraction: UInt32 = 1 << 31
         while taken < samples, cost < Self.sampleBudget {
             var (page, position) = (tree.root, Int((UInt64(fraction) * UInt64(tree.count)) >> 32))
@@ -54,13 +55,13 @@ struct PageSizer {
                 let elementCount = try page.child(slot).count
                 page = try pages.child(slot, of: page, keepsLeaf: false)
                 position -= before
-                shares += Double(page.size) / Double(max(1, elementCount))
+                shares += (Int128(page.size) << 32) / Int128(max(1, elementCount))
                 cost += page.size + Self.lookupBytes
             }
             taken += 1
             fraction &+= Self.sampleStep
         }
-        return Int(shares / Double(taken) * Double(tree.count))
+        return Int(clamping: (shares * Int128(tree.count) / Int128(max(1, taken))) >> 32)
     }
 }
 

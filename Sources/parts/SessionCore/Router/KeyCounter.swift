@@ -55,11 +55,21 @@ final class KeyCounter {
 
     /// Starts the counts that are due.
     func refresh() {
+        // Below format version 6, a count reads every record.
+        guard router.level >= .sixth else { return }
         for index in databases.indices
         where databases[index].running == nil && table(of: databases[index].id) != nil
             && databases[index].restsUntil <= router.now + Self.savingsMax
         {
             start(index)
+        }
+    }
+
+    /// Abandons the running counts, for which a shutdown would otherwise wait.
+    func stop() {
+        for index in databases.indices {
+            if databases[index].running != nil { end(index, isComplete: false) }
+            if let client = databases[index].client.take() { router.core.closeClient(client) }
         }
     }
 

@@ -397,6 +397,7 @@ public final class Router {
 
     public func endTurn() {
         tick()
+        if shutdown != .none { keyCounter.stop() }
         // A reply may resume a session, whose commands may fail at once, and so on. This ends, because every round
         // consumes buffered commands.
         repeat {
