@@ -64,12 +64,7 @@ extension Controller {
         _ change: ColocationChange, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        guard level >= .seventh else {
-            throw DatabaseError(
-                .refused,
-                "this needs format version 7, but the cluster is at \(level.rawValue): see kvctl upgrade status"
-            )
-        }
+        try requireFormatVersion(.seventh, for: "colocation and transaction scopes")
         var records: [Table]
         let text: String
         switch change {

@@ -132,12 +132,7 @@ extension Controller {
     mutating func hide(
         _ table: Table, _ ranges: [KeyRange], in change: inout OperationChange
     ) throws(DatabaseError) {
-        guard level >= .fourth else {
-            throw DatabaseError(
-                .refused,
-                "restores need format version 4, but the cluster is at \(level.rawValue): see "
-                    + "kvctl upgrade status")
-        }
+        try requireFormatVersion(.fourth, for: "restores")
         guard tables.total < settings.tablesMax else {
             throw DatabaseError(
                 .tooLarge,

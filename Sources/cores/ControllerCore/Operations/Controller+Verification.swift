@@ -50,12 +50,7 @@ extension Controller {
     mutating func beginVerification(
         of name: String?, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        guard level >= .seventh else {
-            throw DatabaseError(
-                .refused,
-                "verifying tables needs format version 7, but the cluster is at \(level.rawValue): "
-                    + "see kvctl upgrade status")
-        }
+        try requireFormatVersion(.seventh, for: "table verifications")
         if let running = operations.open.first(where: { $0.record.kind == .verifyTables }) {
             throw isWorkedOn("the tables", running)
         }

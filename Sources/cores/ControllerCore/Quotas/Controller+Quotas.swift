@@ -40,12 +40,7 @@ extension Controller {
         _ change: QuotaChange, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        guard level >= .sixth else {
-            throw DatabaseError(
-                .refused,
-                "quotas need format version 6, but the cluster is at \(level.rawValue): see kvctl "
-                    + "upgrade status")
-        }
+        try requireFormatVersion(.sixth, for: "quotas")
         let key = StoreKey.quota(change.subject)
         var transaction = MetadataTransaction()
         let text: String

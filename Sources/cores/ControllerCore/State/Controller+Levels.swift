@@ -10,6 +10,16 @@ extension Controller {
     /// In force: no record of a higher level is stored.
     public var level: FormatVersion { rise.level }
 
+    /// Refuses a request below `version`. `features` is a plural, such as "quotas".
+    func requireFormatVersion(_ version: FormatVersion, for features: String) throws(DatabaseError)
+    {
+        guard level < version else { return }
+        throw DatabaseError(
+            .refused,
+            "\(features) need format version \(version.rawValue), but the cluster is at "
+                + "\(level.rawValue): see kvctl upgrade status")
+    }
+
     /// By the newest word of an operator, be it on its way to the store.
     public var isRiseHeld: Bool { configured[.upgradeHold] != 0 }
 
