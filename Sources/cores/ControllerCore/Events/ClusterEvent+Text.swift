@@ -32,7 +32,7 @@ extension ClusterEvent {
         case .shardsMerged(let shard, let upper, _): "shard \(upper) was merged into shard \(shard)"
         case .shardHandedOver(let shard, let from, let to, let epoch, let isRollback):
             "group \(from) handed shard \(shard) \(isRollback ? "back" : "over") to group \(to) "
-                + "(epoch \(epoch)), which is copying its data"
+                + "(epoch \(epoch))"
         case .replicaReplaced(let group, let from, let to):
             from == to
                 ? "the replica of group \(group) on \(to) was rebuilt"
