@@ -264,8 +264,8 @@ def test_run_time_settings_are_those_of_the_page(cluster):
     page = section(REPOSITORY / "docs/reference/settings.md", "runtime-settings")
     rows = re.findall(r"^\| `([a-z.-]+)` \| [^|]+ \| `(\S+)` \| \S", page, re.MULTILINE)
     defaults = {setting["name"]: setting["default"] for setting in cluster.json("config", "list")["settings"]}
-    # The JSON has a number for these even while no threshold or limit applies.
-    assert rows == list((defaults | {"split.rate": "off", "copy.rate": "off"}).items())
+    # The JSON has an ordinary value for these even while they are unset.
+    assert rows == list((defaults | {"split.rate": "off", "copy.rate": "off", "merge.cold": "own"}).items())
 
 
 @pytest.mark.docs

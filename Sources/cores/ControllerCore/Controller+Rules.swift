@@ -38,7 +38,7 @@ extension Controller: ClusterView {
     }
 
     mutating func execute(_ proposal: Proposal, into effects: inout ControllerEffects) {
-        let mode = proposal.origin.map(mode(of:)) ?? .auto
+        let mode = proposal.mode ?? proposal.origin.map(mode(of:)) ?? .auto
         let reason = proposal.reason
         var origin: RuleName {
             guard let origin = proposal.origin else { preconditionFailure("no origin: \(reason)") }

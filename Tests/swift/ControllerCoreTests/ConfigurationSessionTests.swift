@@ -73,7 +73,6 @@ private struct DrawnValue {
                 } else {
                     model[setting.name] = try setting.write(#require(value, step))
                     if case .name = setting.form, !isDefault { model[setting.name] = text }
-                    if setting == .copyRate, isDefault { model[setting.name] = "off" }
                     wasSet.insert(setting.name)
                 }
                 #expect(values(bench.controller) == model, step)

@@ -133,7 +133,7 @@ import Testing
         }
         #expect(
             simulation.store.events.contains(
-                .settingChanged(name: "split.rate", from: "2000", to: "3000", isDefault: false)))
+                .settingChanged(name: "split.rate", from: "off", to: "3000", isDefault: false)))
         #expect(
             simulation.store.events.contains(
                 .settingChanged(name: "repair", from: "propose", to: "auto", isDefault: true)))

@@ -202,6 +202,18 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "applied")
     }
 
+    @Test(arguments: [RuleName.hotShard, .largeShard])
+    func aWaitingProposalDoesNotBlockTheModeAuto(rule: RuleName) {
+        let simulation = Self.cluster(
+            seed: 46, rule == .hotShard ? .even(40, rate: 100) : .even(40, bytes: 2 << 30))
+        configure(simulation, rule.rawValue, "propose")
+        simulation.run(for: .seconds(40))
+        #expect(Self.operations(simulation).map(\.step) == [.proposed])
+        configure(simulation, rule.rawValue, "auto")
+        simulation.run(for: .seconds(10))
+        #expect(Self.operations(simulation).map(\.step) == [.cancelled, .done])
+    }
+
     @Test func aProposalWithoutGroundsIsWithdrawn() throws {
         let simulation = Self.cluster(seed: 47, .even(40, rate: 100))
         configure(simulation, "split.hot", "propose")

@@ -99,6 +99,12 @@ import Testing
         #expect(Golden.mismatch(simulation.refusal(3), "group size limit") == nil)
     }
 
+    @Test(arguments: ["propose", "off"]) func aLargeGroupVetoesMerges(mode: String) {
+        let simulation = largeGroup(mode: mode)
+        let veto = simulation.controller?.veto(.merge(lower: ShardID(1), upper: ShardID(2)))
+        #expect((veto != nil) == (mode == "propose"))
+    }
+
     @Test func aLargeGroupGetsNoNewTableAndAProposalWhileItIsLarge() {
         let simulation = largeGroup(mode: "propose")
         #expect(Base.steps(simulation) == [.proposed])

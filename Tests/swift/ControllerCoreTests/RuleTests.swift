@@ -48,7 +48,8 @@ import Testing
 
     @Test func whatASplitMadeIsJoinedWhenItIsColdForLong() {
         let simulation = HotShardTests.cluster(seed: 61, .even(40, rate: 100), slow)
-        configure(simulation, [("merge.cold", "auto"), ("merge.sustain", "600s")])
+        configure(
+            simulation, [("merge.cold", "auto"), ("merge.sustain", "600s"), ("merge.quiet", "1h")])
         simulation.run(for: .seconds(60))
         #expect(simulation.store.durable.shards.count == 2)
         simulation.traffic?.setRate(1)
@@ -126,7 +127,7 @@ import Testing
         #expect(HotShardTests.operations(simulation).count == 2)
     }
 
-    @Test func coldShardsAreOnlyProposedByDefault() {
+    @Test func coldShardsAreOnlyProposedBelowFormatVersionSeven() {
         let simulation = HotShardTests.cluster(seed: 63, .even(40, rate: 100), slow)
         configure(simulation, [("merge.sustain", "60s"), ("merge.quiet", "60s")])
         simulation.run(for: .seconds(60))

@@ -42,4 +42,32 @@ import Testing
             #expect(listed?.value == "2000" && listed?.isDefault == (value == "off"))
         }
     }
+
+    @Test(arguments: [
+        ("split.rate", "2000", "off"), ("copy.rate", "16GiB", "off"),
+        ("merge.cold", "propose", "own"),
+    ])
+    func eventsAgreeWithReplies(name: String, listedDefault: String, unset: String) throws {
+        let bench = try ControllerBench()
+        #expect(bench.controller.configuration.first { $0.name == name }?.value == listedDefault)
+        let text = RuntimeSettingText(
+            name: name, listed: bench.controller.configuration.map(\.name))
+        #expect(text.shown(listedDefault, isDefault: true) == unset)
+        for (number, value) in [listedDefault, unset].enumerated() {
+            bench.step(
+                .operationRequest(RequestID(UInt64(number)), .configure(name: name, value: value)))
+        }
+        #expect(
+            bench.store.events.suffix(2) == [
+                .settingChanged(name: name, from: unset, to: listedDefault, isDefault: false),
+                .settingChanged(name: name, from: listedDefault, to: unset, isDefault: true),
+            ])
+    }
+
+    @Test func olderControllersOnlyProposeMerges() {
+        let merge = RuntimeSettingText(
+            name: "merge.cold", listed: ["merge.cold", "balance.budget"])
+        #expect(merge.shown("propose", isDefault: true) == "propose")
+        #expect(merge.request("own") == "own" && merge.request("off") == "off")
+    }
 }

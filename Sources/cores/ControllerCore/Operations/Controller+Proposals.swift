@@ -49,7 +49,7 @@ extension Controller {
     private func objection(
         to record: OperationRecord, of rule: RuleName, now: Instant
     ) -> String? {
-        if mode(of: rule) == .off { return "the rule that proposed it is disabled" }
+        if let reason = mode(of: rule).objectionToProposals { return reason }
         if let work = record.work {
             guard let shard = shards[work.shard] else {
                 return "shard \(work.shard) no longer exists"

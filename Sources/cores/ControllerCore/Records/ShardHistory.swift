@@ -16,6 +16,8 @@ struct ShardHistory: Hashable, Sendable {
     /// The group that rules have moved it away from; `.none` if it is where its creation or an operator put it.
     /// Format version 7.
     var home = GroupID.none
+    /// The controller chose the split that made it. Format version 7.
+    var isCutAutomatically = false
 
     var lastChange: UInt64 { max(cutAt, joinedAt, movedAt) }
 
@@ -26,7 +28,8 @@ struct ShardHistory: Hashable, Sendable {
         writer.write(cutAt)
         writer.write(joinedAt)
         writer.write(movedAt)
-        if home != .none { writer.write(home) }
+        if home != .none || isCutAutomatically { writer.write(home) }
+        if isCutAutomatically { writer.write(true) }
     }
 
     init(_ shard: ShardID, from reader: inout ByteReader) throws(DatabaseError) {
@@ -36,6 +39,7 @@ struct ShardHistory: Hashable, Sendable {
         joinedAt = try reader.readUInt64()
         movedAt = try reader.readUInt64()
         if !reader.isAtEnd { home = try reader.read() }
+        if !reader.isAtEnd { isCutAutomatically = try reader.readBool() }
     }
 }
 
@@ -55,10 +59,12 @@ extension Controller {
         let inherited = histories[work.shard]?.home ?? .none
         // The transaction that ends a split may be the one that makes the upper shard.
         if work.cut != nil, isDone || shards[work.upper] != nil {
+            let isAutomatic = record.isAutomatic && level >= .seventh
             note(work.shard, in: &transaction) { $0.cutAt = at }
             note(work.upper, madeNow: work.moving == .none ? work.upper : .none, in: &transaction) {
                 history in
                 history.isCut = true
+                history.isCutAutomatically = isAutomatic
                 history.cutAt = at
                 history.home = inherited
             }

@@ -100,9 +100,10 @@ extension ClusterView {
     }
 
     /// Whether rules may start another operation on shards; proposals cost nothing.
-    func hasRoomToAct(_ rule: RuleName) -> Bool {
-        if mode(of: rule) == .propose { return true }
-        return operations.onShards.count < runtime[.movesMax]
+    func hasRoomToAct(_ rule: RuleName) -> Bool { hasRoomToAct(in: mode(of: rule)) }
+
+    func hasRoomToAct(in mode: RuleMode) -> Bool {
+        mode == .propose || operations.onShards.count < runtime[.movesMax]
     }
 
     func isProposed(_ rule: RuleName, where matches: (OperationRecord) -> Bool) -> Bool {

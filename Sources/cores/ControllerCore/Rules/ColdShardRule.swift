@@ -1,8 +1,10 @@
 // Merges two neighbouring shards that have had few requests and few bytes for a long time.
 //
 // Only boundaries made by a split are checked, so a table's initial shards stay apart. The limits for cold are far
-// below those for hot and large, so that splits and merges do not alternate.
+// below those for hot and large, so that splits and merges do not alternate. Unless `merge.cold` is set, the rule
+// undoes only the controller's own splits, and proposes the other merges.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -11,6 +13,13 @@ struct ColdShardRule: Rule {
     private struct Seam: Hashable, Sendable {
         var lower: ShardID
         var upper: ShardID
+    }
+
+    /// Of the two sides of a seam together.
+    private struct Usage {
+        /// In small reads per second.
+        var load: UInt64
+        var bytes: UInt64
     }
 
     /// Seams checked per evaluation.
@@ -59,7 +68,23 @@ struct ColdShardRule: Rule {
         }
         let seam = Seam(lower: work.shard, upper: work.neighbour)
         guard seams.contains(seam) else { return "the shards are no longer adjacent" }
-        return isWarm(seam, in: cluster) ? "the shards are in use again" : nil
+        guard cluster.shards[seam.upper]?.epoch == work.neighbourEpoch else {
+            return "shard \(seam.upper) has changed"
+        }
+        if isWarm(seam, in: cluster) { return "the shards are in use again" }
+        return mode(for: seam, in: cluster).objectionToProposals
+    }
+
+    /// By default, a merge needs no approval if it undoes nothing that an operator did, and if the controller may
+    /// split again when the load returns.
+    private func mode(for seam: Seam, in cluster: any ClusterView) -> RuleMode {
+        guard cluster.runtime.explicit(.mergeCold) == nil, cluster.mode(of: .hotShard) == .auto,
+            cluster.histories[seam.upper]?.isCutAutomatically == true,
+            let lower = cluster.shards[seam.lower], let upper = cluster.shards[seam.upper],
+            // The homes differ once an operator has moved one side away.
+            cluster.home(of: lower) == cluster.home(of: upper)
+        else { return cluster.mode(of: .coldShards) }
+        return .auto
     }
 
     /// Checks the next seams, and proposes at most one merge.
@@ -82,8 +107,8 @@ struct ColdShardRule: Rule {
                 forget(cold, in: &transaction)
                 known = nil
             }
-            guard let numbers = numbers(of: seam, in: cluster) else { continue }
-            guard isCold(numbers, in: cluster) else {
+            guard let usage = usage(of: seam, in: cluster) else { continue }
+            guard isCold(usage, in: cluster) else {
                 if let known { forget(known, in: &transaction) }
                 continue
             }
@@ -94,13 +119,16 @@ struct ColdShardRule: Rule {
                 transaction.put(StoreKey.cold(seam.upper)) { cold.encode(into: &$0) }
             }
             coldSeams.set(cold, for: seam.upper)
-            guard passed(cold.since, at) >= cluster.runtime.time(.mergeSustain).count / 1_000_000,
-                cluster.hasRoomToAct(.coldShards),
-                !cluster.isRefused(.coldShards, .shard(seam.lower)),
+            guard passed(cold.since, at) >= cluster.runtime.time(.mergeSustain).count / 1_000_000
+            else { continue }
+            let mode = mode(for: seam, in: cluster)
+            // A proposal for an adjacent seam must not hold up a merge that needs no approval.
+            guard mode == .auto || !isProposed(near: seam, in: cluster),
+                cluster.hasRoomToAct(in: mode), !cluster.isRefused(.coldShards, .shard(seam.lower)),
                 isRested(seam, in: cluster)
             else { continue }
             // One plan per evaluation: each walks over all shards.
-            return join(seam, numbers, in: cluster)
+            return join(seam, usage, mode: mode, in: cluster)
         }
         return nil
     }
@@ -118,24 +146,24 @@ struct ColdShardRule: Rule {
     }
 
     private func join(
-        _ seam: Seam, _ numbers: (rate: UInt64, bytes: UInt64), in cluster: any ClusterView
+        _ seam: Seam, _ usage: Usage, mode: RuleMode, in cluster: any ClusterView
     ) -> Proposal? {
         guard let lower = cluster.shards[seam.lower] else { return nil }
         let sustain = RuntimeSetting.mergeSustain
         let text =
             "\(cluster.title(of: lower)) and its right neighbour \(seam.upper), created by a "
-            + "split, have \(Controller.counted(numbers.rate)) requests/s and "
-            + "\(quantity(numbers.bytes)) together, and were cold for "
+            + "split, have the load of \(Controller.counted(usage.load)) small reads/s and "
+            + "\(quantity(usage.bytes)) together, and were cold for "
             + "\(sustain.write(cluster.runtime[sustain]))"
         do throws(DatabaseError) {
-            if let veto = cluster.veto(.merge(lower: seam.lower, upper: seam.upper)) {
+            if let veto = veto(toMerge: seam, into: lower.group, in: cluster) {
                 throw DatabaseError(.refused, veto)
             }
             let plan = try cluster.plan(mergeOf: seam.lower, now: cluster.now)
             if let objection = cluster.balancingKeyspace.objection(to: plan.work) {
                 throw DatabaseError(.refused, objection)
             }
-            return Proposal(action: .shards(plan), origin: .coldShards, reason: text)
+            return Proposal(action: .shards(plan), origin: .coldShards, mode: mode, reason: text)
         } catch {
             return Proposal(
                 action: .refusal(.shard(seam.lower)), origin: .coldShards,
@@ -143,29 +171,48 @@ struct ColdShardRule: Rule {
         }
     }
 
+    /// The balancer judges load relative to the mean, so in a quiet cluster it objects to moving even a cold shard. It
+    /// has a say only while it acts, or if the receiving node is overloaded.
+    private func veto(toMerge seam: Seam, into group: GroupID, in cluster: any ClusterView)
+        -> String?
+    {
+        let balancing = cluster.rules.loadBalance
+        let asksBalancer =
+            balancing.isTakingSteps(in: cluster)
+            || balancing.overloads.contains { $0.node.id == cluster.serving(group) }
+        let moves = cluster.shards[seam.upper]?.group != group
+        return cluster.rules.firstAnswer { rule in
+            guard asksBalancer || !(rule is LoadBalanceRule) else { return nil }
+            return rule.veto(.merge(lower: seam.lower, upper: seam.upper), in: cluster)
+                ?? (moves ? rule.veto(.shard(seam.upper, to: group), in: cluster) : nil)
+        }
+    }
+
     /// Whether both sides are known to have clearly more requests or bytes than cold ones.
     private func isWarm(_ seam: Seam, in cluster: any ClusterView) -> Bool {
-        guard let numbers = numbers(of: seam, in: cluster) else { return false }
-        return numbers.rate * Self.coldPart / 2 >= cluster.runtime[.splitRate]
-            || numbers.bytes / 2 > cluster.runtime[.mergeBytes]
+        guard let usage = usage(of: seam, in: cluster) else { return false }
+        return usage.load * Self.coldPart / 2 >= cluster.runtime[.splitRate]
+            || usage.bytes / 2 > cluster.runtime[.mergeBytes]
     }
 
-    private func isCold(_ numbers: (rate: UInt64, bytes: UInt64), in cluster: any ClusterView)
-        -> Bool
-    {
-        numbers.rate * Self.coldPart < cluster.runtime[.splitRate]
-            && numbers.bytes <= cluster.runtime[.mergeBytes]
+    private func isCold(_ usage: Usage, in cluster: any ClusterView) -> Bool {
+        usage.load * Self.coldPart < cluster.runtime[.splitRate]
+            && usage.bytes <= cluster.runtime[.mergeBytes]
     }
 
-    /// Requests per second and bytes of both sides; nil when not known.
-    private func numbers(of seam: Seam, in cluster: any ClusterView) -> (
-        rate: UInt64, bytes: UInt64
-    )? {
+    /// Nil when not known.
+    private func usage(of seam: Seam, in cluster: any ClusterView) -> Usage? {
         guard let lower = cluster.shards[seam.lower], let upper = cluster.shards[seam.upper],
-            let one = rateMax(of: lower, in: cluster), let other = rateMax(of: upper, in: cluster),
+            let one = loadMax(of: lower, in: cluster), let other = loadMax(of: upper, in: cluster),
             let low = cluster.shards.count(of: lower), let high = cluster.shards.count(of: upper)
         else { return nil }
-        return (one + other, low.bytes + high.bytes)
+        return Usage(load: one + other, bytes: low.bytes + high.bytes)
+    }
+
+    private func isProposed(near seam: Seam, in cluster: any ClusterView) -> Bool {
+        cluster.isProposed(.coldShards) {
+            $0.work?.names(seam.lower) == true || $0.work?.names(seam.upper) == true
+        }
     }
 
     /// Whether both have been left alone long enough, by operations and by their operator.
@@ -175,7 +222,6 @@ struct ColdShardRule: Rule {
             guard let shard = cluster.shards[id],
                 cluster.isPast(cluster.histories[id]?.lastChange ?? 0, by: quiet, now: cluster.now),
                 cluster.operations.working(on: id) == nil, !cluster.operations.isBusy(shard.group),
-                !cluster.isProposed(.coldShards, where: { $0.work?.names(id) == true }),
                 cluster.stopped(
                     .coldShards, now: cluster.now, where: { $0.work?.names(id) == true }) == nil
             else { return false }
@@ -183,18 +229,21 @@ struct ColdShardRule: Rule {
         return true
     }
 
-    /// An upper bound on requests per second; nil without a recent report.
-    private func rateMax(of shard: Shard, in cluster: any ClusterView) -> UInt64? {
+    /// An upper bound on the load in small reads per second; nil without a recent report. Cost counts because a few
+    /// expensive requests can cause a split.
+    private func loadMax(of shard: Shard, in cluster: any ClusterView) -> UInt64? {
         guard cluster.rate(of: shard.group, now: cluster.now) != nil,
             let leader = cluster.serving(shard.group)
         else {
             return nil
         }
         let named = cluster.loads.shards(namedBy: leader)
-        if named.contains(shard.id) { return cluster.loads.shards[shard.id]?.operations }
-        // A full report names the costliest only: the others cost no more than the last of them, and a read is the cheapest request.
-        guard named.count >= LoadReport.shardsMax, let last = named.last else { return 0 }
-        return cluster.loads.shards[last].map {
+        // A full report names the costliest only: the others cost no more than the last of them.
+        let isNamed = named.contains(shard.id)
+        guard isNamed || named.count >= LoadReport.shardsMax, let last = named.last else {
+            return 0
+        }
+        return cluster.loads.shards[isNamed ? shard.id : last].map {
             max($0.operations, UInt64($0.cost.leader / LoadCost(reads: 1, writes: 0).leader))
         }
     }

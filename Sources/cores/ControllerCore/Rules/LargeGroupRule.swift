@@ -40,6 +40,15 @@ struct LargeGroupRule: Rule {
         return "group \(proposed.group) is small enough now"
     }
 
+    /// This rule may have to split the merged shard again.
+    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? {
+        guard case .merge(let lower, _) = change, cluster.mode(of: .largeShard) != .off,
+            let group = cluster.shards[lower]?.group,
+            let capacity = cluster.capacity(of: group), capacity.isLarge
+        else { return nil }
+        return "group \(group) \(capacity.predicate)"
+    }
+
     /// Moves the largest shard, or half of it if it is most of the group and would only take the problem along.
     private func planRelief(of large: GroupCapacity, in cluster: any ClusterView)
         throws(DatabaseError)

@@ -38,6 +38,8 @@ struct Proposal: Sendable {
     /// Its mode decides whether the action is started, waits for `kvctl apply`, or is dropped. Nil for what no mode governs;
     /// operations and refusals need one.
     var origin: RuleName?
+    /// Replaces the mode of `origin`, for a rule whose mode depends on the subject.
+    var mode: RuleMode?
     var reason = ""
     /// Only of a `note`: stored with its decision.
     var check: DecisionCheck?

@@ -36,7 +36,7 @@ extension Controller {
         let name = RuntimeSettingAliases.canonicalName(name)
         let setting = try RuntimeSettings.setting(named: name)
         let text = setting.isReset(by: value) ? nil : value
-        let before = configured.text(setting)
+        let before = configured.shown(setting)
         try configured.set(setting, to: text)
         var transaction = MetadataTransaction()
         if let text {
@@ -46,7 +46,7 @@ extension Controller {
         } else {
             transaction.changes.append(.delete(key: StoreKey.setting(name)))
         }
-        let after = configured.text(setting)
+        let after = configured.shown(setting)
         if after != before {
             decide(
                 .settingChanged(name: name, from: before, to: after, isDefault: text == nil),

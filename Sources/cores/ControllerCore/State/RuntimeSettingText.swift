@@ -5,25 +5,25 @@ import SettingsCore
 /// Works with controllers of any release. Names that this release does not know get no special treatment.
 public struct RuntimeSettingText {
     private let setting: RuntimeSetting?
-    private let isOffWhenUnset: Bool
+    private let unsetText: String?
 
     /// `listed` has the names of the controller's settings, if they are known.
     public init(name: String, listed: [String]? = nil) {
         setting = RuntimeSetting.named(RuntimeSettingAliases.canonicalName(name))
-        // Controllers that do not balance the load of nodes apply the default of `split.rate`.
-        let balances = listed?.contains(RuntimeSetting.balanceBudget.name) ?? true
-        isOffWhenUnset = balances && setting?.isOffWhenUnset == true
+        // Earlier controllers apply the listed default. They are recognized by a setting that they lack.
+        let addedWithIt: RuntimeSetting = setting == .splitRate ? .balanceBudget : .copyRate
+        unsetText = listed?.contains(addedWithIt.name) == false ? nil : setting?.unsetText
     }
 
     /// What to send for a value that an operator typed. The controller validates it.
     public func request(_ text: String) -> String {
-        if text == "off", !isOffWhenUnset { return text }
+        if text == setting?.unsetText, unsetText == nil { return text }
         return setting?.portable(text) ?? text
     }
 
     /// What to show for a value that a controller has listed.
     public func shown(_ value: String, isDefault: Bool) -> String {
-        isDefault && isOffWhenUnset ? "off" : value
+        isDefault ? unsetText ?? value : value
     }
 
     /// The new value, and how it differs from the old one.

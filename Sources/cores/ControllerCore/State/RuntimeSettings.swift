@@ -36,6 +36,15 @@ public enum RuleMode: String, CaseIterable, Sendable {
     /// Plans are stored and wait for `kvctl apply`.
     case propose
     case auto
+
+    /// Why proposals are withdrawn in this mode. A rule skips what it has proposed, so in `auto` they would block it.
+    var objectionToProposals: String? {
+        switch self {
+        case .off: "the rule that proposed it is disabled"
+        case .propose: nil
+        case .auto: "the rule that proposed it now acts without approval"
+        }
+    }
 }
 
 /// One setting as operators see it.
@@ -199,7 +208,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitBytes: 64 << 30
         case .splitQuiet: Nanoseconds.seconds(600).count
         case .mergeBytes: 1 << 30
-        case .mergeQuiet: Nanoseconds.seconds(3_600).count
+        case .mergeQuiet: Nanoseconds.seconds(600).count
         case .mergeSustain: Nanoseconds.seconds(86_400).count
         case .movesMax: UInt64(settings.movesMax)
         case .movesPerNodeMax: 3
@@ -238,7 +247,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             "split or move shards of busy nodes, and of groups above split.rate if that is set"
         case .splitLarge:
             "split shards with more bytes than split.bytes; keep groups small enough to be replaced"
-        case .mergeCold: "merge nearly idle shards that were created by a split"
+        case .mergeCold:
+            "merge nearly idle shards that were created by a split; unless set (own), merge the "
+                + "controller's own splits and propose the others"
         case .rebalance: "balance load and replicas across nodes, and data across groups"
         case .clusterName: "the name that the console shows; auto is the start of the cluster id"
         case .routersRemoveAfter:
@@ -377,14 +388,21 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         DatabaseError(.refused, "\(name) must be \(allowed); '\(text)' is invalid: \(cause)")
     }
 
-    /// While it is unset, no limit applies, although it has a default: other rules use that of `split.rate` as a scale.
-    var isOffWhenUnset: Bool { self == .splitRate || self == .copyRate }
+    /// How the setting reads while it is unset, if no value that can be set has the same effect. Its default value is
+    /// then what the API lists, because released programs expect one. Rules also use that of `split.rate` as a scale.
+    var unsetText: String? {
+        switch self {
+        case .splitRate, .copyRate: "off"
+        case .mergeCold: "own"
+        default: nil
+        }
+    }
 
     /// Whether setting it to its default value changes what the controller does.
-    var dependsOnBeingSet: Bool { isOffWhenUnset || self == .splitSustain }
+    var dependsOnBeingSet: Bool { unsetText != nil || self == .splitSustain }
 
     /// Whether `text` removes the setting's record.
-    func isReset(by text: String) -> Bool { text == "default" || isOffWhenUnset && text == "off" }
+    func isReset(by text: String) -> Bool { text == "default" || text == unsetText }
 
     /// `text` in a spelling that controllers of release 0.4 read.
     func portable(_ text: String) -> String {
@@ -457,6 +475,12 @@ struct RuntimeSettings: Sendable {
         names[setting] ?? setting.write(self[setting])
     }
 
+    /// The value as kvctl shows it.
+    func shown(_ setting: RuntimeSetting) -> String {
+        RuntimeSettingText(name: setting.name).shown(
+            text(setting), isDefault: explicit(setting) == nil)
+    }
+
     func mode(_ rule: RuleName) -> RuleMode { RuntimeSetting.mode(self[rule.setting]) }
     func time(_ setting: RuntimeSetting) -> Nanoseconds { Nanoseconds(self[setting]) }
 
@@ -482,12 +506,10 @@ struct RuntimeSettings: Sendable {
 
     var list: [SettingStatus] {
         RuntimeSetting.allCases.map { setting in
-            // Released programs read a number as the default of `split.rate`, which is off too.
-            let (isDefault, isOff) = (values[setting.rawValue] == nil, setting == .copyRate)
-            return SettingStatus(
-                name: setting.name, value: isDefault && isOff ? "off" : text(setting),
-                defaultValue: isOff ? "off" : setting.write(defaults[setting.rawValue]),
-                isDefault: isDefault,
+            SettingStatus(
+                name: setting.name, value: text(setting),
+                defaultValue: setting.write(defaults[setting.rawValue]),
+                isDefault: explicit(setting) == nil,
                 meaning: setting.meaning, allowed: setting.allowed)
         }
     }
