@@ -41,7 +41,10 @@ public struct VitalsMeter: Sendable {
             window: window, cpu: permille(cpuTime - cpuTimeAtStart),
             stalled: permille(stalled + (now - overdueAt)))
         let used = processTime - exchange(&processTimeAtStart, with: processTime)
-        if let quota { vitals.quotaUse = permille(Nanoseconds(used.count / max(1, quota) * 1_000)) }
+        if let quota = quota.map({ max(1, $0) }) {
+            vitals.cpuLimit = UInt32(min(quota, 1_000))
+            vitals.quotaUse = permille(Nanoseconds(used.count / quota * 1_000))
+        }
         (windowStart, cpuTimeAtStart, stalled) = (now, cpuTime, .zero)
         overdueAt = max(overdueAt, now)
         return vitals

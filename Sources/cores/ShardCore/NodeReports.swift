@@ -489,6 +489,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
         guard let timings = load?.timings else { return }
         timings.encode(into: &writer)
         writer.write(UInt16(clamping: load?.vitals?.quotaUse ?? 0))
+        writer.write(UInt16(clamping: load?.vitals?.cpuLimit ?? 1_000))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -601,6 +602,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
         let (timings, quotaUse) = (try LoadTimings(from: &reader), try reader.readUInt16())
         load?.timings = timings
         load?.vitals?.quotaUse = UInt32(min(quotaUse, 1_000))
+        let cpuLimit = try reader.readUInt16()
+        load?.vitals?.cpuLimit = UInt32(min(max(cpuLimit, 1), 1_000))
     }
 }
 

@@ -13,8 +13,10 @@ public struct NodeVitals: Hashable, Sendable {
     /// Thousandths of the window in which the process was due to run but did not: it was stopped, throttled
     /// by a CPU quota, or its machine was paused.
     public var stalled: UInt32
-    /// CPU time of the whole process, in thousandths of its control group's quota. Zero without a quota. Sent with
-    /// `LoadTimings`.
+    /// The CPU time that the node may use for requests, in thousandths of one core: less than a core only under the
+    /// quota of a control group. This field and the next are sent with `LoadTimings`.
+    public var cpuLimit: UInt32 = 1_000
+    /// CPU time of the whole process, in thousandths of its quota. Zero without a quota.
     public var quotaUse: UInt32 = 0
 
     /// In thousandths of the CPU time that the node may use: one core for requests, or its quota.

@@ -44,7 +44,7 @@ import Testing
         let limited = meter.sample(
             cpuTime: .milliseconds(60), processTime: .milliseconds(90), quota: 100,
             now: .origin + .seconds(1))
-        #expect(limited.cpu == 60 && limited.utilization == 900)
+        #expect(limited.cpu == 60 && limited.utilization == 900 && limited.cpuLimit == 100)
         let unlimited = meter.sample(
             cpuTime: .milliseconds(120), processTime: .milliseconds(180), now: .origin + .seconds(2)
         )

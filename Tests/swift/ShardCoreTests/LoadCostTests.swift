@@ -61,6 +61,7 @@ import Testing
         (timings.untimed, timings.weight) = (300, 100)
         sent.load?.timings = timings
         sent.load?.vitals?.quotaUse = 900
+        sent.load?.vitals?.cpuLimit = 100
         #expect(try decoded(encoded(sent)) == sent)
         #expect(encoded(sent).starts(with: before))
     }
