@@ -40,6 +40,7 @@ def test_load_is_balanced_after_a_metadata_restore(tmp_path):
         cluster.start("controller-1")
         cluster.settle()
         assert len(groups_of(cluster, "t")) == 1
+        kvctl(cluster, "config", "set", "balance.cpu.percent", 0)
         with load(cluster, "t", *READS):
             wait_until_balanced(cluster, 10_000)
         assert cluster.redis().hlen("t") == RECORDS

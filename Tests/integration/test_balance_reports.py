@@ -63,6 +63,7 @@ def test_short_copies_are_counted_in_full(fresh_cluster):
 def test_why_shows_the_prediction_and_the_result(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_risen()
+    succeed(cluster, "config", "set", "balance.cpu.percent", "0")
     keys = [("t", f"{number:04}") for number in range(1_000)]
     cluster.redis().hset("t", mapping={key: "v" for _, key in keys})
 
@@ -88,6 +89,7 @@ def test_why_shows_the_prediction_and_the_result(fresh_cluster):
 @pytest.mark.rules
 def test_doctor_names_an_overload_and_its_obstacle(fresh_cluster):
     cluster = fresh_cluster
+    succeed(cluster, "config", "set", "balance.cpu.percent", "0")
     cluster.redis().hset("t", "hot", "v" * 10_000)
 
     def read_until_found(code, words):

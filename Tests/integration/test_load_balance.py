@@ -1,4 +1,6 @@
-"""Four workloads of the scoreboard on real processes, with default balancing settings. `-s` shows the figures.
+"""Four workloads of the scoreboard on real processes. `-s` shows the figures.
+
+The loads are light, so `balance.cpu.percent` is 0. The other balancing settings have their defaults.
 
 Shares of requests come from the nodes' own counters, so they depend neither on the controller's estimates nor on the
 speed of the machine.
@@ -29,6 +31,7 @@ IMBALANCE_MAX = 1.15
 def playground(tmp_path, *flags):
     with contextmanager(_running)(tmp_path / "cluster", "--spares", 0, *flags) as cluster:
         cluster.wait_until_risen()
+        kvctl(cluster, "config", "set", "balance.cpu.percent", 0)
         yield cluster
 
 
@@ -106,6 +109,8 @@ def test_added_nodes_take_their_share_of_a_hash_table(tmp_path):
 
 def test_busy_leaders_on_one_node_are_spread_without_copying(tmp_path):
     with playground(tmp_path, "--nodes", 3, "--groups", 9) as cluster, ExitStack() as loads:
+        # Leader transfers need no shortage of CPU.
+        kvctl(cluster, "config", "set", "balance.cpu.percent", "default")
         tables = [f"t{number}" for number in range(9)]
         for table in tables:
             kvctl(cluster, "table", "create", table)

@@ -6,6 +6,7 @@ public struct Balancer: Sendable {
     private static let sampleInterval = Nanoseconds.milliseconds(900)
 
     private var estimates = LoadEstimates()
+    private var detector = ChangeDetector()
     private var watch = ShardWatch()
     private var triggers = Triggers()
     private var running = RunningMoves()
@@ -27,6 +28,7 @@ public struct Balancer: Sendable {
     public var nodeLoads: [NodeLoad] { layout.nodes.indices.map(layout.load) }
     /// Of the busiest node, in thousandths; 1,000 in an idle cluster.
     public var imbalance: Int { layout.imbalance(of: layout.eligible) }
+    public var changes: ChangeHistory { detector.history }
     /// Bytes of the hourly budget that are in use.
     public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
     /// Whether a round has steps that have not finished.
@@ -68,7 +70,10 @@ public struct Balancer: Sendable {
         let situation = situation(Layout(snapshot, estimates), snapshot.policy, shards, now: now)
         let uneven = situation.layout.nodes(above: Thresholds.start, errors: 2)
         let urgency: Urgency =
-            uneven.contains { triggers.mayCopy(for: situation.layout.id($0)) } ? .moderate : .light
+            uneven.contains {
+                situation.layout.level($0) >= Thresholds.requestedCost
+                    || triggers.mayCopy(for: situation.layout.id($0))
+            } ? .moderate : .light
         let permits = urgency.permits(
             .script, snapshot.policy, modes: [.auto, .propose, .off], bytes: .max)
         let forecast = Forecast(situation.layout, situation.catalog, permits)
@@ -78,6 +83,9 @@ public struct Balancer: Sendable {
 
     /// The smoothed load of a group.
     public func load(of group: GroupID) -> Load { estimates[group].load }
+
+    /// Whether the node is above its share, and short enough of CPU that data is copied for it.
+    public func mayCopy(for node: NodeID) -> Bool { triggers.mayCopy(for: node) }
 
     // MARK: Vetoes for rules that count leaders, replicas or bytes
 
@@ -110,6 +118,7 @@ public struct Balancer: Sendable {
         budget.expire(now: now)
         refusals.expire(now: now)
         for handover in running.collectHandovers(snapshot, shards) {
+            detector.note(handover, of: estimates[handover.source].load, now: now)
             estimates.move(handover.load, from: handover.source, to: handover.receiver, now: now)
             round?.note(handover, now: now)
         }
@@ -127,14 +136,16 @@ public struct Balancer: Sendable {
     {
         let isSampleDue = now >= nextSample
         if isSampleDue {
+            estimates.observe(snapshot.nodes)
             estimates.observe(
                 snapshot.groups, except: running.exchanging(in: snapshot, now: now), now: now)
         }
-        layout = Layout(snapshot, estimates)
+        layout = Layout(snapshot, estimates, floor: round?.floor ?? 0)
         triggers.observe(layout, snapshot.policy, now: now)
         round?.observe(layout, now: now)
         guard isSampleDue else { return }
         nextSample = now + Self.sampleInterval
+        detector.observe(layout, now: now)
         let isCopying = (round?.urgency ?? .light) != .light
         let watched = layout.nodes(above: Thresholds.start, errors: 0)
             .filter { isCopying || triggers.mayCopy(for: layout.id($0)) }
@@ -162,19 +173,18 @@ public struct Balancer: Sendable {
         into output: inout BalanceOutput
     ) {
         let policy = snapshot.policy
-        let urgencies = [Urgency.busy, .moderate, .light].filter {
-            round?.yields(to: $0, layout, now: now) != false
-                && !triggers.due($0, layout, policy, now: now).isEmpty
-        }
-        guard now >= backoff.until, searches.isDue(cases: urgencies.count, layout, policy, now: now)
-        else { return }
-        let situation = situation(layout, policy, shards, now: now)
+        let cases = [Urgency.busy, .moderate, .light].map { ($0, due($0, policy, now: now)) }
+            .filter { !$0.1.isEmpty }
+        guard searches.isDue(cases: cases.count, layout, policy, changes, now: now) else { return }
         let mayPropose = policy.relief == .propose || policy.rebalance == .propose
         for mode in mayPropose ? [BalancePolicy.Mode.auto, .propose] : [.auto] {
-            for urgency in urgencies {
+            for (urgency, nodes) in cases {
+                let (start, floor) = startingLayout(urgency, for: nodes, policy, now: now)
+                let situation = situation(start, policy, shards, now: now)
                 let forecast = situation.forecast(urgency, modes: [mode])
-                let due = triggers.due(urgency, bytes: forecast.bytes, layout, policy, now: now)
-                guard due.contains(where: forecast.relieves),
+                guard
+                    due(urgency, bytes: forecast.bytes, policy, now: now).contains(
+                        where: forecast.relieves),
                     let first = situation.nextMoves(urgency, modes: [mode]).moves.first
                 else { continue }
                 defer { nextCheckID += 1 }
@@ -187,15 +197,57 @@ public struct Balancer: Sendable {
                     ]
                     return
                 }
-                if var superseded = round?.prediction.verdict(in: layout) {
-                    superseded.verdict = .inconclusive
-                    output.checks.append(superseded)
+                if let round {
+                    endRound(
+                        round.prediction.abandoned(in: layout, changes), now: now, into: &output)
                 }
-                round = Round(forecast, urgency: urgency, id: nextCheckID, estimates, now: now)
+                round = Round(
+                    forecast, urgency: urgency, floor: floor, id: nextCheckID, estimates, now: now)
+                layout.aim(atLeast: floor)
                 searches = SearchPacer()
                 return
             }
         }
+    }
+
+    /// The nodes for which a round may start now.
+    private func due(_ urgency: Urgency, bytes: Int = 0, _ policy: BalancePolicy, now: Instant)
+        -> [Int]
+    {
+        triggers.due(urgency, bytes: bytes, layout, policy, now: now).filter {
+            backoff.end(for: layout.id($0), urgency, changes, now: now) == nil
+                && round?.yields(to: urgency, for: layout.id($0), layout, changes, now: now)
+                    != false
+        }
+    }
+
+    /// Limits the copies of a round for `nodes` to what scarcity justifies.
+    private func startingLayout(
+        _ urgency: Urgency, for nodes: [Int], _ policy: BalancePolicy, now: Instant
+    )
+        -> (layout: Layout, floor: Int)
+    {
+        var start = layout
+        let floor =
+            urgency == .light
+            ? 0 : nodes.map { Triggers.floor(for: $0, in: layout, policy) }.min() ?? 0
+        start.aim(atLeast: floor)
+        guard urgency != .light else { return (start, floor) }
+        let spared = start.nodes(above: 1_000, errors: 0).filter {
+            Triggers.isAmple(start.nodes[$0], policy) && !nodes.contains($0)
+                || backoff.end(for: start.id($0), urgency, changes, now: now) != nil
+        }
+        start.spare(Set(spared.map(start.id)))
+        return (start, floor)
+    }
+
+    private mutating func endRound(
+        _ result: RoundResult, now: Instant, into output: inout BalanceOutput
+    ) {
+        if let round { backoff.note(result, of: round, changes, now: now) }
+        output.results.append(result)
+        round = nil
+        layout.aim(atLeast: 0)
     }
 
     private mutating func act(
@@ -205,7 +257,8 @@ public struct Balancer: Sendable {
         guard var round, round.phase == .acting else { return running.dropWaiting() }
         var isWaiting = false
         if round.mayAct(in: layout) {
-            let planned = round.ledger(now: now).map { Layout(snapshot, $0) } ?? layout
+            var planned = round.ledgerLayout(snapshot, now: now) ?? layout
+            planned.spare(round.spared)
             let next = situation(planned, snapshot.policy, shards, now: now).nextMoves(
                 round.urgency)
             isWaiting = next.isWaiting
@@ -233,13 +286,21 @@ public struct Balancer: Sendable {
         into output: inout BalanceOutput
     ) {
         guard let round else { return }
+        // An outdated round goes on acting only for nodes that still need it.
+        if round.prediction.isOutdated(by: changes),
+            round.phase != .acting || !round.prediction.affected.contains(where: triggers.mayCopy)
+        {
+            return endRound(
+                round.prediction.abandoned(in: layout, changes), now: now, into: &output)
+        }
         if round.phase == .settling, round.hasSettled(now: now) {
             estimates.restart(snapshot.groups)
             self.round?.enter(.measuring, now: now)
         }
         guard round.phase == .measuring, round.isMeasured(layout, now: now) else { return }
+        var situation = situation(layout, snapshot.policy, shards, now: now)
+        situation.layout.spare(round.spared)
         if round.deservesAnotherPass(layout) {
-            let situation = situation(layout, snapshot.policy, shards, now: now)
             let next = situation.nextMoves(round.urgency)
             if next.moves.isEmpty, next.isWaiting, round.mayAwaitReports(now: now) { return }
             if !next.moves.isEmpty {
@@ -247,10 +308,8 @@ public struct Balancer: Sendable {
                 return
             }
         }
-        let check = round.prediction.verdict(in: layout)
-        backoff.note(check.verdict, now: now)
-        output.checks.append(check)
-        self.round = nil
+        let result = round.prediction.verdict(in: layout, changes, best: situation.leastImbalance)
+        endRound(result, now: now, into: &output)
     }
 
     // MARK: Overloads
@@ -262,26 +321,26 @@ public struct Balancer: Sendable {
             triggers.overloadedSince(layout.id($0), now: now) != nil
         }
         .sorted { (layout.level($1), $0) < (layout.level($0), $1) }
-        var obstacles = nodes.map { node in
-            overloads.first { $0.node.id == layout.id(node) }?.obstacle
+        // The round's own steps would pass for the obstacles of the nodes that it affects.
+        let others = nodes.filter { round?.prediction.affected.contains(layout.id($0)) != true }
+        var obstacles = others.map { node in
+            overloads.first { $0.node.id == layout.id(node) && $0.obstacle != .inProgress }?
+                .obstacle
         }
-        if let round {
-            obstacles = zip(nodes, obstacles).map {
-                round.prediction.concerns(layout.id($0)) ? nil : $1
-            }
-            diagnoses = SearchPacer()
-        } else if diagnoses.isDue(cases: nodes.count, layout, snapshot.policy, now: now) {
+        if diagnoses.isDue(cases: others.count, layout, snapshot.policy, changes, now: now) {
             obstacles = situation(layout, snapshot.policy, shards, now: now)
-                .obstacles(on: nodes, backoff: now < backoff.until ? backoff.until : nil)
+                .obstacles(on: others) { backoff.end(for: $0, .busy, changes, now: now) }
         }
-        overloads = zip(nodes, obstacles).compactMap { node, obstacle in
+        overloads = nodes.compactMap { node in
             let load = layout.load(of: node)
-            guard let obstacle = refusals.obstacle(on: load.id) ?? obstacle,
+            let found = others.firstIndex(of: node).flatMap { obstacles[$0] }
+            guard
+                let obstacle = refusals.obstacle(on: load.id) ?? found
+                    ?? round.map({ _ in .inProgress }),
                 let since = triggers.overloadedSince(load.id, now: now)
             else { return nil }
             return Overload(
-                node: load, utilization: layout.nodes[node].facts.cpu ?? load.cost / 1_000,
-                since: since,
+                node: load, utilization: layout.nodes[node].utilization, since: since,
                 obstacle: obstacle)
         }
     }

@@ -14,12 +14,18 @@ public enum Thresholds {
     /// Of the node's level: what a split must gain. A replica move must gain twice as much.
     static let stepGain = 15
 
-    /// Of `busyCost`: a node below this is never relieved.
-    static let light = 100
-    /// Of `busyCost`: from this on data is copied after `rebalanceSustain`.
-    static let moderate = 500
-    /// Of one core: a node that uses this much is busy whatever its estimated cost.
-    static let busyCPU = 500
-    /// Of one core: a node that uses this much is overloaded even if all others are too.
+    /// In microseconds per second: a node with a lower level is never relieved.
+    static let lightCost = 2_000
+    /// In microseconds per second: from this level on, an operator's rebalance copies data.
+    static let requestedCost = 10_000
+    /// Of the load that makes a node busy: copies spread a load no thinner than this.
+    static let thin = 100
+    /// Of `busyCPU`: from this on data is copied after `rebalanceSustain`.
+    static let moderateCPU = 700
+    /// Of `busyRate`: likewise.
+    static let moderateRate = 500
+    /// Of a threshold of utilization: a node that has crossed it stays beyond it down to this.
+    static let release = 900
+    /// Of a node's CPU: one that uses this much is overloaded even if all others are too.
     public static let saturatedCPU = 850
 }

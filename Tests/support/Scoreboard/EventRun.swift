@@ -47,6 +47,25 @@ struct EventRun {
         bed.measure()
     }
 
+    /// While the round that has spread the first table is still open.
+    func turnToTheSecondTable() throws(DatabaseError) {
+        try bed.advance(seconds: 30)
+        bed.traffic.tables[1].streams = bed.traffic.tables[0].streams
+        bed.traffic.tables[0].streams = []
+        bed.measure()
+    }
+
+    func expectNoCopies(_ score: inout Score) throws(DatabaseError) {
+        let shards = bed.traffic.shards.map(\.shard)
+        var overloads = 0
+        for _ in 0..<600 {
+            try bed.advance()
+            overloads += bed.fleet.controller.overloads.count
+        }
+        score.remark = "\(bed.traffic.shards.count) shards, overloaded for \(overloads) s"
+        score.require(bed.traffic.shards.map(\.shard) == shards && overloads == 0, "no reaction")
+    }
+
     func comparePutRate(_ score: inout Score) {
         let ratio =
             bed.layout.servedIntensity(offered: 1) / bed.layout.even.servedIntensity(offered: 1)

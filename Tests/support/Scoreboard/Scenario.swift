@@ -15,6 +15,8 @@ public enum Scenario: String, CaseIterable, Sendable {
     case bursts
     case growRange = "grow-range"
     case growHash = "grow-hash"
+    case growEarly = "grow-early"
+    case turning, ample
     case writeHeavy = "write-heavy"
     case saturated, weights, mix, jumping
     case syntheticTrace = "synthetic-trace"
@@ -25,7 +27,13 @@ public enum Scenario: String, CaseIterable, Sendable {
     case flapping, deaths
 
     /// The cluster sizes on which it can run.
-    public var sizes: ClosedRange<Int> { (self == .growRange || self == .growHash ? 6 : 3)...400 }
+    public var sizes: ClosedRange<Int> {
+        switch self {
+        case .growRange, .growHash: 6...400
+        case .growEarly, .turning, .ample: 6...6
+        default: 3...400
+        }
+    }
 
     /// The same arguments give the same score. `trace` receives the controller's decisions and the true loads.
     public func run(nodes: Int, seed: UInt64, trace: ((String) -> Void)? = nil) -> Score {
@@ -44,6 +52,7 @@ public enum Scenario: String, CaseIterable, Sendable {
             let bed = try Testbed(workload, seed: seed, trace: trace)
             let events = EventRun(bed: bed)
             switch self {
+            case .ample: try events.expectNoCopies(&score)
             case .loadEnds: try events.endLoad(&score)
             case .slowFollower: try events.stallFollower(&score)
             case .slowLeader: try events.stallLeader(&score)
@@ -52,8 +61,13 @@ public enum Scenario: String, CaseIterable, Sendable {
             case .deaths: try events.killInTurn(&score)
             default:
                 if self == .colocated { events.loadColocatedLeaders() }
+                if self == .turning { try events.turnToTheSecondTable() }
                 if workload.addedNodes > 0 {
-                    try events.settle()
+                    if self == .growEarly {
+                        try bed.advance(seconds: 20)
+                    } else {
+                        try events.settle()
+                    }
                     try bed.addNodes(workload.addedNodes)
                 }
                 var run = BalanceRun(bed)

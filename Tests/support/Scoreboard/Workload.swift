@@ -30,7 +30,7 @@ struct Workload {
         case .plainSplit: settings = [("split.keys", "on")]
         case .colocated: groups = 3 * nodes
         case .bursts: intensity = { $0 % 32 < 8 ? 4 : 0 }
-        case .growRange, .growHash: addedNodes = nodes / 2
+        case .growRange, .growHash, .growEarly: addedNodes = nodes / 2
         case .weights: weights = [10, 20, 10]
         case .mix: weights = draw.chance(1, in: 4) ? [10, 10, 15] : [10]
         case .slowLeader, .allSlow, .flapping: (groups, spares) = (2 * nodes, 1)
@@ -41,13 +41,17 @@ struct Workload {
             settings.append(("merge.bytes", "16GiB"))
         default: break
         }
+        // The other workloads are small, so that they need not model saturation.
+        if ![.saturated, .growEarly, .turning, .ample].contains(scenario) {
+            settings.append(("balance.cpu.percent", "2"))
+        }
     }
 
     private func tables(of scenario: Scenario, _ draw: inout SeededRandom) -> [TableModel] {
         let table = TableModel(records: records)
         let hashed = TableModel(partitioning: hashing, records: records)
         switch scenario {
-        case .uniform, .bursts, .growRange, .weights, .loadEnds:
+        case .uniform, .ample, .bursts, .growRange, .weights, .loadEnds:
             return [table.serving(.points(rate))]
         case .zipf: return [table.serving(.points(rate), .zipf(quarters: 4, limit: records, &draw))]
         case .plain, .plainSplit:
@@ -73,6 +77,9 @@ struct Workload {
         case .hotKey: return [Self.withHotKey(table, .points(rate), share: 0.6, &draw)]
         case .ascending: return [Self.withTail(table, rate: rate, share: 0.7)]
         case .hash, .growHash: return [hashed.serving(.points(rate))]
+        case .growEarly: return [hashed.serving(.points(rate * 9))]
+        case .turning:
+            return [table.serving(.points(rate * 4)), TableModel(name: "night", records: records)]
         case .tables8: return equalTables(8)
         case .tables60: return equalTables(60)
         case .colocated:

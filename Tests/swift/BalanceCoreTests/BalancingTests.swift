@@ -141,7 +141,10 @@ import Testing
     @Test func aSmallLoadIsNotSpreadOverALargeCluster() {
         let cluster = ModelCluster(nodes: 100)
         cluster.run(200, Traffic(rate: 2_500))
-        #expect((2...20).contains(cluster.loadedGroups))
+        #expect(
+            (2...20).contains(cluster.loadedGroups),
+            "\(cluster.checks) \(cluster.steps.map { ($0.at, $0.step.node.id.rawValue, $0.step.node.cost, $0.step.load.leader) })"
+        )
     }
 
     @Test func aJumpingHotSpotIsChasedLessAndLess() throws {
@@ -150,12 +153,11 @@ import Testing
             let start = second / 15 * 377_777 % 980_000
             return [Traffic(rate: 900), Traffic(keys: start..<start + 20_000, rate: 8_100)]
         }
-        cluster.run(400)
-        let misses = cluster.checks.filter { $0.check.verdict == .missed }.map(\.at)
-        try #require(misses.count >= 2)
-        for (count, at) in misses.enumerated() {
-            #expect(!cluster.steps.contains { (at..<at + 60 << count).contains($0.at) })
-        }
+        cluster.run(1_200)
+        let ids = cluster.steps.map(\.step.check.id)
+        let starts = Set(ids).sorted().map { cluster.steps[ids.firstIndex(of: $0)!].at }
+        try #require(starts.count >= 3)
+        #expect(starts.count <= 10 && starts.count { $0 > 600 } <= 2, "\(starts)")
     }
 
     @Test func aLoadThatEndsIsNoMiss() {

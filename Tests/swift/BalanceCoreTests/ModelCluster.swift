@@ -45,10 +45,14 @@ final class ModelCluster: ShardSource {
     /// How long groups stay busy after a shard has changed hands.
     var copySeconds = 0
     var splitObstacle: Obstacle?
+    /// In seconds.
+    var hidesHotKeysUntil = 0
     var refuses: (BalanceStep) -> Bool = { _ in false }
     /// Accepted, but without effect.
     var loses: (BalanceStep) -> Bool = { _ in false }
     var hangs: (BalanceStep) -> Bool = { _ in false }
+    /// If set, nodes report their CPU time, which includes so many microseconds per second for no group.
+    var unattributedCost: ((_ node: Int) -> Double)?
     private(set) var second = 0
     private(set) var steps: [(at: Int, step: BalanceStep)] = []
     private(set) var checks: [(at: Int, check: DecisionCheck)] = []
@@ -60,7 +64,8 @@ final class ModelCluster: ShardSource {
     private var running: [(end: Int, step: BalanceStep, groups: [Int])] = []
     private var generator: SeededRandom
 
-    /// The first member of a group leads. Equal shards are dealt out to the first `loaded` groups.
+    /// The first member of a group leads. Equal shards are dealt out to the first `loaded` groups. A node is busy from 2 %
+    /// of a core, so that small loads suffice.
     init(
         nodes: Int, groups: [[UInt32]] = [[1, 2, 3], [2, 3, 1]], shards: Int = 1, loaded: Int = 1,
         seed: UInt64 = 1
@@ -69,7 +74,7 @@ final class ModelCluster: ShardSource {
             nodes: (1...nodes).map {
                 .init(id: NodeID(UInt32($0)), weight: 10, zone: $0, host: $0)
             },
-            groups: [], policy: BalancePolicy(busyCost: 20_000, budget: 1 << 40))
+            groups: [], policy: BalancePolicy(busyCPU: 20, budget: 1 << 40))
         all = (0..<shards).map {
             let end = $0 == shards - 1 ? Int(UInt32.max) : Self.keys * ($0 + 1) / shards
             return Shard(
@@ -84,8 +89,8 @@ final class ModelCluster: ShardSource {
     var loadedGroups: Int { Set(all.map(\.group)).count }
     var obstacle: Obstacle? { balancer.overloads.first?.obstacle }
 
-    /// The true cost per weight of each node, against the mean.
-    var levels: [Double] {
+    /// The true cost of each node.
+    var costs: [Double] {
         var costs = snapshot.nodes.map { _ in 0.0 }
         for shard in all {
             let (group, counts) = (snapshot.groups[shard.group], counts(in: shard.keys, noise: 0))
@@ -93,6 +98,12 @@ final class ModelCluster: ShardSource {
                 costs[Int(node.rawValue) - 1] += node == group.leader ? counts.x : counts.y
             }
         }
+        return costs
+    }
+
+    /// The true cost per weight of each node, against the mean.
+    var levels: [Double] {
+        let costs = costs
         let mean = costs.reduce(0, +) / Double(snapshot.nodes.reduce(0) { $0 + $1.weight })
         return zip(costs, snapshot.nodes).map { $0 / Double($1.weight) / mean }
     }
@@ -111,9 +122,16 @@ final class ModelCluster: ShardSource {
             running.removeAll { $0.end <= second - copySeconds }
             report()
             let output = balancer.evaluate(snapshot, shards: self, now: now)
-            checks += output.checks.map { (second, $0) }
+            checks += output.results.map { (second, $0.check) }
             for step in output.steps { start(step) }
         }
+    }
+
+    /// Gives nodes the default threshold, and lets them report their use of `limit` thousandths of a core.
+    func measureCPU(limit: Int = 1_000) {
+        snapshot.policy.busyCPU = 500
+        unattributedCost = { _ in 0 }
+        for node in snapshot.nodes.indices { snapshot.nodes[node].cpuLimit = limit }
     }
 
     /// Only while no step runs.
@@ -164,7 +182,8 @@ final class ModelCluster: ShardSource {
                 bytesBelow: min(
                     1_000, (key - shard.keys.lowerBound) * 100_000 / max(1, shard.bytes)))
         }
-        return KeyProfile(cuts: cuts, hotKeyShare: hottest.0 >= 100 ? hottest.0 : 0)
+        let isNamed = hottest.0 >= 100 && second >= hidesHotKeysUntil
+        return KeyProfile(cuts: cuts, hotKeyShare: isNamed ? hottest.0 : 0)
     }
 
     private static func load(_ counts: Counts) -> Load {
@@ -192,6 +211,11 @@ final class ModelCluster: ShardSource {
         for (index, sum) in sums.enumerated() {
             snapshot.groups[index].load = Self.load(sum.counts)
             snapshot.groups[index].bytes = sum.bytes
+        }
+        guard let unattributedCost else { return }
+        for (node, cost) in costs.enumerated() {
+            snapshot.nodes[node].cpu =
+                Int(cost + unattributedCost(node)) / snapshot.nodes[node].cpuLimit
         }
     }
 

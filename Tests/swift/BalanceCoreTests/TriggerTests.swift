@@ -10,7 +10,7 @@ import Testing
     @Test(arguments: [(60_000, 100, 16), (60_000, 6_000, 4), (90_000, 100, 4)])
     func anExcessThatMayBeNoiseMustLastLonger(cost: Int, requests: Int, seconds: Int) {
         let ids = [NodeID(1), NodeID(2), NodeID(3)]
-        let policy = BalancePolicy(busyCost: 20_000, budget: 1 << 40)
+        let policy = BalancePolicy(busyCPU: 20, budget: 1 << 40)
         let nodes = ids.enumerated().map {
             LoadSnapshot.Node(id: $1, weight: 10, zone: $0, host: $0)
         }

@@ -10,7 +10,8 @@ import Testing
 @testable import ControllerKit
 
 @Suite(.simulation) struct HotShardTests {
-    /// Table `t` of one shard in group 1, and `traffic` on it. `rate` is what `split.rate` is set to.
+    /// Table `t` of one shard in group 1, and `traffic` on it. `rate` is what `split.rate` is set to. Without one, a node is
+    /// busy from 2 % of a core.
     static func cluster(
         seed: UInt64, _ traffic: SimulatedTraffic, nodes: Int = 3, spares: Int = 0,
         groups: Int = 2, splits: [String] = [], rate: String? = "2000",
@@ -24,7 +25,10 @@ import Testing
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: .seconds(5))
         simulation.request(1_000, ControllerSimulationTests.create("t", splits: splits))
-        if let rate { simulation.operate(999, .configure(name: "split.rate", value: rate)) }
+        simulation.operate(
+            999,
+            .configure(name: rate == nil ? "balance.cpu.percent" : "split.rate", value: rate ?? "2")
+        )
         simulation.run(for: .seconds(1))
         simulation.traffic = traffic
         return simulation

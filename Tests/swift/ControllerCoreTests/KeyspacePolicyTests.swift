@@ -74,6 +74,7 @@ import Testing
     func balancingByCostDoesNotSeparateKeys(cuts: [String]) {
         let simulation = cluster(cuts: cuts)
         configure(simulation, "split.rate", "default")
+        configure(simulation, "balance.cpu.percent", "2")
         simulation.traffic = .even(40, rate: 150)
         simulation.run(for: .seconds(30))
         #expect(simulation.controller?.keyspaceExcesses(now: simulation.now).count == 1)

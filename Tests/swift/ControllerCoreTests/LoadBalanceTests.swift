@@ -78,6 +78,25 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "spread")
     }
 
+    @Test func byDefaultOnlyAShortageOfCPUOrAnOperatorMovesData() {
+        var traffic = SimulatedTraffic.even(96, rate: 100, bytes: 1 << 20)
+        traffic.vitals = NodeVitals(cpu: 100)
+        for isRequested in [false, true] {
+            let simulation = upgraded(traffic)
+            ask(simulation, .configure(name: "balance.cpu.percent", value: "default"))
+            simulation.run(for: .seconds(40))
+            #expect(HotShardTests.operations(simulation).isEmpty, why(simulation))
+            #expect(simulation.controller?.overloads == [])
+            if isRequested {
+                ask(simulation, .rebalance)
+            } else {
+                simulation.traffic?.vitals?.cpu = 600
+            }
+            simulation.run(for: .seconds(20))
+            #expect(simulation.store.durable.shards.count > 1, why(simulation))
+        }
+    }
+
     @Test func aNewControllerClosesThePredictionAndGoesOn() {
         let simulation = upgraded()
         simulation.run(for: .seconds(30)) { !HotShardTests.operations(simulation).isEmpty }

@@ -190,7 +190,10 @@ import Testing
         let fleet = SampleCluster.fleet()
         var copy = SampleCluster.copy(of: fleet)
         SampleCluster.burden(&copy, fleet, GroupID(1), requests: 400)
-        let forecast = try ask(copy) { $0.load = [.init(percent: 110)] }
+        let forecast = try ask(copy) {
+            $0.settings = [.init(name: "balance.cpu.percent", value: "2")]
+            $0.load = [.init(percent: 110)]
+        }
         let first = try #require(forecast.events.first { $0.kind == "operation" })
         #expect(first.at >= SampleCluster.madeAt + 300_000, "\(first)")
         #expect(forecast.advice.first?.verb == "move")

@@ -1,4 +1,4 @@
-// The smoothed loads of all groups, kept right across leader changes and shard moves.
+// The smoothed loads of all groups and nodes, kept right across leader changes and shard moves.
 
 import KVBase
 
@@ -15,10 +15,25 @@ struct LoadEstimates: Sendable {
     }
 
     private var entries: [GroupID: Entry] = [:]
+    private var cpus: [NodeID: CPUAverage] = [:]
     /// Shared, so that groups with the same bursts stay in proportion at every moment.
     private var window = 0
 
     subscript(group: GroupID) -> LoadAverage { entries[group]?.average ?? LoadAverage() }
+
+    /// Nil for a node that does not measure its CPU time.
+    func cpu(of node: NodeID) -> CPUAverage? { cpus[node] }
+
+    /// Once a second.
+    mutating func observe(_ nodes: [LoadSnapshot.Node]) {
+        var present = [NodeID: CPUAverage](minimumCapacity: nodes.count)
+        for node in nodes {
+            guard let cpu = node.cpu else { continue }
+            present[node.id] = cpus[node.id] ?? CPUAverage()
+            present[node.id]?.observe(cpu)
+        }
+        cpus = present
+    }
 
     /// Once a second. Reports of groups in `moving` may or may not include the move, so they are skipped.
     mutating func observe(_ groups: [LoadSnapshot.Group], except moving: Set<GroupID>, now: Instant)
@@ -50,5 +65,6 @@ struct LoadEstimates: Sendable {
     mutating func restart(_ groups: [LoadSnapshot.Group]) {
         window = 0
         for group in groups { entries[group.id]?.average.restart() }
+        for node in Array(cpus.keys) { cpus[node]?.restart() }
     }
 }

@@ -5,8 +5,10 @@ import KVBase
 public struct BalancePolicy: Hashable, Sendable {
     public enum Mode: Hashable, Sendable { case off, propose, auto }
 
-    /// The cost from which a node of average weight is worth copying data for at once.
-    public var busyCost: Int
+    /// The utilization, in thousandths, from which a node is worth copying data for at once.
+    public var busyCPU: Int
+    /// If set, so is a node that leads this many requests per second, whatever its utilization.
+    public var busyRate: Int?
     /// Bytes that may be copied per hour, counted once per move.
     public var budget: Int
     /// For splits and shard moves that relieve a busy node.
@@ -24,8 +26,8 @@ public struct BalancePolicy: Hashable, Sendable {
     /// How many more replica moves may start now.
     public var replicaSlots = Int.max
 
-    public init(busyCost: Int, budget: Int) {
-        self.busyCost = busyCost
+    public init(busyCPU: Int, budget: Int) {
+        self.busyCPU = busyCPU
         self.budget = budget
     }
 }

@@ -48,9 +48,17 @@ public struct NodeLoad: Hashable, Sendable {
     }
 }
 
+public struct RoundResult: Sendable {
+    public var check: DecisionCheck
+    /// The prediction was too optimistic, but no layout is better than the one reached.
+    public var isLimitedByLoad = false
+    /// Its steps brought too little, or the load left before they paid off.
+    var wasFutile: Bool
+}
+
 public struct BalanceOutput: Sendable {
     /// To start or propose now. No two involve the same group.
     public var steps: [BalanceStep] = []
     /// Rounds that just got their verdict.
-    public var checks: [DecisionCheck] = []
+    public var results: [RoundResult] = []
 }

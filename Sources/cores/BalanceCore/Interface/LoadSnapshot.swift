@@ -17,8 +17,10 @@ public struct LoadSnapshot: Sendable {
         public var mayReceive = true
         /// The size of the largest new replica that fits.
         public var room = Int.max
-        /// Measured, in thousandths of one core.
+        /// Its measured utilization, in thousandths of `cpuLimit`.
         public var cpu: Int?
+        /// The CPU that it may use for requests, in thousandths of one core.
+        public var cpuLimit = 1_000
 
         public init(id: NodeID, weight: Int, zone: Int, host: Int) {
             self.id = id

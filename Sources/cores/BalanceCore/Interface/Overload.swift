@@ -19,6 +19,8 @@ public enum Obstacle: Hashable, Sendable {
     case splitRate
     /// All nodes run on one host, where more groups would only make writes slower.
     case sharedHost
+    /// A round is relieving the node, or measuring the result.
+    case inProgress
     case budget
     /// An earlier round did not bring what it predicted.
     case backoff(until: Instant)
@@ -32,7 +34,7 @@ public enum Obstacle: Hashable, Sendable {
 
 public struct Overload: Hashable, Sendable {
     public var node: NodeLoad
-    /// In thousandths of one core: measured if known, otherwise estimated.
+    /// In thousandths of the CPU that the node may use: measured if known, otherwise estimated.
     public var utilization: Int
     public var since: Instant
     public var obstacle: Obstacle

@@ -16,7 +16,7 @@ struct Forecast: Sendable {
 
     var bytes: Int { moves.flatMap(\.steps).reduce(0) { $0 + $1.bytes } }
 
-    /// The nodes that the prediction is about. One that the round cannot help would mask its effect.
+    /// The nodes whose load the round changes.
     var affected: [Int] {
         before.eligible.filter {
             abs(after.level($0) - before.level($0)) > before.level($0).scaled(Thresholds.roundGain)
@@ -29,8 +29,8 @@ struct Forecast: Sendable {
 
     func check(id: UInt64) -> DecisionCheck {
         DecisionCheck(
-            id: id, before: UInt32(clamping: before.imbalance(of: affected)),
-            expected: UInt32(clamping: after.imbalance(of: affected)))
+            id: id, before: UInt32(clamping: before.imbalance(of: before.eligible)),
+            expected: UInt32(clamping: after.imbalance(of: after.eligible)))
     }
 
     /// The steps in order, with groups that the plan forms named by their members.

@@ -11,6 +11,12 @@ struct Layout: Sendable {
         var weight: Int
         var cost = 0
         var leaderCost = 0
+        var leaderRequests = 0
+        var cpu: CPUAverage?
+        /// In thousandths of the CPU that it may use. Planned steps do not change it.
+        var utilization = 0
+        /// No data is copied to relieve it.
+        var isSpared = false
         /// The standard error of its level.
         var error = 0
         var isBursty = false
@@ -26,6 +32,7 @@ struct Layout: Sendable {
         var isPlanned = false
         /// Busy with an operation that is not the balancer's, and may take any time.
         var isTaken = false
+        var isBursty = false
 
         var id: GroupID { facts.id }
         func cost(on node: Int) -> Int { node == leader ? load.leader : load.follower }
@@ -40,31 +47,52 @@ struct Layout: Sendable {
     private(set) var target = 1
     /// The part of `target` that falls to leading.
     private(set) var leaderTarget = 1
+    /// Per second, in all groups.
+    private(set) var requests = 0
+    private var lightLevel = Thresholds.lightCost
     private var nodeIndices: [NodeID: Int] = [:]
     private var groupIndices: [GroupID: Int] = [:]
 
     init() {}
 
-    init(_ snapshot: LoadSnapshot, _ estimates: LoadEstimates) {
+    init(_ snapshot: LoadSnapshot, _ estimates: LoadEstimates, floor: Int = 0) {
         eligible = snapshot.nodes.indices.filter {
             snapshot.nodes[$0].mayLead && snapshot.nodes[$0].weight > 0
         }
-        let weights = eligible.reduce(0) { $0 + snapshot.nodes[$1].weight }
+        // Unless the operator has told nodes apart by weight, their CPU limits do.
+        let hasWeights = Set(eligible.map { snapshot.nodes[$0].weight }).count > 1
+        func capacity(_ node: LoadSnapshot.Node) -> Int {
+            hasWeights ? node.weight : node.weight * max(1, node.cpuLimit)
+        }
+        let capacities = eligible.reduce(0) { $0 + capacity(snapshot.nodes[$1]) }
         for var node in snapshot.nodes {
             node.mayLead = node.mayLead && node.weight > 0
             nodeIndices[node.id] = nodes.count
-            let weight = node.weight.scaled(1_000 * eligible.count, of: weights)
-            nodes.append(Node(facts: node, weight: weight > 0 ? weight : 1_000))
+            let weight = capacity(node).scaled(1_000 * eligible.count, of: capacities)
+            nodes.append(
+                Node(
+                    facts: node, weight: weight > 0 ? weight : 1_000,
+                    cpu: estimates.cpu(of: node.id)))
         }
         let averages = snapshot.groups.map { estimates[$0.id] }
-        for (group, average) in zip(snapshot.groups, averages) { add(group, load: average.load) }
-        for node in nodes.indices where nodes[node].cost > 0 { noteErrors(of: node, averages) }
+        for (group, average) in zip(snapshot.groups, averages) {
+            add(group, load: average.load)
+            groups[groups.count - 1].isBursty = average.isBursty
+            requests += average.load.requests
+        }
+        for node in nodes.indices {
+            if nodes[node].cost > 0 { noteErrors(of: node, averages) }
+            nodes[node].utilization =
+                nodes[node].cpu.map { nodes[node].isBursty ? max($0.recent, $0.long) : $0.recent }
+                ?? nodes[node].cost / max(1, nodes[node].facts.cpuLimit)
+        }
 
         let total = eligible.reduce(0) { $0 + nodes[$1].cost }
         mean = total / max(1, eligible.count)
-        target = max(1, mean, snapshot.policy.busyCost.scaled(Thresholds.light))
-        leaderTarget = max(
-            1, target.scaled(eligible.reduce(0) { $0 + nodes[$1].leaderCost }, of: total))
+        if let rate = snapshot.policy.busyRate, requests > 0 {
+            lightLevel = min(lightLevel, total.scaled(rate, of: requests).scaled(Thresholds.thin))
+        }
+        aim(atLeast: floor)
     }
 
     private mutating func noteErrors(of node: Int, _ averages: [LoadAverage]) {
@@ -99,6 +127,18 @@ struct Layout: Sendable {
     /// Of the busiest of these nodes, in thousandths.
     func imbalance(of nodes: [Int]) -> Int {
         mean == 0 ? 1_000 : (nodes.map { level($0) }.max() ?? mean).scaled(1_000, of: mean)
+    }
+
+    /// Of all eligible nodes, by their CPU time, or by the cost of those that do not measure it. The mean is in
+    /// microseconds per second.
+    func cpuImbalance(_ average: (CPUAverage) -> Int) -> (imbalance: Int, mean: Int) {
+        let times = eligible.map { node in
+            nodes[node].cpu.map { average($0) * nodes[node].facts.cpuLimit } ?? nodes[node].cost
+        }
+        let meanTime = times.reduce(0, +) / max(1, times.count)
+        guard meanTime > 0 else { return (max(1_000, imbalance(of: eligible)), mean) }
+        let peak = zip(times, eligible).map { $0.scaled(1_000, of: nodes[$1].weight) }.max() ?? 0
+        return (max(1_000, peak.scaled(1_000, of: meanTime)), meanTime)
     }
 
     /// The nodes whose level exceeds `ratio` thousandths of the target by more than so many standard
@@ -159,6 +199,18 @@ struct Layout: Sendable {
             groups[index].isTaken = true
         }
         for step in steps { apply(step, occupies: true) }
+    }
+
+    /// Sets the target to the mean, but at least to `floor`.
+    mutating func aim(atLeast floor: Int) {
+        target = max(1, mean, lightLevel, floor)
+        let total = eligible.reduce(0) { $0 + nodes[$1].cost }
+        leaderTarget = max(
+            1, target.scaled(eligible.reduce(0) { $0 + nodes[$1].leaderCost }, of: total))
+    }
+
+    mutating func spare(_ spared: Set<NodeID>) {
+        for node in nodes.indices { nodes[node].isSpared = spared.contains(id(node)) }
     }
 
     mutating func exclude(_ node: NodeID) {
@@ -240,7 +292,10 @@ struct Layout: Sendable {
         let group = groups[index]
         for node in group.members {
             nodes[node].cost += sign * group.cost(on: node)
-            if node == group.leader { nodes[node].leaderCost += sign * group.load.leader }
+            if node == group.leader {
+                nodes[node].leaderCost += sign * group.load.leader
+                nodes[node].leaderRequests += sign * group.load.requests
+            }
             if sign > 0 {
                 nodes[node].groups.append(index)
             } else {

@@ -85,7 +85,7 @@ struct Planner {
         if permits.leaders, let move = LeaderSearch(layout: layout, node: node).best() {
             return move
         }
-        guard permits.shards || permits.replicas,
+        guard permits.shards || permits.replicas, !layout.nodes[node].isSpared,
             layout.level(node) >= layout.target.scaled(Thresholds.copy)
         else { return nil }
         if isBlocked, permits.shardSlots <= 0, permits.replicaSlots <= 0 { return nil }
@@ -188,6 +188,20 @@ struct Planner {
             if let move = pieces.best(of: shards) { return move }
         }
         return nil
+    }
+
+    /// The imbalance that the node's largest indivisible load causes on any node of its weight.
+    mutating func leastImbalance(on node: Int) -> Int {
+        let led = sources(on: node).filter { $0.leader == node }
+        let segments = led.flatMap { catalog.shards(of: $0) }.flatMap(\.segments)
+        let largest = segments.lazy.filter {
+            switch $0.obstacle {
+            case .hotKey, .sequentialKeys, .keyspace, .transactions, .indivisible: true
+            default: false
+            }
+        }.map(\.cost).max()
+        return layout.level(node, adding: (largest ?? 0) - layout.nodes[node].cost)
+            .scaled(1_000, of: layout.mean)
     }
 
     /// What keeps the largest part of the node's load where it is.

@@ -3,72 +3,106 @@
 import KVBase
 
 struct Prediction: Sendable {
+    /// A load that moves on sooner than this was not worth following.
+    private static let payoffTime = Nanoseconds.seconds(15)
+    /// In microseconds per second: by how much the CPU times of idle nodes differ.
+    private static let idleScatter = 3_000
+
     let check: DecisionCheck
-    private let affected: [NodeID]
-    private let eligible: [NodeID]
-    private let madeAt: Instant
-    /// The workload that it assumes: leader costs by group. For look-up only.
-    private var assumed: [GroupID: Int] = [:]
-    private var total = 0
-    /// Groups whose load the round itself has changed.
-    private var exchanged: Set<GroupID> = []
+    let madeAt: Instant
+    /// The nodes whose load the round changes.
+    let affected: [NodeID]
+    /// Of the busiest of them. A node that the round cannot help would mask a failure on the others.
+    private let affectedImbalance: (before: Int, expected: Int)
+    /// Clients that waited for a saturated node send more once it is relieved.
+    private let expectsGrowth: Bool
+    private let initialCost: Int
+    /// The total load that it assumes.
+    private var assumed = (cost: 0, requests: 0)
 
     init(_ forecast: Forecast, id: UInt64, now: Instant) {
+        let (before, nodes) = (forecast.before, forecast.affected)
         check = forecast.check(id: id)
-        affected = forecast.affected.map(forecast.before.id)
-        eligible = forecast.before.eligible.map(forecast.before.id)
         madeAt = now
-        observe(forecast.before, now: now)
+        initialCost = Self.cost(before)
+        affected = nodes.map(before.id)
+        affectedImbalance = (before.imbalance(of: nodes), forecast.after.imbalance(of: nodes))
+        expectsGrowth = nodes.contains { before.nodes[$0].utilization >= Thresholds.saturatedCPU }
+        observe(before, now: now)
     }
 
     /// Reports of a load that has just begun still rise when the round starts. That is no change.
     mutating func observe(_ layout: Layout, now: Instant) {
-        guard now - madeAt <= LoadEstimates.lag, Self.total(layout) > total else { return }
-        total = Self.total(layout)
-        for group in layout.groups { assumed[group.id] = group.load.leader }
+        guard now - madeAt <= LoadEstimates.lag else { return }
+        assumed = (max(assumed.cost, Self.cost(layout)), max(assumed.requests, layout.requests))
     }
 
-    mutating func noteExchange(between groups: [GroupID]) { exchanged.formUnion(groups) }
-
-    func imbalance(in layout: Layout) -> Int {
-        layout.imbalance(of: affected.compactMap { layout.index(of: $0) })
-    }
-
-    func concerns(_ node: NodeID) -> Bool { affected.contains(node) }
+    /// How far the reports rose after the round began, in thousandths. Utilization shows a new load sooner than they do.
+    var rise: Int { min(2_000, assumed.cost.scaled(1_000, of: initialCost)) }
 
     func hasLoadFallen(in layout: Layout) -> Bool {
         // The round may have begun at the height of a burst.
-        Self.total(layout) < total / (layout.isBursty ? 10 : 2)
+        Self.cost(layout) < assumed.cost / (layout.isBursty ? 10 : 2)
     }
 
-    /// Met if three quarters of the predicted gain were measured, allowing for noise.
-    func verdict(in layout: Layout) -> DecisionCheck {
-        let (measured, expected) = (imbalance(in: layout), Int(check.expected))
-        let error =
-            affected.compactMap { layout.index(of: $0) }.map { layout.nodes[$0].error }.max() ?? 0
-        let tolerance =
-            max(30, min(Int(check.before) - expected, expected) / 4)
-            + error.scaled(2_000, of: layout.mean)
-        var result = check
-        result.measured = UInt32(clamping: measured)
-        if measured <= expected + tolerance, Self.total(layout) > total / 10 {
-            result.verdict = .met
-        } else {
-            result.verdict = hasChanged(layout) ? .inconclusive : .missed
+    /// Whether the capacity, or the load of an affected node, has changed.
+    func isOutdated(by changes: ChangeHistory) -> Bool {
+        changes.hasCapacityChanged(since: madeAt)
+            || affected.contains { changes.loadChange(of: $0, since: madeAt) != nil }
+    }
+
+    /// For a round that ends before it is measured.
+    func abandoned(in layout: Layout, _ changes: ChangeHistory) -> RoundResult {
+        let first = affected.compactMap { changes.loadChange(of: $0, since: madeAt) }.min()
+        return result(
+            .inconclusive, measured: layout.cpuImbalance(\.recent).imbalance,
+            wasFutile: first.map { $0 - madeAt < Self.payoffTime } ?? false)
+    }
+
+    /// `best` is the imbalance that load which cannot be divided leaves in any layout.
+    func verdict(in layout: Layout, _ changes: ChangeHistory, best: Int) -> RoundResult {
+        let cpu = layout.cpuImbalance(\.long)
+        let nodes = affected.compactMap { layout.index(of: $0) }
+        let noise = (nodes.map { layout.nodes[$0].error }.max() ?? 0).scaled(2_000, of: layout.mean)
+        /// Three quarters of the predicted gain suffice.
+        func limit(before: Int, expected: Int, margin: Int) -> Int {
+            expected + max(margin, min(before - expected, expected) / 4) + noise
         }
+        func achieves(atBest best: Int) -> Bool {
+            let (all, own) = (max(Int(check.expected), best), max(affectedImbalance.expected, best))
+            // Nodes also use CPU time that they attribute to no group.
+            let margin = all / 10 + Self.idleScatter.scaled(1_000, of: cpu.mean)
+            return cpu.imbalance <= limit(before: Int(check.before), expected: all, margin: margin)
+                && layout.imbalance(of: nodes)
+                    <= limit(
+                        before: affectedImbalance.before, expected: own, margin: max(30, best / 10))
+        }
+        let isAchieved = achieves(atBest: best)
+        let growth = layout.requests - assumed.requests
+        let hasMoved = layout.eligible.contains {
+            changes.loadChange(of: layout.id($0), since: madeAt) != nil
+        }
+        let isResized =
+            abs(growth) > assumed.requests / 4 && !(expectsGrowth && growth > 0 && isAchieved)
+        if hasMoved || isResized {
+            let wasFutile = !isAchieved && !hasMoved || hasLoadFallen(in: layout)
+            return result(.inconclusive, measured: cpu.imbalance, wasFutile: wasFutile)
+        }
+        var result = result(
+            isAchieved ? .met : .missed, measured: cpu.imbalance, wasFutile: !isAchieved)
+        result.isLimitedByLoad = isAchieved && !achieves(atBest: 0)
         return result
     }
 
-    private func hasChanged(_ layout: Layout) -> Bool {
-        abs(Self.total(layout) - total) > total / 4 || layout.eligible.map(layout.id) != eligible
-            || layout.groups.contains {
-                let before = assumed[$0.id] ?? 0
-                return !exchanged.contains($0.id)
-                    && abs($0.load.leader - before) > max(before, layout.target) / 4
-            }
+    private func result(_ verdict: DecisionCheck.Verdict, measured: Int, wasFutile: Bool)
+        -> RoundResult
+    {
+        var check = check
+        (check.verdict, check.measured) = (verdict, UInt32(clamping: measured))
+        return RoundResult(check: check, wasFutile: wasFutile)
     }
 
-    private static func total(_ layout: Layout) -> Int {
+    private static func cost(_ layout: Layout) -> Int {
         layout.groups.reduce(0) { $0 + $1.load.leader }
     }
 }

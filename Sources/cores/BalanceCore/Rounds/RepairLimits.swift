@@ -24,25 +24,64 @@ struct CopyBudget: Sendable {
     mutating func expire(now: Instant) { entries.removeAll { now >= $0.expiry } }
 }
 
-/// A pause that doubles with every round that fails to deliver.
+/// For each node, a pause that doubles with every round that fails to deliver, and ends when its problem is a new one.
 struct Backoff: Sendable {
     private static let first = Nanoseconds.seconds(60)
     private static let longest = Nanoseconds.seconds(3_600)
-    /// A workload that changes during this many rounds in a row changes too fast to follow.
-    private static let inconclusiveMax = 3
+    /// A load that outruns this many rounds in a row changes too fast to follow.
+    private static let futileMax = 3
+    /// From then on, a new load must last this long to end the pause. This doubles too.
+    private static let firstWait = Nanoseconds.seconds(20)
 
-    private(set) var until = Instant.origin
-    private var pause = first
-    private var inconclusive = 0
-    private var lastVerdict = Instant.origin
+    private struct Entry: Sendable {
+        var urgency = Urgency.light
+        var notedAt = Instant.origin
+        var knownChange: Instant?
+        var until = Instant.origin
+        var pause = first
+        var futileRounds = 0
+        var wait = Nanoseconds.zero
+    }
 
-    mutating func note(_ verdict: DecisionCheck.Verdict, now: Instant) {
-        if verdict == .met || now - lastVerdict > Self.longest * 2 { self = Backoff() }
-        lastVerdict = now
-        if verdict == .inconclusive { inconclusive += 1 }
-        guard verdict == .missed || inconclusive >= Self.inconclusiveMax else { return }
-        until = now + pause
-        pause = min(pause * 2, Self.longest)
+    private var entries: [NodeID: Entry] = [:]
+
+    /// When rounds of this urgency may relieve the node again; nil if they may now.
+    func end(for node: NodeID, _ urgency: Urgency, _ changes: ChangeHistory, now: Instant)
+        -> Instant?
+    {
+        guard let entry = entries[node], urgency <= entry.urgency,
+            !changes.hasCapacityChanged(since: entry.notedAt)
+        else { return nil }
+        let change = changes.lastLoadChange(of: node).flatMap { $0 == entry.knownChange ? nil : $0 }
+        let end = min(entry.until, change.map { $0 + entry.wait } ?? entry.until)
+        return now < end ? end : nil
+    }
+
+    mutating func note(
+        _ result: RoundResult, of round: Round, _ changes: ChangeHistory, now: Instant
+    ) {
+        entries = entries.filter {
+            now - $0.value.notedAt <= Self.longest * 2
+                && !changes.hasCapacityChanged(since: $0.value.notedAt)
+        }
+        for node in round.prediction.affected {
+            // Failed leader transfers say nothing about copies.
+            let known = entries.removeValue(forKey: node).flatMap {
+                $0.urgency < round.urgency ? nil : $0
+            }
+            guard result.wasFutile else { continue }
+            var entry = known ?? Entry(urgency: round.urgency)
+            (entry.notedAt, entry.knownChange) = (now, changes.lastLoadChange(of: node))
+            entry.futileRounds += 1
+            if entry.futileRounds >= Self.futileMax {
+                entry.wait = min(max(Self.firstWait, entry.wait * 2), Self.longest)
+            }
+            if result.check.verdict == .missed || entry.futileRounds >= Self.futileMax {
+                entry.until = now + entry.pause
+                entry.pause = min(entry.pause * 2, Self.longest)
+            }
+            entries[node] = entry
+        }
     }
 }
 

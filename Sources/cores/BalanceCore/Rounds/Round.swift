@@ -14,6 +14,9 @@ struct Round: Sendable {
     private static let restTime = Nanoseconds.seconds(20)
 
     let urgency: Urgency
+    private let initialFloor: Int
+    /// Nodes above the target for which the round copies nothing: they have ample CPU, or are backing off.
+    let spared: Set<NodeID>
     private(set) var prediction: Prediction
     private(set) var phase = Phase.acting
     private var phaseStart: Instant
@@ -35,13 +38,19 @@ struct Round: Sendable {
     private var changes: [(group: GroupID, isLeader: Bool, at: Instant)] = []
 
     init(
-        _ forecast: Forecast, urgency: Urgency, id: UInt64, _ estimates: LoadEstimates, now: Instant
+        _ forecast: Forecast, urgency: Urgency, floor: Int, id: UInt64, _ estimates: LoadEstimates,
+        now: Instant
     ) {
         self.urgency = urgency
+        initialFloor = floor
+        spared = Set(forecast.before.nodes.filter(\.isSpared).map(\.facts.id))
         prediction = Prediction(forecast, id: id, now: now)
         (phaseStart, lastActivity, ledger) = (now, now, estimates)
         beginPass(forecast, estimates, now: now)
     }
+
+    /// The lowest target.
+    var floor: Int { initialFloor.scaled(prediction.rise) }
 
     mutating func observe(_ layout: Layout, now: Instant) {
         prediction.observe(layout, now: now)
@@ -69,9 +78,16 @@ struct Round: Sendable {
         phase == .acting && movesLeft > 0 && bytesLeft > 0 && !prediction.hasLoadFallen(in: layout)
     }
 
-    /// Whether a new round may take its place. Neither the measuring of leader transfers nor a last
-    /// step that takes long, or hangs, may hold up relief elsewhere.
-    func yields(to other: Urgency, _ layout: Layout, now: Instant) -> Bool {
+    /// Whether a new round for `node` may take its place. It may if the node's problem is a new one. Neither may
+    /// the measuring of leader transfers, or a last step that takes long or hangs, hold up relief.
+    func yields(
+        to other: Urgency, for node: NodeID, _ layout: Layout, _ history: ChangeHistory,
+        now: Instant
+    ) -> Bool {
+        let isNew =
+            spared.contains(node) || history.hasCapacityChanged(since: prediction.madeAt)
+            || history.loadChange(of: node, since: prediction.madeAt) != nil
+        if isNew, other != .light || urgency == .light { return true }
         let isOutranked = urgency == .light && other != .light
         // New leaders must have counted their load first.
         guard phase == .acting else {
@@ -80,8 +96,10 @@ struct Round: Sendable {
         return now - lastActivity >= Self.restTime && (isOutranked || !mayAct(in: layout))
     }
 
-    func ledger(now: Instant) -> LoadEstimates? {
-        now - phaseStart < Self.ledgerTime * (isLedgerSlow ? 40 : 1) ? ledger : nil
+    /// The layout with the loads that the pass began with; nil once the reports are better.
+    func ledgerLayout(_ snapshot: LoadSnapshot, now: Instant) -> Layout? {
+        guard now - phaseStart < Self.ledgerTime * (isLedgerSlow ? 40 : 1) else { return nil }
+        return Layout(snapshot, ledger, floor: passes == 1 ? initialFloor : floor)
     }
 
     /// Keeps the planner from reacting to figures that the round itself has just disturbed.
@@ -121,7 +139,6 @@ struct Round: Sendable {
 
     mutating func note(_ handover: RunningMoves.Handover, now: Instant) {
         ledger.move(handover.load, from: handover.source, to: handover.receiver, now: now)
-        prediction.noteExchange(between: [handover.source, handover.receiver])
         rest(handover.receiver, now: now)
     }
 

@@ -8,6 +8,7 @@ struct SearchPacer: Sendable {
     private struct Subject: Equatable, Sendable {
         var cases: Int
         var nodes: Int
+        var changes: ChangeHistory
         var modes: [BalancePolicy.Mode]
         var budget: Int
     }
@@ -16,11 +17,14 @@ struct SearchPacer: Sendable {
     private var since = Instant.origin
     private var next = Instant.origin
 
-    /// Starts over when there is more to search for, or when nodes or settings have changed.
-    mutating func isDue(cases: Int, _ layout: Layout, _ policy: BalancePolicy, now: Instant) -> Bool
-    {
+    /// Starts over when there is more to search for, or when nodes, load or settings have changed.
+    mutating func isDue(
+        cases: Int, _ layout: Layout, _ policy: BalancePolicy, _ changes: ChangeHistory,
+        now: Instant
+    ) -> Bool {
         let present = Subject(
-            cases: cases, nodes: layout.eligible.count, modes: [policy.relief, policy.rebalance],
+            cases: cases, nodes: layout.eligible.count, changes: changes,
+            modes: [policy.relief, policy.rebalance],
             budget: policy.budget)
         if present != subject { (subject, since, next) = (present, now, now) }
         guard cases > 0, now >= next else { return false }

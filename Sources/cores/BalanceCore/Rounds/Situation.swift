@@ -28,15 +28,23 @@ struct Situation {
         return (moves, planner.isBlocked || planner.catalog.awaitsReports)
     }
 
+    /// A lower bound on the imbalance of any layout, from what the busiest node leads.
+    var leastImbalance: Int {
+        var planner = Planner(layout, catalog, Permits(horizon: .forecast))
+        return layout.nodes(above: Thresholds.stop, errors: 0).first.map {
+            planner.leastImbalance(on: $0)
+        } ?? 1_000
+    }
+
     /// What prevents relief of each node: the first limit whose removal would allow it, or else what
     /// is in its shards. Nil for a node that only has to wait.
-    func obstacles(on nodes: [Int], backoff: Instant?) -> [Obstacle?] {
+    func obstacles(on nodes: [Int], backoff: (NodeID) -> Instant?) -> [Obstacle?] {
         guard !nodes.isEmpty else { return [] }
         let unlimited = forecast(.busy, modes: [.auto, .propose, .off], bytes: .max)
         var limits: [(without: Forecast, obstacle: Obstacle?)] = []
         if nodes.contains(where: unlimited.relieves) {
             limits = [
-                (forecast(.busy), backoff.map { .backoff(until: $0) }),
+                (forecast(.busy), nil),
                 (forecast(.busy, bytes: .max), .budget),
                 (forecast(.busy, modes: [.auto, .propose], bytes: .max), .awaitingApproval),
                 (unlimited, .modeOff),
@@ -45,7 +53,7 @@ struct Situation {
         var planner = Planner(layout, catalog, Permits(horizon: .forecast))
         return nodes.map { node in
             if let limit = limits.first(where: { $0.without.relieves(node) }) {
-                return limit.obstacle
+                return limit.obstacle ?? backoff(layout.id(node)).map { .backoff(until: $0) }
             }
             return layout.level(node) > layout.target.scaled(Thresholds.start)
                 ? planner.obstacle(on: node) : .allNodesBusy

@@ -47,18 +47,28 @@ struct Triggers: Sendable {
         let uneven = Set(layout.nodes(above: Thresholds.start, errors: 2))
         var present: [NodeID: Since] = [:]
         for node in layout.eligible {
-            let (level, cpu) = (layout.level(node), layout.nodes[node].facts.cpu ?? 0)
-            let (isUneven, isSaturated) = (uneven.contains(node), cpu >= Thresholds.saturatedCPU)
-            guard isUneven || isSaturated else { continue }
-            let isBusy = isUneven && (level >= policy.busyCost || cpu >= Thresholds.busyCPU)
-            let isModerate = isUneven && level >= policy.busyCost.scaled(Thresholds.moderate)
+            let (facts, isUneven) = (layout.nodes[node], uneven.contains(node))
             let old = nodes[layout.id(node)] ?? Since()
+            func uses(_ threshold: Int, since: Instant?) -> Bool {
+                facts.utilization
+                    >= (since == nil ? threshold : threshold.scaled(Thresholds.release))
+            }
+            let isOverloaded =
+                uses(max(policy.busyCPU, Thresholds.saturatedCPU), since: old.overloaded)
+                || isUneven && uses(policy.busyCPU, since: old.overloaded)
+                    && layout.level(node) > layout.target.scaled(1_200)
+            guard isUneven || isOverloaded else { continue }
+            let isBusy =
+                uses(policy.busyCPU, since: old.busy)
+                || facts.leaderRequests >= policy.busyRate ?? .max
+            let isModerate =
+                !Self.isAmple(facts, policy)
+                || uses(policy.busyCPU.scaled(Thresholds.moderateCPU), since: old.moderate)
             present[layout.id(node)] = Since(
                 uneven: isUneven ? old.uneven ?? now : nil,
-                moderate: isModerate ? old.moderate ?? now : nil,
-                busy: isBusy ? old.busy ?? now : nil,
-                overloaded: isSaturated || isBusy && level > layout.target.scaled(1_200)
-                    ? old.overloaded ?? now : nil)
+                moderate: isUneven && isModerate ? old.moderate ?? now : nil,
+                busy: isUneven && isBusy ? old.busy ?? now : nil,
+                overloaded: isOverloaded ? old.overloaded ?? now : nil)
         }
         nodes = present
     }
@@ -95,6 +105,20 @@ struct Triggers: Sendable {
     /// Whether copies for the node are due or approaching.
     func mayCopy(for node: NodeID) -> Bool {
         nodes[node].map { $0.moderate != nil || $0.busy != nil } ?? false
+    }
+
+    /// The level below which copies do not spread the node's load.
+    static func floor(for node: Int, in layout: Layout, _ policy: BalancePolicy) -> Int {
+        let (level, facts) = (layout.level(node), layout.nodes[node])
+        let byRate = policy.busyRate.map { level.scaled($0, of: max(1, facts.leaderRequests)) }
+        return min(level.scaled(policy.busyCPU, of: max(1, facts.utilization)), byRate ?? .max)
+            .scaled(Thresholds.thin)
+    }
+
+    /// Whether the node has too much CPU to spare for any copy.
+    static func isAmple(_ node: Layout.Node, _ policy: BalancePolicy) -> Bool {
+        node.utilization < policy.busyCPU.scaled(Thresholds.moderateCPU)
+            && node.leaderRequests < policy.busyRate?.scaled(Thresholds.moderateRate) ?? .max
     }
 
     func overloadedSince(_ node: NodeID, now: Instant) -> Instant? {

@@ -67,7 +67,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         splitRate, splitSustain, splitBytes, splitQuiet, splitKeys, mergeBytes, mergeQuiet,
         mergeSustain, movesMax, movesPerNodeMax, movesPerDiskMax, releaseAfter, sparesReserved,
         disksReserved,
-        rebalanceQuiet, rebalanceSustain, balanceBudget,
+        rebalanceQuiet, rebalanceSustain, balanceBudget, balanceCPUPercent,
         holdAfterCancel, holdAfterTransfer, upgradeAfter, upgradeHold,
         dataBackupKeep, dataBackupDrill, dataBackupDrillHour, dataBackupInterval,
         healthSustain, healthErrorsPercent, healthLatencyFactor, healthLatencyMin,
@@ -122,6 +122,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .rebalanceQuiet: "rebalance.quiet"
         case .rebalanceSustain: "rebalance.sustain"
         case .balanceBudget: "balance.budget"
+        case .balanceCPUPercent: "balance.cpu.percent"
         case .holdAfterCancel: "hold.cancel"
         case .holdAfterTransfer: "hold.transfer"
         case .clusterName: "cluster.name"
@@ -164,6 +165,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitRate: return .count(1...10_000_000)
         case .splitBytes, .mergeBytes: return .bytes((1 << 20)...(16 << 40))
         case .balanceBudget: return .bytes((1 << 20)...(1 << 50))
+        case .balanceCPUPercent: return .count(0...100)
         case .repairAfter: return .duration(.zero...day)
         case .splitSustain: return .duration(.seconds(1)...day)
         case .splitQuiet, .mergeQuiet, .releaseAfter, .rebalanceQuiet, .rebalanceSustain,
@@ -219,6 +221,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .rebalanceQuiet: Nanoseconds.seconds(60).count
         case .rebalanceSustain: Nanoseconds.seconds(300).count
         case .balanceBudget: 256 << 30
+        case .balanceCPUPercent: 50
         case .holdAfterCancel: Nanoseconds.seconds(600).count
         case .holdAfterTransfer: Nanoseconds.seconds(600).count
         case .upgradeAfter: settings.upgradeAfter.count
@@ -299,6 +302,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             "how long the cluster must be stable before automatic rebalancing starts"
         case .rebalanceSustain: "how long the load must be uneven before rebalance moves shards"
         case .balanceBudget: "bytes that may be moved per hour to balance the load of nodes"
+        case .balanceCPUPercent:
+            "CPU utilization from which a node is busy, so that data is moved to relieve it; 0 balances any load"
         case .holdAfterCancel:
             "how long a rule waits before retrying an operation that an operator cancelled"
         case .holdAfterTransfer: "how long leaders and replicas stay where an operator has put them"

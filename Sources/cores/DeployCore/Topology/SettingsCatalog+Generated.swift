@@ -34,6 +34,7 @@ extension SettingsCatalog {
         Setting("rebalance.quiet", .duration(Nanoseconds(0)...Nanoseconds(604800000000000)), help: ""),
         Setting("rebalance.sustain", .duration(Nanoseconds(0)...Nanoseconds(604800000000000)), help: ""),
         Setting("balance.budget", .bytes(1048576...1125899906842624), help: ""),
+        Setting("balance.cpu.percent", .integer(0...100), help: ""),
         Setting("hold.cancel", .duration(Nanoseconds(0)...Nanoseconds(604800000000000)), help: ""),
         Setting("hold.transfer", .duration(Nanoseconds(0)...Nanoseconds(604800000000000)), help: ""),
         Setting("upgrade.after", .duration(Nanoseconds(0)...Nanoseconds(2592000000000000)), help: ""),

@@ -17,7 +17,7 @@ extension Finding {
             text:
                 "\(node) has been overloaded for \((now - overload.since).count / 1_000_000_000) s, at "
                 + "\(DecisionCheck.ratio(overload.node.imbalance)) times its share of the load and "
-                + "\((overload.utilization + 5) / 10) % of a core: \(cause)",
+                + "\((overload.utilization + 5) / 10) % of its CPU: \(cause)",
             advice: advice)
     }
 
@@ -86,6 +86,8 @@ extension Obstacle {
                 "all nodes run on one host, where spreading writes over more groups would slow them down",
                 "add nodes on other hosts; to spread the writes anyway: kvctl rebalance"
             )
+        case .inProgress:
+            ("load balancing is in progress", "follow it with: " + Shell.kvctl("why node", node))
         case .budget:
             (
                 "the hourly budget for moving data is too small for the next rebalancing step",

@@ -15,21 +15,13 @@ struct BalanceInput {
 
     init(
         _ cluster: any ClusterView, scope: CopyScope, host: SharedHost = SharedHost(),
-        requested: RebalanceLimits? = nil
+        changes: ChangeHistory = ChangeHistory(), requested: RebalanceLimits? = nil
     ) {
         self.cluster = cluster
         self.scope = scope
         self.host = host
         self.requested = requested
-        holds = ShardHolds(cluster)
-    }
-
-    /// The cost from which a node is busy: that of `split.rate` small reads, and at most that of the default.
-    static func busyCost(in cluster: any ClusterView) -> Int {
-        CopyScope.cost(
-            ofReads: min(
-                cluster.runtime[.splitRate], RuntimeSetting.splitRate.defaultValue(cluster.settings)
-            ))
+        holds = ShardHolds(cluster, changes: changes)
     }
 
     var snapshot: LoadSnapshot { LoadSnapshot(nodes: nodes, groups: groups, policy: policy) }
@@ -37,7 +29,13 @@ struct BalanceInput {
     private var policy: BalancePolicy {
         let runtime = cluster.runtime
         var policy = BalancePolicy(
-            busyCost: Self.busyCost(in: cluster), budget: Int(clamping: runtime[.balanceBudget]))
+            busyCPU: Int(runtime[.balanceCPUPercent]) * 10,
+            budget: Int(clamping: runtime[.balanceBudget]))
+        // An operator who sets a rate, or asks for a rebalance, does not want to wait for a shortage of CPU.
+        if requested != nil || runtime.explicit(.splitRate) != nil {
+            policy.busyRate = Int(
+                min(runtime[.splitRate], RuntimeSetting.splitRate.defaultValue(cluster.settings)))
+        }
         policy.relief = mode(of: .hotShard)
         policy.rebalance = mode(of: .rebalance)
         policy.groupRateMax = runtime.explicit(.splitRate).map { Int($0) }
@@ -184,7 +182,7 @@ extension BalanceInput: ShardSource {
                 if holds.onMove(of: id) != nil { loaded.moveObstacle = .held(id) }
                 if holds.onSplit(of: id) != nil { loaded.splitObstacle = .held(id) }
             }
-            if host.holds(loaded.load) {
+            if host.holds(load) {
                 (loaded.moveObstacle, loaded.splitObstacle) = (.sharedHost, .sharedHost)
             }
             if let obstacle = keyspace.obstacle(toSplitOf: shard) {

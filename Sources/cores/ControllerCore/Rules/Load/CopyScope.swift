@@ -10,27 +10,25 @@ enum CopyScope: Comparable, Sendable {
     case wholeShards
     case everything
 
+    /// In microseconds. A request that takes longer, such as a scan or a script, counts as several.
+    private static let requestCostMax: UInt64 = 200
+
     init(_ cluster: any ClusterView) {
         guard let rate = cluster.runtime.explicit(.splitRate) else {
             self = .everything
             return
         }
-        let rated = Self.cost(ofReads: rate)
         let isEnforced = cluster.mode(of: .hotShard) != .off
         // For look-up only.
-        var costs: [NodeID: Int] = [:]
-        var peak = 0
+        var rates: [NodeID: UInt64] = [:]
+        var peak: UInt64 = 0
         for load in cluster.loads.groups.elements {
             guard let leader = cluster.serving(load.group) else { continue }
+            let weighted = max(load.operations, UInt64(load.cost.leader) / Self.requestCostMax)
             // `GroupRateRule` takes care of what is above the limit. That is no reason to split other groups.
-            let cost =
-                isEnforced && load.operations > rate
-                ? load.cost.share(rate, of: load.operations) : load.cost
-            costs[leader, default: 0] += Int(cost.leader)
-            peak = max(peak, costs[leader, default: 0])
+            rates[leader, default: 0] += isEnforced && load.operations > rate ? rate : weighted
+            peak = max(peak, rates[leader, default: 0])
         }
-        self = peak > rated ? .everything : peak > rated / 2 ? .wholeShards : .nothing
+        self = peak > rate ? .everything : peak > rate / 2 ? .wholeShards : .nothing
     }
-
-    static func cost(ofReads rate: UInt64) -> Int { Int(LoadCost(reads: rate, writes: 0).leader) }
 }

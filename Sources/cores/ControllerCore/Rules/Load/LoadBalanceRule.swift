@@ -75,12 +75,12 @@ struct LoadBalanceRule: Rule {
         // A round keeps the means that its prediction counted on.
         scope = relieved.isEmpty ? CopyScope(cluster) : max(scope, CopyScope(cluster))
         host.observe(cluster)
-        let input = BalanceInput(cluster, scope: scope, host: host)
+        let input = BalanceInput(cluster, scope: scope, host: host, changes: balancer.changes)
         let output = balancer.evaluate(input.snapshot, shards: input, now: cluster.now)
         let isUneven = scope == .wholeShards && balancer.imbalance > Self.evenImbalance
         unevenSince = isUneven ? unevenSince ?? cluster.now : nil
-        proposals += output.checks.map { note($0) }
-        if !output.checks.isEmpty { relieved = [] }
+        proposals += output.results.map { note($0) }
+        if !output.results.isEmpty { relieved = [] }
         var admission = StepAdmission()
         for step in output.steps { proposals += take(step, &admission, in: cluster) }
         return proposals
@@ -158,9 +158,12 @@ struct LoadBalanceRule: Rule {
         return [prediction, proposal]
     }
 
-    private func note(_ check: DecisionCheck) -> Proposal {
+    private func note(_ result: RoundResult) -> Proposal {
+        let check = result.check
         let outcome =
             switch check.verdict {
+            case .met where result.isLimitedByLoad:
+                "reached the best possible layout: the remaining load cannot be divided"
             case .met: "met its prediction"
             case .missed: "missed its prediction, and backs off"
             case .inconclusive, .pending:
@@ -184,19 +187,17 @@ struct LoadBalanceRule: Rule {
     }
 
     func objection(to record: OperationRecord, in cluster: any ClusterView) -> String? {
-        let node: NodeID?
-        let cost: Int
-        if let own = proposed[record.group], own.matches(record) {
-            (node, cost) = (own.node.id, own.node.cost)
-        } else {
+        let own = proposed[record.group].flatMap { $0.matches(record) ? $0.node : nil }
+        if own == nil {
             // From an earlier controller, or from before `split.rate` was reset.
             guard record.rule == .hotShard, cluster.runtime.explicit(.splitRate) == nil,
                 cluster.now - cluster.actingSince >= Self.warmUp
             else { return nil }
-            (node, cost) = (cluster.serving(record.group), BalanceInput.busyCost(in: cluster))
         }
+        let node = own?.id ?? cluster.serving(record.group)
         guard let load = balancer.nodeLoads.first(where: { $0.id == node }),
-            load.imbalance <= Self.evenImbalance || load.cost < cost / 2
+            load.imbalance <= Self.evenImbalance
+                || own.map({ load.cost < $0.cost / 2 }) ?? !balancer.mayCopy(for: load.id)
         else { return nil }
         return "the load of \(cluster.name(load.id)) has fallen"
     }

@@ -1,27 +1,31 @@
 // Which shards the load rules must leave alone because of `split.quiet` and `hold.cancel`.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
 /// Valid for one evaluation.
 struct ShardHolds {
     private let cluster: any ClusterView
+    private let changes: ChangeHistory
     /// Either rule could repeat what an operator stopped the other from doing.
     let stops: [OperationRecord]
 
-    init(_ cluster: any ClusterView) {
+    /// `changes` end the cooldowns that follow automatic operations.
+    init(_ cluster: any ClusterView, changes: ChangeHistory = ChangeHistory()) {
         self.cluster = cluster
+        self.changes = changes
         stops = [.hotShard, .rebalance].flatMap { cluster.stops(of: $0, now: cluster.now) }
     }
 
     /// Why the shard may not be split, or nil.
     func onSplit(of id: ShardID) -> String? {
-        stop(of: id) ?? recent("merged", at: cluster.histories[id]?.joinedAt)
+        stop(of: id) ?? recent("merged", id, at: cluster.histories[id]?.joinedAt)
     }
 
     /// Why the shard may not move as a whole, or nil.
     func onMove(of id: ShardID) -> String? {
-        onSplit(of: id) ?? recent("moved", at: cluster.histories[id]?.movedAt)
+        onSplit(of: id) ?? recent("moved", id, at: cluster.histories[id]?.movedAt)
     }
 
     private func stop(of id: ShardID) -> String? {
@@ -30,9 +34,22 @@ struct ShardHolds {
         }
     }
 
-    private func recent(_ change: String, at: UInt64?) -> String? {
+    private func recent(_ change: String, _ id: ShardID, at: UInt64?) -> String? {
         let quiet = cluster.runtime.time(.splitQuiet)
-        guard let at, !cluster.isPast(at, by: quiet, now: cluster.now) else { return nil }
+        guard let at, !cluster.isPast(at, by: quiet, now: cluster.now), !isOutdated(id, at: at)
+        else { return nil }
         return "it was \(change) less than \(RuntimeSetting.written(quiet)) ago"
+    }
+
+    /// Whether a rule placed the shard for a load or a set of nodes that has changed since.
+    private func isOutdated(_ id: ShardID, at: UInt64) -> Bool {
+        let present = cluster.wallClock(cluster.now)
+        guard present > at, let leader = cluster.shards[id].flatMap({ cluster.serving($0.group) }),
+            changes.hasChanged(leader, within: .milliseconds(present - at), now: cluster.now)
+        else { return false }
+        let last = cluster.operations.elements.last {
+            $0.record.step == .done && $0.record.work?.names(id) == true
+        }
+        return last?.record.isAutomatic ?? true
     }
 }

@@ -30,7 +30,12 @@ struct SharedHost: Sendable {
     }
 
     /// Whether a shard with this load stays whole and in its group.
-    func holds(_ load: Load) -> Bool { holdsWrites && load.writeShare >= 500 }
+    func holds(_ load: ShardLoad) -> Bool {
+        // The share of the cost is only a rough figure, so nearly all requests being writes suffices too.
+        holdsWrites
+            && (Load(load.cost, requests: load.operations).writeShare >= 500
+                || UInt64(load.reads) * 10 < load.operations)
+    }
 
     private static func host(of node: NodeStatus) -> String? {
         (try? SocketAddress.parse(node.record.rpcAddress)).map { $0.isLoopback ? "" : $0.host }

@@ -1,0 +1,25 @@
+// Smooths the CPU utilization that a node measures once a second.
+
+/// All values are in thousandths of the CPU that the node may use.
+struct CPUAverage: Sendable {
+    private static let recentSamples = 4
+    private static let longSamples = 120
+
+    private var latest: [Int] = []
+    /// In millionths, so that small steps add up.
+    private var longMean = 0
+    private var samples = 0
+
+    /// Over the last few seconds.
+    var recent: Int { latest.reduce(0, +) / max(1, latest.count) }
+    /// Since the last restart, or over about two minutes.
+    var long: Int { (longMean + 500) / 1_000 }
+
+    mutating func observe(_ utilization: Int) {
+        latest = latest.suffix(Self.recentSamples - 1) + [utilization]
+        samples = min(samples + 1, Self.longSamples)
+        longMean += (utilization * 1_000 - longMean) / samples
+    }
+
+    mutating func restart() { samples = 0 }
+}

@@ -1,0 +1,137 @@
+// Tells a new problem from an old one. Rounds, backoff and the cooldown of shards all end by its findings.
+
+import KVBase
+
+/// When the cluster's capacity, and the load that each node leads, last changed for reasons other than balancing.
+public struct ChangeHistory: Equatable, Sendable {
+    /// Reports show a change at least this late, so one that they show sooner after an event preceded it.
+    private static let delay = Nanoseconds.seconds(3)
+
+    fileprivate var capacity: Instant?
+    fileprivate var loads: [NodeID: Instant] = [:]
+
+    public init() {}
+
+    /// Whether the capacity, or the load of the node, has changed within the last `age`.
+    public func hasChanged(_ node: NodeID, within age: Nanoseconds, now: Instant) -> Bool {
+        capacity.map { now - $0 < age } == true
+            || loads[node].map { now - $0 + Self.delay < age } == true
+    }
+
+    func hasCapacityChanged(since: Instant) -> Bool { capacity.map { $0 > since } ?? false }
+
+    func lastLoadChange(of node: NodeID) -> Instant? { loads[node] }
+
+    /// The time of the node's last change of load, if that was after `since`.
+    func loadChange(of node: NodeID, since: Instant) -> Instant? {
+        loads[node].flatMap { $0 > since + Self.delay ? $0 : nil }
+    }
+}
+
+/// Compares each group's load with a baseline, which follows the balancer's own moves. It goes mainly by requests,
+/// because the cost of a request depends on batching, and so on the layout.
+struct ChangeDetector: Sendable {
+    /// A new controller first has to learn the nodes and their load.
+    private static let warmUp = Nanoseconds.seconds(15)
+    /// Outlasts the disturbance of reports by a move.
+    private static let persistence = Nanoseconds.seconds(4)
+
+    private struct Baseline: Sendable {
+        var load = Load.zero
+        /// The requests per second by which imprecise cuts may have made `load` wrong.
+        var slack = 0
+        var deviatesSince: Instant?
+    }
+
+    private(set) var history = ChangeHistory()
+    private var baselines: [GroupID: Baseline] = [:]
+    private var weights: [NodeID: Int] = [:]
+    private var startedAt: Instant?
+    /// Reports take `LoadEstimates.lag` to show all of a change. Until then, further deviations are part of it.
+    private var onset: Instant?
+    /// Set while the baselines rest on predictions.
+    private var lastHandover: Instant?
+
+    /// Once a second.
+    mutating func observe(_ layout: Layout, now: Instant) {
+        let present = Dictionary(
+            uniqueKeysWithValues: layout.eligible.map { (layout.id($0), layout.nodes[$0].weight) })
+        defer { weights = present }
+        let startedAt = startedAt ?? now
+        self.startedAt = startedAt
+        guard now - startedAt >= Self.warmUp else { return rebase(on: layout) }
+        if present != weights { history.capacity = now }
+
+        let changed = changedGroups(in: layout, now: now)
+        if onset == nil { onset = changed.map(\.since).min() }
+        if let onset {
+            for (group, _) in changed {
+                for node in group.leader.map({ [$0] }) ?? group.members {
+                    history.loads[layout.id(node)] = onset
+                }
+            }
+            guard now - onset >= LoadEstimates.lag else { return }
+            self.onset = nil
+            rebase(on: layout)
+        } else if let last = lastHandover, now - last >= LoadEstimates.lag,
+            baselines.values.allSatisfy({ $0.deviatesSince == nil })
+        {
+            lastHandover = nil
+            rebase(on: layout)
+        }
+    }
+
+    /// `whole` is the estimated load of the source before the handover.
+    mutating func note(_ handover: RunningMoves.Handover, of whole: Load, now: Instant) {
+        var source = baselines[handover.source] ?? Baseline()
+        var receiver = baselines[handover.receiver] ?? Baseline()
+        let part = source.load.scaled(
+            handover.load.requests, of: max(whole.requests, handover.load.requests))
+        source.slack = max(1, source.slack, whole.requests / 5)
+        receiver.slack = max(receiver.slack, source.slack)
+        (source.load, receiver.load) = (source.load - part, receiver.load + part)
+        (baselines[handover.source], baselines[handover.receiver]) = (source, receiver)
+        lastHandover = now
+    }
+
+    private mutating func rebase(on layout: Layout) {
+        baselines = Dictionary(
+            uniqueKeysWithValues: layout.groups.map { group in
+                let slack = lastHandover == nil ? 0 : baselines[group.id]?.slack ?? 0
+                return (group.id, Baseline(load: group.load, slack: slack))
+            })
+    }
+
+    private mutating func changedGroups(in layout: Layout, now: Instant)
+        -> [(group: Layout.Group, since: Instant)]
+    {
+        let before = layout.groups.reduce(0) { $0 + (baselines[$1.id]?.load.requests ?? 0) }
+        let growth = layout.requests.scaled(1_000, of: before)
+        return layout.groups.compactMap { group in
+            var baseline = baselines[group.id] ?? Baseline()
+            let deviates = Self.deviates(group, from: baseline, growth: growth, layout.target)
+            guard deviates || baseline.deviatesSince != nil else { return nil }
+            baseline.deviatesSince = deviates ? baseline.deviatesSince ?? now : nil
+            baselines[group.id] = baseline
+            return baseline.deviatesSince.flatMap {
+                now - $0 >= Self.persistence ? (group, $0) : nil
+            }
+        }
+    }
+
+    /// Load that grows or shrinks everywhere alike, by `growth` thousandths, leaves the best layout as it is.
+    private static func deviates(
+        _ group: Layout.Group, from baseline: Baseline, growth: Int, _ target: Int
+    ) -> Bool {
+        let (old, new) = (baseline.load, group.load)
+        if baseline.slack == 0, !group.isBursty, new.leader > 3 * old.leader + target / 4 {
+            return true
+        }
+        let (grown, larger) = (old.requests.scaled(growth), max(old.requests, new.requests))
+        let gap =
+            max(new.requests - max(old.requests, grown), min(old.requests, grown) - new.requests)
+            - baseline.slack - larger.squareRoot
+        return gap > old.requests / 4
+            && max(old.leader, new.leader).scaled(gap, of: larger) > target / 4
+    }
+}
