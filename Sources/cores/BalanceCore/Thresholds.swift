@@ -19,7 +19,7 @@ public enum Thresholds {
     /// In microseconds per second: from this level on, an operator's rebalance copies data.
     static let requestedCost = 10_000
     /// Of the load that makes a node busy: copies spread a load no thinner than this.
-    static let thin = 100
+    static let thin = 150
     /// Of `busyCPU`: from this on data is copied after `rebalanceSustain`.
     static let moderateCPU = 700
     /// Of `busyRate`: likewise.

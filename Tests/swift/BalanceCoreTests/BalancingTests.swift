@@ -141,10 +141,7 @@ import Testing
     @Test func aSmallLoadIsNotSpreadOverALargeCluster() {
         let cluster = ModelCluster(nodes: 100)
         cluster.run(200, Traffic(rate: 2_500))
-        #expect(
-            (2...20).contains(cluster.loadedGroups),
-            "\(cluster.checks) \(cluster.steps.map { ($0.at, $0.step.node.id.rawValue, $0.step.node.cost, $0.step.load.leader) })"
-        )
+        #expect((2...20).contains(cluster.loadedGroups))
     }
 
     @Test func aJumpingHotSpotIsChasedLessAndLess() throws {

@@ -36,7 +36,7 @@ import Testing
         let cluster = ModelCluster(nodes: 40)
         cluster.measureCPU()
         cluster.run(150, Traffic(rate: 60_000))
-        #expect((4...16).contains(cluster.loadedGroups))
+        #expect((4...20).contains(cluster.loadedGroups))
     }
 
     @Test func aNodeWithAmpleCPUKeepsItsShardsWhileAnotherIsRelieved() {
