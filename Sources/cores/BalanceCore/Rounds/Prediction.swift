@@ -4,7 +4,7 @@ import KVBase
 
 struct Prediction: Sendable {
     /// A load that moves on sooner than this was not worth following.
-    private static let payoffTime = Nanoseconds.seconds(15)
+    private static let payoffTime = Nanoseconds.seconds(20)
     /// In microseconds per second: by how much the CPU times of idle nodes differ.
     private static let idleScatter = 3_000
 

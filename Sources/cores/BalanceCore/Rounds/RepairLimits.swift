@@ -69,7 +69,14 @@ struct Backoff: Sendable {
             let known = entries.removeValue(forKey: node).flatMap {
                 $0.urgency < round.urgency ? nil : $0
             }
-            guard result.wasFutile else { continue }
+            guard result.wasFutile else {
+                // Some changes go unnoticed, so one round that lasted does not show that the load has calmed down.
+                if var entry = known, result.check.verdict != .met, entry.futileRounds > 1 {
+                    (entry.futileRounds, entry.until) = (entry.futileRounds - 1, now)
+                    entries[node] = entry
+                }
+                continue
+            }
             var entry = known ?? Entry(urgency: round.urgency)
             (entry.notedAt, entry.knownChange) = (now, changes.lastLoadChange(of: node))
             entry.futileRounds += 1
