@@ -42,6 +42,17 @@ import Testing
         #expect(verdicts == [.inconclusive, .met] && cluster.imbalance < 1.1)
     }
 
+    @Test func aFlappingNodeChangesTheCapacityOnce() {
+        cluster.run(20, Traffic(rate: 100))
+        var histories: [ChangeHistory] = []
+        for turn in 0..<6 {
+            cluster.snapshot.nodes[5].mayLead = turn % 2 == 1
+            cluster.run(3)
+            histories.append(cluster.balancer.changes)
+        }
+        #expect(histories[0] != ChangeHistory() && histories.allSatisfy { $0 == histories[0] })
+    }
+
     /// The first node uses CPU time that no move takes from it.
     private func missOnce(_ cluster: ModelCluster, _ traffic: Traffic) throws {
         cluster.unattributedCost = { $0 == 0 ? 200_000 : 0 }

@@ -10,7 +10,7 @@ import Testing
 @Suite(.simulation) struct ColdShardTests {
     private let simulation: ClusterSimulation
 
-    /// Six nodes and two groups at the highest format version, with default settings. The idle table `t` has one shard.
+    /// Six nodes and two groups at the highest format version, with default settings for merging. The idle table `t` has one shard.
     init() throws {
         let simulation = HotShardTests.cluster(
             seed: 91, .even(96, bytes: 1 << 20), nodes: 6, rate: nil

@@ -78,6 +78,18 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "spread")
     }
 
+    @Test func aNodeThatUsesUpItsQuotaIsBusy() {
+        var (traffic, vitals) = (
+            SimulatedTraffic.even(96, rate: 100, bytes: 1 << 20), NodeVitals(cpu: 90)
+        )
+        (vitals.cpuLimit, vitals.quotaUse) = (150, 700)
+        traffic.vitals = vitals
+        let simulation = upgraded(traffic)
+        ask(simulation, .configure(name: "balance.cpu.percent", value: "default"))
+        simulation.run(for: .seconds(40))
+        #expect(simulation.store.durable.shards.count > 1, why(simulation))
+    }
+
     @Test func byDefaultOnlyAShortageOfCPUOrAnOperatorMovesData() {
         var traffic = SimulatedTraffic.even(96, rate: 100, bytes: 1 << 20)
         traffic.vitals = NodeVitals(cpu: 100)

@@ -36,6 +36,9 @@ struct ChangeDetector: Sendable {
     /// Outlasts the disturbance of reports by a move.
     private static let persistence = Nanoseconds.seconds(4)
 
+    private static let capacityMemory = Nanoseconds.seconds(600)
+    private static let capacitiesMax = 8
+
     private struct Baseline: Sendable {
         var load = Load.zero
         /// The requests per second by which imprecise cuts may have made `load` wrong.
@@ -45,22 +48,33 @@ struct ChangeDetector: Sendable {
 
     private(set) var history = ChangeHistory()
     private var baselines: [GroupID: Baseline] = [:]
-    private var weights: [NodeID: Int] = [:]
+    /// The weights of the eligible nodes as they have been lately, the current ones last.
+    private var capacities: [(weights: [NodeID: Int], seenAt: Instant)] = []
     private var startedAt: Instant?
     /// Reports take `LoadEstimates.lag` to show all of a change. Until then, further deviations are part of it.
     private var onset: Instant?
     /// Set while the baselines rest on predictions.
     private var lastHandover: Instant?
 
+    /// False for weights that were seen lately, so that a flapping node does not end backoffs again and again.
+    private mutating func note(_ weights: [NodeID: Int], now: Instant) -> Bool {
+        let known = capacities.lastIndex {
+            $0.weights == weights && now - $0.seenAt <= Self.capacityMemory
+        }
+        if let known { capacities.remove(at: known) }
+        capacities = capacities.suffix(Self.capacitiesMax - 1) + [(weights, now)]
+        return known == nil
+    }
+
     /// Once a second.
     mutating func observe(_ layout: Layout, now: Instant) {
         let present = Dictionary(
             uniqueKeysWithValues: layout.eligible.map { (layout.id($0), layout.nodes[$0].weight) })
-        defer { weights = present }
+        let isNewCapacity = note(present, now: now)
         let startedAt = startedAt ?? now
         self.startedAt = startedAt
         guard now - startedAt >= Self.warmUp else { return rebase(on: layout) }
-        if present != weights { history.capacity = now }
+        if isNewCapacity { history.capacity = now }
 
         let changed = changedGroups(in: layout, now: now)
         if onset == nil { onset = changed.map(\.since).min() }

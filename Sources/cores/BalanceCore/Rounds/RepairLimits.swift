@@ -65,7 +65,10 @@ struct Backoff: Sendable {
                 && !changes.hasCapacityChanged(since: $0.value.notedAt)
         }
         for node in round.prediction.affected {
-            // Failed leader transfers say nothing about copies.
+            // Leader transfers say nothing about copies, whether they succeed or fail.
+            if !result.wasFutile, let entry = entries[node], entry.urgency > round.urgency {
+                continue
+            }
             let known = entries.removeValue(forKey: node).flatMap {
                 $0.urgency < round.urgency ? nil : $0
             }

@@ -90,7 +90,8 @@ struct BalanceInput {
                 node.mayLead && status.isEligible && scope == .everything
                 && (room != nil || status.disks.isEmpty)
             node.room = room ?? .max
-            node.cpu = status.vitals.map { Int($0.cpu) }
+            node.cpu = status.vitals.map { Int($0.utilization) }
+            if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
             return node
         }
     }

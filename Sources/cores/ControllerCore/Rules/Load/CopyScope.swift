@@ -10,8 +10,8 @@ enum CopyScope: Comparable, Sendable {
     case wholeShards
     case everything
 
-    /// In microseconds. A request that takes longer, such as a scan or a script, counts as several.
-    private static let requestCostMax: UInt64 = 200
+    /// A request that costs more, such as a write, a scan or a script, counts as several.
+    private static let smallReadCost = UInt64(LoadCost(reads: 1, writes: 0).leader)
 
     init(_ cluster: any ClusterView) {
         guard let rate = cluster.runtime.explicit(.splitRate) else {
@@ -24,7 +24,7 @@ enum CopyScope: Comparable, Sendable {
         var peak: UInt64 = 0
         for load in cluster.loads.groups.elements {
             guard let leader = cluster.serving(load.group) else { continue }
-            let weighted = max(load.operations, UInt64(load.cost.leader) / Self.requestCostMax)
+            let weighted = max(load.operations, UInt64(load.cost.leader) / Self.smallReadCost)
             // `GroupRateRule` takes care of what is above the limit. That is no reason to split other groups.
             rates[leader, default: 0] += isEnforced && load.operations > rate ? rate : weighted
             peak = max(peak, rates[leader, default: 0])

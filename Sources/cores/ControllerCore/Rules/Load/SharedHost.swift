@@ -23,7 +23,7 @@ struct SharedHost: Sendable {
             holdsWrites = false
             return
         }
-        if nodes.contains(where: { Int($0.vitals?.cpu ?? 0) >= Thresholds.saturatedCPU }) {
+        if nodes.contains(where: { Int($0.vitals?.utilization ?? 0) >= Thresholds.saturatedCPU }) {
             saturatedUntil = cluster.now + Self.memory
         }
         holdsWrites = cluster.now >= saturatedUntil
