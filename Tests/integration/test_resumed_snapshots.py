@@ -15,8 +15,8 @@ pytestmark = pytest.mark.fault
 
 NO_LOG = {"KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_LOG_SPILL": "0"}
 MIB = 1 << 20
-# In MiB. A follower has room for 30, and can free two log segments of 64 and 26.
-MORE_THAN_THE_LOG_FREES = 150
+# In MiB. A follower has room for 30, and can free two log segments of 64.
+MORE_THAN_THE_LOG_FREES = 170
 
 
 @pytest.fixture
