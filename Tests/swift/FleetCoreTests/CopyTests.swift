@@ -32,6 +32,7 @@ import Testing
             groups: [], shards: [],
             heat: [ShardHeat(shard: ShardID(1), heat: Heat(reads: 1))])
         copy.members[0].heartbeat.load?.vitals = NodeVitals()
+        copy.members[0].heartbeat.load?.timings = LoadTimings()
         copy.members[0].heartbeat.backup = BackupReport()
         copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
             neededBytes: 2, availableBytes: 1)
