@@ -18,7 +18,8 @@ import Testing
                 at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
             try text.write(to: file, atomically: true, encoding: .utf8)
         }
-        return ControlGroup("4:memory:/other\n0::\(path)\n", in: root.path)
+        return ControlGroup(
+            "4:memory:/other\n3:cpuset:/other\n2:cpu,cpuacct:\(path)\n0::\(path)\n", in: root.path)
     }
 
     @Test func theLowestLimitAroundTheProcessCounts() throws {
@@ -50,6 +51,16 @@ import Testing
         #expect(try group("/a/b", ["a/cpu.max": "400000 100000\n"]).processorsMax == 4)
         #expect(try group("/a/b", ["a/b/cpu.max": "250000 100000\n"]).processorsMax == 3)
         #expect(try group("/a/b", ["cpu.max": "1000 100000\n"]).processorsMax == 1)
+    }
+
+    @Test func theQuotaOfVersionOneCountsToo() throws {
+        let unlimited = [
+            "cpu/a/b/cpu.cfs_quota_us": "-1\n", "cpu/a/b/cpu.cfs_period_us": "100000\n",
+        ]
+        #expect(try group("/a/b", unlimited).cpuQuota == nil)
+        let limited = ["cpu/a/cpu.cfs_quota_us": "10000\n", "cpu/a/cpu.cfs_period_us": "50000\n"]
+        #expect(try group("/a/b", limited).cpuQuota == 200)
+        #expect(try group("/a/b", ["a/b/cpu.max": "15000 100000\n"]).cpuQuota == 150)
     }
 
     @Test func processorsThatAreAllowedAreCounted() {
