@@ -56,12 +56,15 @@ public struct ClientMeter: Sendable {
     }
 
     /// One operation, and the bytes that came with it. Precondition here and below: the ticket is valid.
-    public mutating func count(isWrite: Bool, bytes: Int, of shard: ShardID, by ticket: Ticket) {
+    /// Without `time`, the cost is estimated from the kind and size of the operation.
+    public mutating func count(
+        isWrite: Bool, bytes: Int, time: NodeTime? = nil, of shard: ShardID, by ticket: Ticket
+    ) {
         guard let client = ticket.client else { return }
         let place = place(client, shard)
         if isWrite { cells[place].writes += 1 } else { cells[place].reads += 1 }
         cells[place].bytes += UInt64(bytes)
-        cells[place].time += NodeTime(isWrite: isWrite, bytes: bytes)
+        cells[place].time += time ?? NodeTime(isWrite: isWrite, bytes: bytes)
     }
 
     /// What an operation has returned, or has cost its node.

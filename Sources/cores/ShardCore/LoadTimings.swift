@@ -8,7 +8,7 @@ public struct LoadTimings: Hashable, Sendable {
     public var groups: [UInt32] = []
     public var shards: [UInt32] = []
     public var heat: [UInt32] = []
-    /// Since the previous report: the process's CPU time, without timed work and what it uses when idle.
+    /// Since the previous report: the process's CPU time, without scripts, collection commands, lists and idle work.
     public var untimed: UInt32 = 0
     /// Since the previous report: the `NodeTime.weight` of the requests that the node admitted.
     public var weight: UInt32 = 0
@@ -42,6 +42,10 @@ extension LoadReport {
         guard let timings else { return self }
         func convert(_ cost: inout LoadCost, timed: UInt32) {
             let timed = UInt64(min(timed, cost.leader))
+            // A node that measures all of the leader's cost also gives the followers' cost as CPU time.
+            if timed > 0, timed == cost.leader {
+                cost.follower = UInt32(clamping: UInt64(cost.follower) * 1_000 / price.permille)
+            }
             cost.leader = UInt32(
                 clamping: UInt64(cost.leader) - timed + timed * 1_000 / price.permille)
         }

@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Nodes time scripts, collection commands and lists, whose cost no count predicts. Other requests are too cheap
-/// for a clock reading each, so they share the remaining CPU time by weight.
+/// Nodes measure the time of most requests. Those to quorum tables, and plain reads and writes below format version 7,
+/// are only counted, and share the remaining CPU time by weight.
 public struct NodeTime: Hashable, Sendable {
     /// The weight of a write assumes this many replicas.
     private static let replicas: UInt64 = 3

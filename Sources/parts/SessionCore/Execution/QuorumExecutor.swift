@@ -41,7 +41,8 @@ struct QuorumExecutor: SessionComponent {
         _ goal: QuorumOperation.Goal, _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
         _ destination: Destination
     ) {
-        session.charge(route, isWrite: goal != .read, key.count + goal.byteCount, destination)
+        session.charge(
+            route, isWrite: goal != .read, key.count + goal.byteCount, destination, isQuorum: true)
         if let error = router.submit(goal, route, key, destination) {
             responses.receive(destination, error)
         }
@@ -104,7 +105,7 @@ struct QuorumExecutor: SessionComponent {
             deliver(destination, hadValue ? .found : [], sequencer, [])
         case .listed(let entries, let end):
             guard let page = scans.walk?.page(of: entries, end: end) else { return }
-            session.charge(sent: page.records.byteCount, destination)
+            session.charge(sent: page.records.byteCount, destination, isQuorum: true)
             scans.receive(destination, page)
         case .failed(let error): responses.receive(destination, error)
         }
@@ -121,7 +122,7 @@ struct QuorumExecutor: SessionComponent {
         guard session.admitsValue(of: byteCount) else {
             return responses.receive(destination, .outputBufferFull)
         }
-        session.charge(sent: byteCount, destination)
+        session.charge(sent: byteCount, destination, isQuorum: true)
         session.count(.get, nil, slot: destination.slot)
         session.finish(destination.slot) {
             RecordCommands.writeConflicts(values, context, into: &$0)

@@ -152,7 +152,7 @@ struct ScanExecutor: SessionComponent {
             }
             let route = ClusterMap.Route(table: request.table, location: request.location)
             if let page = request.ownersPage {
-                session.charge(route, isWrite: false, 0, destination)
+                session.charge(route, isWrite: false, 0, destination, isQuorum: true)
                 if let error = router.submit(page, route, destination) {
                     responses.receive(destination, error)
                 }

@@ -67,6 +67,8 @@ public final class Router {
     @exclusivity(unchecked) public internal(set) var statistics = RouterStatistics()
     @exclusivity(unchecked) var commandStatistics = CommandStatistics()
     @exclusivity(unchecked) public var meter = ClientMeter()
+    /// Whether nodes report the CPU time of requests. Until the first report, the router estimates it from counts.
+    @exclusivity(unchecked) private(set) var receivesCosts = false
     public internal(set) var slowLog = SlowLog()
     /// Not yet reported to the host.
     @exclusivity(unchecked) private var latencies = LatencySamples()
@@ -233,6 +235,7 @@ public final class Router {
     public func receiveCosts(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
+        receivesCosts = true
         var reader = ByteReader(body)
         while !reader.isAtEnd {
             let (token, time) = (try reader.readUInt32(), try reader.readUInt32())

@@ -50,14 +50,14 @@ extension ClientSession {
     /// An operation of the slot goes there, with so many bytes.
     func charge(
         _ route: ClusterMap.Route, isWrite: Bool, _ byteCount: Int, _ destination: Destination,
-        isAdditionalKey: Bool = false
+        isAdditionalKey: Bool = false, isQuorum: Bool = false
     ) {
         if usage.table != route.table { use(route.table) }
-        usage.add(
-            operations: 1, received: byteCount,
-            nodeTime: NodeTime(isWrite: isWrite, bytes: byteCount))
+        let isMeasured = router.receivesCosts && !isQuorum
+        let time = isMeasured ? NodeTime() : NodeTime(isWrite: isWrite, bytes: byteCount)
+        usage.add(operations: 1, received: byteCount, nodeTime: time)
         let (shard, ticket) = (route.location.shard, validTicket())
-        router.meter.count(isWrite: isWrite, bytes: byteCount, of: shard, by: ticket)
+        router.meter.count(isWrite: isWrite, bytes: byteCount, time: time, of: shard, by: ticket)
         replies.recordDestination(route.table, shard, in: destination.slot)
         if router.quotas.hasQuotas {
             chargeQuotas(
@@ -67,14 +67,15 @@ extension ClientSession {
     }
 
     /// An answer to an operation of the slot has so many bytes.
-    func charge(sent byteCount: Int, _ destination: Destination) {
+    func charge(sent byteCount: Int, _ destination: Destination, isQuorum: Bool = false) {
         let table = replies.recordResponse(byteCount, in: destination.slot)
         if router.quotas.hasQuotas {
             chargeQuotas(.response(bytes: byteCount), slot: destination.slot)
         }
         if usage.table != table { use(table) }
         guard scans.slot == nil else { return usage.add(sent: byteCount) }
-        let time = NodeTime(bytesRead: UInt64(byteCount))
+        let isMeasured = router.receivesCosts && !isQuorum
+        let time = isMeasured ? NodeTime() : NodeTime(bytesRead: UInt64(byteCount))
         usage.add(records: 1, sent: byteCount, nodeTime: time)
         guard byteCount > 0 else { return }
         let (shard, ticket) = (replies[destination.slot].shard, validTicket())
@@ -109,8 +110,11 @@ extension ClientSession {
         usage.add(records: page.records.count)
         let byteCount = page.records.reduce(0) { $0 + $1.key.count + $1.value.count }
         let ticket = validTicket()
+        let time = router.receivesCosts ? NodeTime() : nil
         for (place, shard) in shards.enumerated() {
-            if place > 0 { router.meter.count(isWrite: false, bytes: 0, of: shard, by: ticket) }
+            if place > 0 {
+                router.meter.count(isWrite: false, bytes: 0, time: time, of: shard, by: ticket)
+            }
             router.meter.add(bytes: (byteCount + place) / shards.count, of: shard, by: ticket)
         }
     }
