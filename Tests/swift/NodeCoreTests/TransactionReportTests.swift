@@ -23,17 +23,14 @@ import Testing
                     key: $0, value: empty)
             }
         }
-        var meter = LoadMeter(seed: 1, now: .origin)
+        var tables = TransactionalTables()
         try writer.bytes.withUnsafeBytes {
             var reader = ByteReader($0)
-            meter.noteTables(of: try Transaction(from: &reader), now: .origin) {
+            tables.noteTables(of: try Transaction(from: &reader), now: .origin) {
                 TableID($0.rawValue)
             }
         }
-        let report = meter.report([], withCosts: false, now: .origin + .seconds(seconds)) { _, _ in
-            nil
-        }
-        return report.transactionalTables.map(\.rawValue)
+        return tables.report(now: .origin + .seconds(seconds)).map(\.rawValue)
     }
 
     @Test func onlyTransactionsOverSeveralRecordsCount() throws {

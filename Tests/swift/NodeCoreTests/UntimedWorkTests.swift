@@ -30,7 +30,6 @@ import Testing
         #expect(node.second(cpu: 8) == [0, 0])
         #expect(node.second(cpu: 258, timed: 200, weight: 30) == [50, 30])
         #expect(node.second(cpu: 100, timed: 200, weight: 30) == [0, 30])
-        #expect(node.work.total == .milliseconds(50))
     }
 
     @Test func aFollowerReportsItsTimeAndACopyIsNotIdleWork() {

@@ -56,7 +56,8 @@ extension NodeServer {
     var groupTotals: [LoadMeter.GroupTotals] {
         replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(
-                group: $0.group, reads: $0.admittedReads, writes: $0.admittedWrites)
+                group: $0.group, reads: $0.admittedReads, writes: $0.admittedWrites,
+                isMeasured: costs.isMeasuring && $0.isLed)
         }
     }
 
@@ -72,8 +73,8 @@ extension NodeServer {
             return owned
         }
         if level >= .sixth { report.vitals = measured }
-        let untimed = tableLoads.takeUntimed(
-            processTime: vitals.processTime, appliedEntries: metrics.appliedEntries.value, now: now)
+        report.transactionalTables = transactionalTables.report(now: now)
+        let untimed = costs.update()
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
         if level < .seventh { report.timings = nil }

@@ -81,6 +81,9 @@ final class DiskScheduler {
         metrics.bytes[IOClass.repair.rawValue].value &+ metrics.bytes[IOClass.move.rawValue].value
     }
 
+    /// The bytes of copies that this disk has received or served, since the start.
+    var transferredBytes: UInt64 { copiedBytes &+ metrics.servedBytes.value }
+
     /// For protocols in which the peer's strain arrives apart from the bytes.
     func observe(peerStrain: UInt32) {
         budget.observe(peerStrain: peerStrain, now: EventLoop.monotonicNow())

@@ -50,9 +50,15 @@ extension NodeServer {
         -> ReadLane.Outcome
     {
         let (postponed, unconfirmed) = (session.postponed, unconfirmed)
-        return session.lane.answer(
+        let timing = costs.scale(forBytes: session.unread.byteCount).map {
+            ReadLane.Timing(
+                waiter: Waiter(slot: session.slot, generation: session.generation, token: 0),
+                scale: $0)
+        }
+        let start = timing == nil ? Nanoseconds.zero : vitals.threadClock()
+        var outcome = session.lane.answer(
             &session.unread, clock: clock,
-            isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed,
+            isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed, timing: timing,
             replica: { group in
                 replicas[group].map {
                     ReadLane.Group(
@@ -60,9 +66,12 @@ extension NodeServer {
                     )
                 }
             })
+        outcome.timing?.cpuTime = vitals.threadClock() - start
+        return outcome
     }
 
     private func note(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
+        if outcome.yield.answered > 0 { costs.charge(outcome.timing, in: session) }
         session.didRunLane(leaving: outcome.yield.left)
         for (received, count) in outcome.frames {
             let waiter = Waiter(

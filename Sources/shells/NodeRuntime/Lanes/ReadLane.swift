@@ -27,6 +27,16 @@ final class ReadLane {
         /// How many were answered of each frame, by `Waiter.received`.
         var frames: [(received: UInt32, count: Int)] = []
         var tallies: [(group: GroupID, reads: ReadTally)] = []
+        var timing: Timing?
+    }
+
+    /// The reads and the CPU time of a sampled round.
+    struct Timing {
+        /// Names the session.
+        let waiter: Waiter
+        let scale: UInt64
+        var batch = CostBatch()
+        var cpuTime = Nanoseconds.zero
     }
 
     /// The answers as a frame, which the loop takes away.
@@ -57,10 +67,10 @@ final class ReadLane {
     /// request for the key is not admitted yet. `replica`: asked once for a group.
     func answer(
         _ frames: inout UnreadFrames, clock: UInt64, isPostponed: (ClientOperation) -> Bool,
-        unconfirmed: UnconfirmedAnswers,
+        unconfirmed: UnconfirmedAnswers, timing: Timing? = nil,
         replica: (GroupID) -> Group?
     ) -> Outcome {
-        var outcome = Outcome()
+        var outcome = Outcome(timing: timing)
         var sources = Sources(clock: clock)
         var passed = PassedKeys()
         let start = Frame.begin(.responses, in: &responses)
@@ -76,7 +86,7 @@ final class ReadLane {
             let operation = try ClientOperation(from: &reader)
             guard operation.isPlainRead, !passed.precede(operation), !isPostponed(operation),
                 let source = sources.source(of: operation.group, replica),
-                (try? answer(operation, token, from: source, unconfirmed)) == true
+                (try? answer(operation, token, from: source, unconfirmed, &outcome.timing)) == true
             else {
                 passed.add(operation)
                 outcome.yield.leftBytes += operation.bytes.count
@@ -104,7 +114,7 @@ final class ReadLane {
     /// What it throws, the loop will tell.
     private func answer(
         _ operation: ClientOperation, _ token: UInt32, from source: Source,
-        _ unconfirmed: UnconfirmedAnswers
+        _ unconfirmed: UnconfirmedAnswers, _ timing: inout Timing?
     ) throws(DatabaseError) -> Bool {
         guard operation.key.count <= Self.recordBytesMax else { return false }
         let decision = source.admission.decide(
@@ -125,6 +135,14 @@ final class ReadLane {
             source.tally.add(
                 owned.shard, key.routedKey, received: operation.key.count + operation.value.count,
                 sent: presentBytes, &random)
+            if var waiter = timing?.waiter {
+                waiter.token = UInt64(token)
+                timing?.batch.add(
+                    CostBatch.Request(
+                        waiter, group: operation.group, shard: owned.shard.id,
+                        table: owned.shard.table),
+                    bytes: operation.key.count + presentBytes)
+            }
             return true
         }
     }

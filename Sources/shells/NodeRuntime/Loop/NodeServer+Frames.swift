@@ -22,6 +22,7 @@ extension NodeServer {
     ) throws(DatabaseError) {
         if isLed {
             metrics.requestFrames.increment()
+            session.didReceiveFrame()
             lanePace.didReceive(bytes: reader.remaining)
         }
         let now = now
@@ -57,7 +58,11 @@ extension NodeServer {
         _ allowance: inout Allowance
     ) throws(DatabaseError) {
         guard !session.isBacklogged else { return }
-        if frame.isLed { return try readOperations(&reader, frame.received, session, &allowance) }
+        if frame.isLed {
+            return try costs.measure(session, bytes: reader.remaining) { () throws(DatabaseError) in
+                try readOperations(&reader, frame.received, session, &allowance)
+            }
+        }
         let asker = Waiter(
             slot: session.slot, generation: session.generation, token: 0, received: frame.received)
         while !reader.isAtEnd, allowance.takeRequest(at: now) {

@@ -62,7 +62,14 @@ extension NodeServer {
             let end = now + Self.engineShare
             let waiting = sessions.all.filter { !$0.postponed.isEmpty }
             // In any order, since the first may take all the time.
-            for session in waiting.shuffled(using: &random) { resume(session, until: end) }
+            for session in waiting.shuffled(using: &random) {
+                // Each measurement adds to the output, which a congested session would accumulate.
+                guard !session.isCongested else {
+                    resumeSoon()
+                    continue
+                }
+                costs.measure(session, bytes: 0) { resume(session, until: end) }
+            }
         }
     }
 

@@ -30,6 +30,8 @@ final class RouterSession {
     private var output = ByteWriter()
     private var frameStart = -1
     private var frameKind = FrameKind.responses
+    private var reservedCosts: CostFrame?
+    @exclusivity(unchecked) private var frameCount: UInt64 = 0
 
     init(connection: RPCConnection, slot: Int32, generation: UInt32) {
         self.connection = connection
@@ -60,6 +62,28 @@ final class RouterSession {
         if output.count - frameStart > Self.frameBytes { endFrame() }
     }
 
+    var outputBytes: Int { output.count }
+
+    func didReceiveFrame() { frameCount += 1 }
+
+    /// Returns the number of frames of requests since the previous call.
+    func takeFrameCount() -> UInt64 { exchange(&frameCount, with: 0) }
+
+    /// Reports CPU time for a request that has no response yet.
+    func report(_ time: Nanoseconds, for waiter: Waiter) {
+        respond(as: .requestCosts) { CostFrame.write(time, for: waiter, into: &$0) }
+    }
+
+    /// Reserves space for the costs of the responses that follow. It must be filled before they are handed over.
+    func reserveCosts() {
+        endFrame()
+        reservedCosts = CostFrame(reservingIn: &output)
+    }
+
+    func fillReservedCosts(_ charges: [(waiter: Waiter, time: Nanoseconds)]) {
+        reservedCosts.take()?.fill(charges, in: &output)
+    }
+
     /// Hands the collected frames to the connection, which sends them at the end of the turn.
     func flush() {
         isDirty = false
@@ -77,6 +101,7 @@ final class RouterSession {
     }
 
     private func handOver() {
+        invariant(reservedCosts == nil, "reserved costs are filled before they are sent")
         endFrame()
         if output.count > 0 { connection.takeFrames(from: &output) }
     }

@@ -41,7 +41,12 @@ final class NodeServer: LoopService {
     var random = SeededRandom(seed: Host.randomSeed())
     /// What the groups led here are asked, and the newest report of it with its number.
     @exclusivity(unchecked) var load: LoadMeter
-    @exclusivity(unchecked) var tableLoads: TableLoads
+    @exclusivity(unchecked) var tableLoads = TableLoads()
+    var commandCosts = CommandCosts()
+    var usage: UsageReporter
+    var transactionalTables = TransactionalTables()
+    /// `start` creates it, before lanes read it on other threads.
+    private(set) lazy var costs = RequestCosts(self)
     private(set) var loadReport = LoadReport(groups: [], shards: [])
     private(set) var loadNumber: UInt64 = 0
     let vitals: any VitalsSource
@@ -138,7 +143,7 @@ final class NodeServer: LoopService {
         self.loop = loop
         ticks = TickSchedule(pauseMin: limits.tuning.tickInterval)
         load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
-        tableLoads = TableLoads(now: loop.now)
+        usage = UsageReporter(now: loop.now)
         times = RequestTimes(slowAfter: settings.slowRequest)
         keepers = AntiEntropyWorkers()
         self.log = log
@@ -209,6 +214,8 @@ final class NodeServer: LoopService {
     func start() throws(DatabaseError) {
         LSMReadCounts.countOnThisThread()
         try vitals.start()
+        // This follows the transport's hook, so that a turn's time includes sending.
+        loop.onTurnEnd { [costs] in costs.endTurn() }
         marks = loop.makeMailbox(capacity: 1) { [unowned self] results in
             for result in results { didMark(result) }
         }

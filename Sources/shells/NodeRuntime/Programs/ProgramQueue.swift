@@ -226,7 +226,7 @@ final class ProgramQueue {
         let output = try ProgramRunner.run(job.program, on: view, scripts: node.scripts)
         let time = clock() - start
         job.cpuTime = job.cpuTime + time
-        replica.charge(time, to: [owned], for: job.waiter)
+        node.costs.charge(time, to: [owned], group: replica.group, for: job.waiter)
         job.misses = []
         if !view.misses.keys.isEmpty {
             let bytes = job.readAhead.take(after: view.misses)
@@ -274,16 +274,16 @@ final class ProgramQueue {
             key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
                 replica.count(
                     owned, routedKey: routedKey, isWrite: job.code.isWrite,
-                    bytes: job.program.commands.count / share)
+                    bytes: job.program.commands.count / share, job.waiter)
             }
         }
-        node.tableLoads.addResponse(bytes: sent, to: owned.shard.table)
+        replica.countResponse(bytes: sent, owned, job.waiter)
         node.load.add(bytes: sent, to: owned, group: replica.group)
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
         let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
         for (index, run) in output.runs.enumerated() {
             let time = Nanoseconds(job.cpuTime.count.share(run.duration.count, of: duration))
-            node.tableLoads.add(
+            node.commandCosts.add(
                 CommandCosts.Call(
                     name: run.name, outcome: run.outcome, cpuTime: time, duration: run.duration))
             guard index < output.keys.count else { continue }

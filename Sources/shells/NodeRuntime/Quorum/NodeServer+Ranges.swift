@@ -72,7 +72,8 @@ extension NodeServer {
         guard let owned = replica.store.state.shards[request.shard] else { return }
         func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
             key.withUnsafeBytes {
-                replica.count(owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes)
+                replica.count(
+                    owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes, .noOne)
             }
         }
         switch request.content {
@@ -80,7 +81,7 @@ extension NodeServer {
         case .key(let key, .store(let record, isNew: true)) where keepers.keeps(request.shard):
             count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
         case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
-        case .page: replica.countList([owned], from: [])
+        case .page: replica.countList([owned], from: [], .noOne)
         default: break
         }
     }

@@ -237,6 +237,8 @@ extension GroupReplica {
                 invariant(
                     requests.map { $0.waiters.count == Int(batch.count) } ?? true,
                     "each step of an entry has one waiter")
+                node.costs.didApply(
+                    writes: Int(batch.count), bytes: payload.count, isQuorum: !isLed)
                 // Nobody waits for what a restart replays.
                 let isAsked =
                     isInherited

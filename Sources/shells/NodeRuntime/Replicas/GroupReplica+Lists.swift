@@ -40,7 +40,7 @@ extension GroupReplica {
         let isWide = ListMerge.rangeCount(of: parts) > Self.loopRangesMax
         if overlays == nil {
             guard !isWide || disk.widePages < Self.widePagesMax else { return false }
-            countList(parts, from: request.from)
+            countList(parts, from: request.from, waiter)
             if !store.imports.isEmpty, try holds(operation, request, parts, waiter: waiter) {
                 return true
             }
@@ -70,9 +70,9 @@ extension GroupReplica {
     ) throws(DatabaseError) -> Bool {
         if overlays == nil {
             guard disk.widePages < Self.widePagesMax else { return false }
-            countList(all, from: request.from)
+            countList(all, from: request.from, waiter)
         }
-        let parts = CountPage.remaining(all, from: request.from)
+        let parts = CountPage.remaining(all, from: request.from, waiter)
         if parts.first?.isImporting == true {
             try countImporting(operation, request, parts, overlays: overlays, waiter: waiter)
             return true
@@ -175,8 +175,8 @@ extension GroupReplica {
                 parts, group: group, records: page.records.count, bytes: writer.count,
                 key: { page.records[$0].key })
             let call = timer.finish(sentBytes: writer.count)
-            charge(call.cpuTime, to: parts, for: waiter)
-            node.tableLoads.add(call)
+            node.costs.charge(call.cpuTime, to: parts, group: group, for: waiter)
+            node.commandCosts.add(call)
             writer.bytes.withUnsafeBytes {
                 node.answer(waiter, flags: .found, sequencer: .zero, payload: $0)
             }

@@ -47,6 +47,7 @@ extension GroupReplica {
 
     /// Gives the turn's batches to the core. Their sequencers are issued here, in log order.
     func propose() {
+        defer { unchargedWrites.removeAll() }
         guard requests.hasUnlogged || programs.hasWaiting else { return }
         // Each turn gets a timestamp of its own, also while the wall clock is behind. A database is restored to
         // the end of a timestamp, which then includes no later turn.
@@ -58,6 +59,7 @@ extension GroupReplica {
             return
         }
         var payloads: [Bytes] = []
+        var writes = 0
         let now = node.now
         for place in requests.unlogged.indices {
             let count = UInt32(requests.unlogged[place].count)
@@ -69,7 +71,11 @@ extension GroupReplica {
             invariant(base > store.state.floor, "new sequencers are above all applied ones")
             payloads.append(requests.takePayload(of: place, base: base))
             node.metrics.proposedOperations.increment(by: UInt64(count))
+            writes += Int(count)
         }
+        node.costs.charge(
+            unchargedWrites, entries: payloads, writes: writes,
+            followers: max(0, core.membership.voters.count - 1))
         step(.propose(payloads))
     }
 
@@ -77,6 +83,7 @@ extension GroupReplica {
 
     /// None of the queued writes was logged: the router may repeat them.
     func refusePending() {
+        unchargedWrites.removeAll()
         for batch in requests.removeUnlogged() { refuse(batch) }
         abandonTransactions()
         programs.abandon()

@@ -40,7 +40,7 @@ extension GroupReplica {
             guard node.sessions[waiter]?.isBusy(for: presentBytes) != true else {
                 return .comesAgain
             }
-            node.tableLoads.addResponse(bytes: presentBytes, to: owned.shard.table)
+            countResponse(bytes: presentBytes, owned, waiter)
             node.load.add(
                 bytes: presentBytes, to: owned, group: group, routedKey: store.key.routedKey)
             let place: RequestQueue.ReadPlace =

@@ -44,6 +44,10 @@ extension GroupReplica {
         if !isLeader || !(operation.number?.isFor(core.term) ?? true) {
             node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
         } else {
+            // A program is counted when it runs, which is after its frame was timed.
+            if let owned = store.state.shards[operation.shard] {
+                node.costs.addToBatch(costRequest(owned, waiter), bytes: operation.value.count)
+            }
             do throws(DatabaseError) { try programs.take(operation, waiter) } catch {
                 refuse(waiter, error)
             }
@@ -79,7 +83,7 @@ extension GroupReplica {
         case .now(let owned):
             do throws(DatabaseError) {
                 guard try takeRead(operation, owned, waiter, isOrdered: false) else { return false }
-                count(operation, owned)
+                count(operation, owned, waiter)
             } catch {
                 refuse(waiter, error)
             }
@@ -137,7 +141,7 @@ extension GroupReplica {
         }
         var isTaken = try waitsForFormerOwner(operation, owned, waiter)
         if !isTaken { isTaken = try takePlace(operation, owned, waiter) }
-        if isTaken { count(operation, owned) }
+        if isTaken { count(operation, owned, waiter) }
         return isTaken
     }
 

@@ -26,7 +26,9 @@ extension GroupReplica {
         guard transaction.result == nil else {
             throw DatabaseError(.invalidRequest, "protocol error: only a leader logs results")
         }
-        node.load.noteTables(of: transaction, now: node.now) { store.state.shards[$0]?.shard.table }
+        node.transactionalTables.noteTables(of: transaction, now: node.now) {
+            store.state.shards[$0]?.shard.table
+        }
         // Records that there is no time to look up count as the worst that they can be.
         let end = node.now + NodeServer.engineShare
         if try holds(operation, transaction, waiter, lookingUntil: end) { return true }
@@ -59,7 +61,7 @@ extension GroupReplica {
             try log(bytes, subjects + programKeys, waiter, recordCount: transaction.recordCount)
         }
         guard isTaken else { return false }
-        for one in transaction.operations { count(one, try store.locate(one)) }
+        for one in transaction.operations { count(one, try store.locate(one), waiter) }
         return true
     }
 

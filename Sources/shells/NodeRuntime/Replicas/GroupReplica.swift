@@ -83,6 +83,8 @@ final class GroupReplica {
     /// Requests of routers that were taken in here, ever since this object began.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
+    /// The requests that pay for this turn's log entries.
+    @exclusivity(unchecked) var unchargedWrites = CostBatch()
     /// Who waits for a change of membership, by the token given to the core.
     var membershipWaiters: [UInt64: Waiter] = [:]
     /// Until then a leader is not answered whose entries were unwanted.
@@ -122,18 +124,24 @@ final class GroupReplica {
 
     /// Counts a request for one record; `store.key` holds its key. What is carried out again
     /// after it waited for the former owner was counted before.
-    func count(_ operation: ClientOperation, _ owned: OwnedShard) {
+    func count(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter) {
         guard !operation.flags.contains(.previousImported) else { return }
         count(
             owned, routedKey: store.key.routedKey, isWrite: operation.code.isWrite,
-            bytes: operation.key.count + operation.value.count)
+            bytes: operation.key.count + operation.value.count, waiter)
     }
 
-    func count(_ owned: OwnedShard, routedKey: UnsafeRawBufferPointer, isWrite: Bool, bytes: Int) {
+    func count(
+        _ owned: OwnedShard, routedKey: UnsafeRawBufferPointer, isWrite: Bool, bytes: Int,
+        _ waiter: Waiter
+    ) {
+        let (node, costs, request) = (node, node.costs, costRequest(owned, waiter))
         if isWrite { admittedWrites += 1 } else { admittedReads += 1 }
         node.tableLoads.add(
             to: owned.shard.table, operations: 1, records: 1, received: bytes,
-            nodeTime: NodeTime(isWrite: isWrite, bytes: bytes))
+            nodeTime: costs.count(NodeTime(isWrite: isWrite, bytes: bytes), isQuorum: !isLed))
+        costs.addToBatch(request, bytes: bytes)
+        if isWrite, costs.isMeasuring, isLed { unchargedWrites.add(request, bytes: bytes) }
         node.load.count(
             owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
@@ -144,33 +152,35 @@ final class GroupReplica {
             node.tableLoads.add(
                 to: run.table, operations: UInt64(run.count), records: run.count,
                 received: run.receivedBytes, sent: run.sentBytes,
-                nodeTime: NodeTime(
-                    reads: UInt64(run.count), bytesRead: UInt64(run.receivedBytes + run.sentBytes)))
+                nodeTime: node.costs.count(
+                    NodeTime(
+                        reads: UInt64(run.count),
+                        bytesRead: UInt64(run.receivedBytes + run.sentBytes))))
         }
         node.load.count(reads, group: group)
     }
 
     /// Counts one page of a list.
-    func countList(_ parts: [OwnedShard], from: Bytes) {
+    func countList(_ parts: [OwnedShard], from: Bytes, _ waiter: Waiter) {
         admittedReads += 1
-        if let table = parts.first?.shard.table {
-            node.tableLoads.add(
-                to: table, operations: 1, nodeTime: NodeTime(isWrite: false, bytes: 0))
+        if let first = parts.first {
+            let time = node.costs.count(NodeTime(isWrite: false, bytes: 0), isQuorum: !isLed)
+            node.tableLoads.add(to: first.shard.table, operations: 1, nodeTime: time)
+            node.costs.addToBatch(costRequest(first, waiter), bytes: 0)
         }
         node.load.countList(parts, group: group, from: from)
     }
 
-    /// Attributes measured CPU time to the shards and the table of a request, and through its router to its client.
-    /// Call this before the response, after which the router reuses the token.
-    func charge(_ time: Nanoseconds, to parts: [OwnedShard], for waiter: Waiter) {
-        guard time > .zero, let table = parts.first?.shard.table else { return }
-        node.tableLoads.add(to: table, nodeTime: NodeTime(timed: time.count))
-        node.load.add(time: time, to: parts, group: group)
-        guard node.level >= .seventh else { return }
-        node.sessions.session(of: waiter)?.respond(as: .requestCosts) {
-            $0.write(UInt32(truncatingIfNeeded: waiter.token))
-            $0.write(UInt32(clamping: time.count))
-        }
+    /// Counts the size of a response for its table, and for its share of the batch.
+    func countResponse(bytes: Int, _ owned: OwnedShard, _ waiter: Waiter) {
+        let (node, costs) = (node, node.costs)
+        let time = costs.count(NodeTime(bytesRead: UInt64(bytes)))
+        node.tableLoads.add(to: owned.shard.table, sent: bytes, nodeTime: time)
+        costs.addToBatch(costRequest(owned, waiter), operations: 0, bytes: bytes)
+    }
+
+    func costRequest(_ owned: OwnedShard, _ waiter: Waiter) -> CostBatch.Request {
+        CostBatch.Request(waiter, group: group, shard: owned.shard.id, table: owned.shard.table)
     }
 
     // MARK: Events

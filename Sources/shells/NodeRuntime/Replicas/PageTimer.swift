@@ -4,9 +4,6 @@ import EventLoop
 import KVBase
 
 struct PageTimer: Sendable {
-    /// The socket sends many responses at once, so a page's part of that is estimated.
-    private static let sendNanosecondsPerByte: UInt64 = 1
-
     private let clock: @Sendable () -> Nanoseconds
     private var start: (cpuTime: Nanoseconds, at: Instant)
     private var call = CommandCosts.Call(name: "(scan)", cpuTime: .zero, duration: .zero)
@@ -29,7 +26,8 @@ struct PageTimer: Sendable {
         var timer = self
         timer.pause()
         var call = timer.call
-        call.cpuTime = call.cpuTime + Nanoseconds(UInt64(sentBytes) * Self.sendNanosecondsPerByte)
+        call.cpuTime =
+            call.cpuTime + Nanoseconds(UInt64(sentBytes) * FrameTimer.sendNanosecondsPerByte)
         return call
     }
 }

@@ -1,6 +1,7 @@
 // The CPU time, calls and failures of each command and script that this node evaluates.
 
 import KVBase
+import NodeCore
 import Programs
 import TelemetryCore
 
@@ -13,6 +14,12 @@ struct CommandCosts {
         var cpuTime: Nanoseconds
         /// The time that it ran, without waiting for its turn or for replication.
         var duration: Nanoseconds
+    }
+
+    /// Work that many commands share, with its label in the metrics.
+    enum SharedWork: String {
+        case requests = "(requests)"
+        case replication = "(replication)"
     }
 
     struct Line: Sendable {
@@ -52,8 +59,15 @@ struct CommandCosts {
 
     private var current: [String: Line] = [:]
     private var previous: [String: Line] = [:]
+    /// Cumulative. All scripts share one counter, so that generated scripts do not create ever new series.
+    private(set) var cpuTimes = CPUCounters<String>()
+
+    mutating func add(_ time: Nanoseconds, for work: SharedWork) {
+        cpuTimes.add(time, to: work.rawValue)
+    }
 
     mutating func add(_ call: Call) {
+        cpuTimes.add(call.cpuTime, to: call.name.hasPrefix("script ") ? "script" : call.name)
         if current.count >= Self.namesMax, current[call.name] == nil {
             for line in Self.sorted(current).dropFirst(Self.namesMax / 2) {
                 current[line.name] = nil
@@ -63,7 +77,10 @@ struct CommandCosts {
     }
 
     /// Starts a new period.
-    mutating func turn() { previous = exchange(&current, with: [:]) }
+    mutating func turn() {
+        previous = exchange(&current, with: [:])
+        cpuTimes.turn()
+    }
 
     func costliest(_ count: Int) -> [Line] {
         Array(Self.sorted(current.merging(previous) { $0.merged(with: $1) }).prefix(count))

@@ -5,6 +5,29 @@ import Metrics
 import NodeCore
 import ShardCore
 
+/// The series of one metric of CPU time.
+struct CPUSeries: Sendable {
+    private static let otherName = "(other)"
+
+    private var nanoseconds: [String: UInt64] = [otherName: 0]
+
+    init() {}
+
+    /// Keys without a name, such as dropped tables, are left out.
+    init<Key>(_ counters: CPUCounters<Key>, name: (Key) -> String?) {
+        nanoseconds[Self.otherName] = counters.other.count
+        for (key, time) in counters.totals {
+            if let name = name(key) { nanoseconds[name, default: 0] += time.count }
+        }
+    }
+
+    func samples(label: String) -> [MetricSample] {
+        nanoseconds.sorted { $0.key < $1.key }.map {
+            MetricSample(labels: [MetricLabel(label, $0.key)], value: Double($0.value) / 1e9)
+        }
+    }
+}
+
 extension NodeStatus {
     /// Series of single groups and shards are those of the busiest, so that a scrape stays small.
     private static let groupsMax = 64
@@ -41,6 +64,14 @@ extension NodeStatus {
                     value: Double($0.hottestPercent))
             }
         }
+        registry.collector(
+            "kvnode_table_cpu_seconds_total", .counter,
+            "CPU time of the requests served here, with their replication on all nodes, for up to 64 tables."
+        ) { [self] in read().tableTimes.samples(label: "table") }
+        registry.collector(
+            "kvnode_command_cpu_seconds_total", .counter,
+            "CPU time of the requests served here, with their replication on all nodes, for up to 64 commands."
+        ) { [self] in read().commandTimes.samples(label: "command") }
         registry.counter(
             "kvnode_load_keys_skipped_total",
             "Requests left out of hot-key sampling because their key is too long."

@@ -47,6 +47,8 @@ final class NodeStatus: Sendable {
         /// Of the groups led here that are asked most.
         var groups: [LoadMeter.GroupTotals] = []
         /// Keys that were too long to be sampled.
+        var tableTimes = CPUSeries()
+        var commandTimes = CPUSeries()
         var keysSkipped: UInt64 = 0
         var tables = TableReport()
         /// When this was published, by the clock of the disks.
@@ -496,8 +498,12 @@ extension NodeServer {
         snapshot.load = loadReport
         snapshot.groups = NodeStatus.busiest(groupTotals, by: loadReport)
         snapshot.keysSkipped = load.keysSkipped
-        tableLoads.advance(to: now, busy: loop.busyNanoseconds)
-        snapshot.tables = tableLoads.report
+        let untimed = costs.countedTime
+        usage.advance(
+            to: now, busy: loop.busyNanoseconds, untimed: untimed, &tableLoads, &commandCosts)
+        snapshot.tables = usage.report
+        snapshot.tableTimes = CPUSeries(tableLoads.cpuTimes) { cluster.map.tables[$0]?.name }
+        snapshot.commandTimes = CPUSeries(commandCosts.cpuTimes) { $0 }
         status.publish(snapshot)
     }
 }

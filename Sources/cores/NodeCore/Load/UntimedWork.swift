@@ -26,8 +26,6 @@ public struct UntimedWork: Sendable {
     private var last: (reading: Reading, at: Instant)?
     /// In nanoseconds per second.
     private var idleRate: UInt64?
-    /// Cumulative.
-    public private(set) var total = Nanoseconds.zero
 
     public init() {}
 
@@ -46,7 +44,6 @@ public struct UntimedWork: Sendable {
             return (0, 0)
         }
         let untimed = used - Nanoseconds(requests.timed + (idleRate ?? 0) * milliseconds / 1_000)
-        total = total + untimed
         return (untimed.count, requests.weight)
     }
 }

@@ -30,7 +30,7 @@ public struct ReadTally: Sendable {
         runs[last].receivedBytes += received
         runs[last].sentBytes += sent
         let weight = 1 + LoadMeter.weight(ofBytes: sent, isWrite: false)
-        let interval = LoadMeter.sampleInterval
+        let interval = KeySampler.interval
         for _ in stride(from: generator.below(interval), to: weight, by: Int(interval)) {
             samples.append((shard.id, Bytes(routedKey)))
         }

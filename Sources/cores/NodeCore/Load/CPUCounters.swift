@@ -1,0 +1,43 @@
+// Cumulative CPU times for metrics, with a bounded number of series.
+
+import KVBase
+
+/// A key's counter never decreases while it has one. Time for keys that have none goes to `other`.
+public struct CPUCounters<Key: Hashable & Comparable & Sendable>: Sendable {
+    private struct Counter {
+        var total: UInt64 = 0
+        var recent: UInt64 = 0
+
+        mutating func add(_ time: UInt64) { (total, recent) = (total &+ time, recent &+ time) }
+    }
+
+    private let countMax: Int
+    private var counters: [Key: Counter] = [:]
+    private var overflow = Counter()
+
+    public init(countMax: Int = 64) { self.countMax = countMax }
+
+    public var other: Nanoseconds { Nanoseconds(overflow.total) }
+
+    /// The counters in the order of their keys.
+    public var totals: [(key: Key, time: Nanoseconds)] {
+        counters.sorted { $0.key < $1.key }.map { ($0.key, Nanoseconds($0.value.total)) }
+    }
+
+    public mutating func add(_ time: Nanoseconds, to key: Key) {
+        guard counters.count < countMax || counters.keys.contains(key) else {
+            return overflow.add(time.count)
+        }
+        counters[key, default: Counter()].add(time.count)
+    }
+
+    /// Ends a period. Up to a quarter of the counters, those that grew least, make way if `other` grew more.
+    public mutating func turn() {
+        let cheapest = counters.sorted { ($0.value.recent, $0.key) < ($1.value.recent, $1.key) }
+        for (key, counter) in cheapest.prefix(countMax / 4) where counter.recent < overflow.recent {
+            counters[key] = nil
+        }
+        counters = counters.mapValues { Counter(total: $0.total) }
+        overflow.recent = 0
+    }
+}

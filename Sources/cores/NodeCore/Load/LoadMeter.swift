@@ -1,0 +1,431 @@
+// Counts what a node's groups and shards are asked, and samples the keys.
+
+import KVBase
+import ShardCore
+
+/// The load of everything that one node leads. Counting takes some ten nanoseconds (a few hundred when requests
+/// alternate between many thousand shards), and allocates only for the keys that are sampled.
+///
+/// A new shard or group starts from zero. Only a shard that another group has handed over is assumed to have had its
+/// present rate before, so that its load leaves one group and appears in the other at once.
+///
+/// It keeps about 200 bytes for each shard with requests in the last 20 s, up to `countedShardsMax` shards.
+public struct LoadMeter: Sendable {
+    public static let window = RateWindow.length
+    /// Bounds the samples of one large request, so that it does not pass for a hot key.
+    private static let weightMax = 4 * KeySampler.interval
+    private static let samplesPerPageMax: UInt64 = 32
+    /// A shard with less than one request per second is named only from this cost on, in µs/s.
+    private static let rareCostMin: UInt32 = 1_000
+    static let sampledShardsMax = LoadReport.shardsMax
+    static let countedShardsMax = 65_536
+
+    /// What was admitted by one group, ever since its replica began.
+    public struct GroupTotals: Hashable, Sendable {
+        public var group: GroupID
+        public var reads: UInt64
+        public var writes: UInt64
+        /// Whether the node measures the CPU time of all the group's requests.
+        public var isMeasured: Bool
+
+        public init(group: GroupID, reads: UInt64, writes: UInt64, isMeasured: Bool = false) {
+            self.isMeasured = isMeasured
+            self.group = group
+            self.reads = reads
+            self.writes = writes
+        }
+    }
+
+    private struct GroupSlot: Sendable {
+        var group: GroupID
+        var reads: WindowCounter
+        var writes: WindowCounter
+    }
+
+    private var slots: [ShardCounters] = []
+    /// What shards took up in the window that runs, before they were handed over.
+    private var departed: [TimedHeat] = []
+    /// From shard to place in `slots`. Never walked.
+    private var places: [ShardID: Int] = [:]
+    /// Places of shards asked lately, by the lowest bits of their ids: cheaper than `places`.
+    private var recent = [(shard: ShardID, place: Int)](repeating: (.none, 0), count: recentMax)
+    private static let recentMax = 512
+    /// In order of their ids.
+    private var groups: [GroupSlot] = []
+    private var keys: KeySampler
+    private var window: RateWindow
+    private var reportsCosts = true
+
+    public init(seed: UInt64, now: Instant) {
+        keys = KeySampler(seed: seed)
+        window = RateWindow(now: now)
+    }
+
+    /// The number of samples that were left out because the key is too long.
+    public var keysSkipped: UInt64 { keys.keysSkipped }
+
+    // MARK: Counting
+
+    /// Counts one operation on a shard of `group`. `routedKey` is where it falls; `bytes`: that came with it.
+    public mutating func count(
+        _ owned: OwnedShard, group: GroupID, isWrite: Bool, bytes: Int = 0,
+        routedKey: UnsafeRawBufferPointer
+    ) {
+        guard let place = place(of: owned.shard.id, group) else { return }
+        if isWrite {
+            slots[place].writes.add(1)
+            slots[place].bytesWritten.add(UInt64(bytes))
+        } else {
+            slots[place].reads.add(1)
+            slots[place].bytesRead.add(UInt64(bytes))
+        }
+        let weight = 1 + Self.weight(ofBytes: bytes, isWrite: isWrite)
+        for _ in 0..<keys.samplesDue(after: weight) { sample(place, routedKey) }
+    }
+
+    /// For sampling: the number of small requests that cost as much as this payload.
+    @inline(__always) static func weight(ofBytes bytes: Int, isWrite: Bool) -> UInt64 {
+        guard bytes >= 2_048 else { return 0 }
+        let cost = LoadCost(
+            reads: 0, writes: 0, bytesRead: isWrite ? 0 : UInt64(bytes),
+            bytesWritten: isWrite ? UInt64(bytes) : 0)
+        return min(weight(of: cost), weightMax)
+    }
+
+    private static func weight(of cost: LoadCost) -> UInt64 {
+        UInt64(cost.leader / LoadCost(reads: 1, writes: 0).leader)
+    }
+
+    public mutating func count(_ reads: ReadTally, group: GroupID) {
+        for run in reads.runs {
+            guard let place = place(of: run.shard, group) else { continue }
+            slots[place].bytesRead.add(UInt64(run.receivedBytes + run.sentBytes))
+            slots[place].reads.add(UInt64(run.count))
+        }
+        for (shard, key) in reads.samples {
+            if let place = place(of: shard, group) { key.withUnsafeBytes { sample(place, $0) } }
+        }
+    }
+
+    /// Counts one page of a list as a read of each of its shards. In a RANGE table it falls on the key
+    /// it starts from; in a HASH table it falls on all virtual ranges and says nothing of the keys.
+    public mutating func countList(_ parts: [OwnedShard], group: GroupID, from: Bytes) {
+        for owned in parts {
+            if case .range = owned.partitioning, owned.shard.range.contains(from) {
+                from.withUnsafeBytes {
+                    count(owned, group: group, isWrite: false, routedKey: $0)
+                }
+            } else if let place = place(of: owned.shard.id, group) {
+                slots[place].reads.add(1)
+            }
+        }
+    }
+
+    /// What an operation that was counted has brought.
+    public mutating func add(
+        bytes: Int, to owned: OwnedShard, group: GroupID, routedKey: UnsafeRawBufferPointer? = nil
+    ) {
+        guard let place = place(of: owned.shard.id, group) else { return }
+        slots[place].bytesRead.add(UInt64(bytes))
+        let weight = Self.weight(ofBytes: bytes, isWrite: false)
+        guard weight > 0, let routedKey else { return }
+        for _ in 0..<keys.samplesDue(after: weight) { sample(place, routedKey) }
+    }
+
+    /// The same of a page of a list. In a RANGE table it begins in the first shard and seldom goes further; in a HASH
+    /// table all have their part. `key` returns the key of one of the page's records, as a sample.
+    public mutating func addList(
+        _ parts: [OwnedShard], group: GroupID, records: Int, bytes: Int,
+        key: (Int) -> Bytes? = { _ in nil }
+    ) {
+        guard let first = parts.first else { return }
+        let sources = Self.sources(of: parts)
+        for owned in sources {
+            guard let place = place(of: owned.shard.id, group) else { return }
+            slots[place].bytesListed.add(UInt64(bytes / sources.count))
+        }
+        let cost = LoadCost(reads: 0, writes: 0, bytesRead: UInt64(bytes), listed: UInt64(records))
+        let weight = min(
+            Self.weight(of: cost), UInt64(records) * Self.weightMax,
+            Self.samplesPerPageMax * KeySampler.interval)
+        for _ in 0..<keys.samplesDue(after: weight) {
+            guard let key = key(keys.randomIndex(below: records)) else { return }
+            let routed = key.withUnsafeBytes { first.partitioning.routedKey($0) }
+            guard let owned = sources.first(where: { $0.shard.range.contains(routed) }),
+                let place = place(of: owned.shard.id, group)
+            else { continue }
+            routed.withUnsafeBytes { sample(place, $0) }
+        }
+    }
+
+    private static func sources(of parts: [OwnedShard]) -> ArraySlice<OwnedShard> {
+        parts.first?.partitioning == .range ? parts.prefix(1) : parts[...]
+    }
+
+    /// Adds the CPU time of a request on one shard, or of a page of a list over `parts`.
+    public mutating func add(time: Nanoseconds, to parts: [OwnedShard], group: GroupID) {
+        let sources = Self.sources(of: parts)
+        for owned in sources {
+            guard let place = place(of: owned.shard.id, group) else { return }
+            slots[place].timed.add(time.count / UInt64(sources.count))
+        }
+    }
+
+    /// Adds a share of the CPU time of a frame or log entry.
+    public mutating func add(_ time: ReplicaTimes, to shard: ShardID, group: GroupID) {
+        guard let index = place(of: shard, group) else { return }
+        slots[index].timed.add(time.leader.count)
+        guard time.followers > 0 else { return }
+        slots[index].followerTime.add(time.follower.count)
+        slots[index].followers = UInt8(clamping: time.followers)
+    }
+
+    /// Samples the key of a timed command as often as that of small reads with the same cost.
+    public mutating func sample(
+        _ routedKey: UnsafeRawBufferPointer, of owned: OwnedShard, group: GroupID, time: Nanoseconds
+    ) {
+        let cost = LoadCost(leader: UInt32(clamping: time.count / 1_000), follower: 0)
+        let weight = min(Self.weight(of: cost), Self.samplesPerPageMax * KeySampler.interval)
+        guard weight > 0, let place = place(of: owned.shard.id, group) else { return }
+        for _ in 0..<keys.samplesDue(after: weight) { sample(place, routedKey) }
+    }
+
+    private mutating func place(of shard: ShardID, _ group: GroupID) -> Int? {
+        let entry = recent[Self.recentPlace(shard)]
+        if entry.shard == shard {
+            slots[entry.place].group = group
+            return entry.place
+        }
+        if let place = places[shard] {
+            slots[place].group = group
+            recent[Self.recentPlace(shard)] = (shard, place)
+            return place
+        }
+        guard slots.count < Self.countedShardsMax else { return nil }
+        return add(ShardCounters(shard: shard, group: group))
+    }
+
+    private static func recentPlace(_ shard: ShardID) -> Int {
+        Int(shard.rawValue % UInt32(recentMax))
+    }
+
+    /// The shard's slot moves or goes.
+    private mutating func forgetPlace(of shard: ShardID) {
+        let place = Self.recentPlace(shard)
+        if recent[place].shard == shard { recent[place] = (.none, 0) }
+    }
+
+    private mutating func add(_ slot: ShardCounters) -> Int {
+        places[slot.shard] = slots.count
+        slots.append(slot)
+        return slots.count - 1
+    }
+
+    private mutating func sample(_ place: Int, _ routedKey: UnsafeRawBufferPointer) {
+        keys.sample(routedKey, of: slots[place].shard)
+    }
+
+    // MARK: Changes of shards
+
+    /// The shard was cut in two at `key`. Each half takes over the load and the samples that fell on
+    /// it; where there are too few samples to tell, half of the load.
+    public mutating func split(_ shard: ShardID, at key: Bytes, into right: ShardID) {
+        guard let place = places[shard], places[right] == nil,
+            slots.count < Self.countedShardsMax
+        else { return }
+        let part = keys.split(shard, at: key, into: right)
+        let upper = slots[place].split(part.above, of: part.all, into: right)
+        _ = add(upper)
+    }
+
+    /// The shard took in its right neighbour, and its load with it. Samples start over.
+    public mutating func merge(_ shard: ShardID, with right: ShardID) {
+        guard let other = places[right] else { return }
+        let taken = slots[other]
+        remove(other)
+        guard let place = place(of: shard, taken.group) else { return }
+        slots[place].merge(taken)
+        keys.forget(slots[place].shard)
+    }
+
+    /// The group has the shard from another one, and is asked from now on.
+    public mutating func come(_ shard: ShardID, to group: GroupID, now: Instant) {
+        guard places[shard] == nil, slots.count < Self.countedShardsMax else { return }
+        var slot = ShardCounters(shard: shard, group: group)
+        slot.since = now
+        _ = add(slot)
+    }
+
+    /// The group hands the shard over to another one.
+    public mutating func leave(_ shard: ShardID, from group: GroupID) {
+        guard let place = places[shard], slots[place].group == group else { return }
+        if let index = groups.firstIndex(where: { $0.group == group }) {
+            groups[index].reads.subtract(slots[place].reads)
+            groups[index].writes.subtract(slots[place].writes)
+        }
+        let heat = slots[place].heat
+        if !heat.shard.heat.isNothing { departed.append(heat) }
+        remove(place)
+    }
+
+    private mutating func remove(_ place: Int) {
+        keys.forget(slots[place].shard)
+        places[slots[place].shard] = nil
+        forgetPlace(of: slots[place].shard)
+        let last = slots.removeLast()
+        forgetPlace(of: last.shard)
+        guard place < slots.count else { return }
+        slots[place] = last
+        places[last.shard] = place
+    }
+
+    // MARK: Reporting
+
+    /// The load as of now; about once a second. `totals`: of the groups that are led here, in order
+    /// of their ids. `held` finds a shard in a group that is led here, nil when it is not there to be
+    /// asked any more. Unless `withCosts`, shards are ranked by requests and costs ignore sizes, as below level 6.
+    public mutating func report(
+        _ totals: [GroupTotals], withCosts: Bool = true, now: Instant,
+        held: (GroupID, ShardID) -> OwnedShard?
+    ) -> LoadReport {
+        reportsCosts = withCosts
+        note(totals)
+        let measured = Set(totals.lazy.filter(\.isMeasured).map(\.group))
+        for index in slots.indices where !slots[index].isMeasured {
+            slots[index].isMeasured = measured.contains(slots[index].group)
+        }
+        var heat: [TimedHeat] = []
+        if window.isOver(at: now) {
+            heat = TimedHeat.costliest(
+                of: departed + slots.map(\.heat).filter { !$0.shard.heat.isNothing })
+            turn(now)
+        }
+        var busy: [(place: Int, owned: OwnedShard)] = []
+        for place in busiest(now) {
+            if let owned = held(slots[place].group, slots[place].shard) {
+                busy.append((place, owned))
+            }
+        }
+        keys.evaluate(busy.map(\.owned), in: window, now: now)
+        let newcomers = slots.filter { $0.since != nil }
+        // For look-up only.
+        var groupRates: [GroupID: CostRates] = [:]
+        for slot in slots { groupRates[slot.group, default: CostRates()].add(costRates(slot, now)) }
+        var report = LoadReport(
+            groups: groups.map { load($0, groupRates[$0.group] ?? CostRates(), newcomers, now) },
+            shards: busy.map { load($0.place, $0.owned, now) }, heat: heat.map(\.shard))
+        var timings = LoadTimings()
+        timings.groups = groups.map { UInt32(clamping: groupRates[$0.group]?.timed ?? 0) }
+        timings.shards = busy.map { UInt32(clamping: costRates(slots[$0.place], now).timed) }
+        timings.heat = heat.map(\.timed)
+        report.timings = timings
+        return report
+    }
+
+    /// With what shards that came a moment ago had before.
+    private func load(
+        _ group: GroupSlot, _ rates: CostRates, _ newcomers: [ShardCounters], _ now: Instant
+    )
+        -> GroupLoad
+    {
+        var (reads, writes) = (window.rate(group.reads, now), window.rate(group.writes, now))
+        for slot in newcomers where slot.group == group.group {
+            reads += missing(slot.reads, slot.since, now)
+            writes += missing(slot.writes, slot.since, now)
+        }
+        return GroupLoad(
+            group: group.group, reads: UInt32(clamping: reads), writes: UInt32(clamping: writes),
+            cost: rates.cost(reads: reads, writes: writes))
+    }
+
+    private func costRates(_ slot: ShardCounters, _ now: Instant) -> CostRates {
+        reportsCosts ? slot.rates(in: window, now: now) : CostRates()
+    }
+
+    /// The figure by which shards are ranked; 0 for a shard that is left out.
+    private func rank(_ slot: ShardCounters, _ now: Instant) -> UInt64 {
+        let reads = window.rate(slot.reads, since: slot.since, now)
+        let writes = window.rate(slot.writes, since: slot.since, now)
+        guard reportsCosts else { return reads + writes }
+        let cost = costRates(slot, now).cost(reads: reads, writes: writes).leader
+        return reads + writes > 0 || cost >= Self.rareCostMin ? UInt64(max(1, cost)) : 0
+    }
+
+    /// What the rate lacks of that of a shard that is counted since then.
+    private func missing(_ tally: WindowCounter, _ since: Instant?, _ now: Instant) -> UInt64 {
+        let (whole, counted) = (window.rate(tally, since: since, now), window.rate(tally, now))
+        return whole - min(counted, whole)
+    }
+
+    /// Groups that are not led here any more are forgotten.
+    private mutating func note(_ totals: [GroupTotals]) {
+        var known = groups[...]
+        groups = totals.map { group in
+            while let first = known.first, first.group < group.group { known.removeFirst() }
+            guard var slot = known.first, slot.group == group.group else {
+                return GroupSlot(
+                    group: group.group, reads: WindowCounter(total: group.reads),
+                    writes: WindowCounter(total: group.writes))
+            }
+            slot.reads.raise(to: group.reads)
+            slot.writes.raise(to: group.writes)
+            return slot
+        }
+    }
+
+    /// A new window begins: what nobody asks for any more is forgotten, and keys are sampled of the
+    /// shards that were busiest.
+    private mutating func turn(_ now: Instant) {
+        window.turn(at: now)
+        departed = []
+        for place in groups.indices {
+            groups[place].reads.turn()
+            groups[place].writes.turn()
+        }
+        // From the end on: what takes a removed slot's place has been seen.
+        for place in slots.indices.reversed() {
+            slots[place].turn()
+            // It was counted in all of the window before.
+            if let since = slots[place].since, now - since >= window.previousLength {
+                slots[place].since = nil
+            }
+            if slots[place].isIdle { remove(place) }
+        }
+        let sampled = busiest(now).map { slots[$0].shard }
+        keys.turn(keeping: sampled)
+    }
+
+    /// Places of the shards that rank highest, in order. One of equals goes by its id.
+    private func busiest(_ now: Instant) -> [Int] {
+        var top: [(rank: UInt64, place: Int)] = []
+        for place in slots.indices {
+            let rank = rank(slots[place], now)
+            func precedes(_ other: (rank: UInt64, place: Int)) -> Bool {
+                rank == other.rank
+                    ? slots[place].shard < slots[other.place].shard
+                    : rank > other.rank
+            }
+            guard rank > 0 else { continue }
+            if top.count == Self.sampledShardsMax {
+                guard let least = top.last, precedes(least) else { continue }
+                top.removeLast()
+            }
+            let position = top.firstIndex(where: precedes) ?? top.count
+            top.insert((rank, place), at: position)
+        }
+        return top.map(\.place)
+    }
+
+    private func load(_ place: Int, _ owned: OwnedShard, _ now: Instant) -> ShardLoad {
+        let slot = slots[place]
+        let figures = keys.figures(of: owned.shard)
+        let reads = window.rate(slot.reads, since: slot.since, now)
+        let writes = window.rate(slot.writes, since: slot.since, now)
+        return ShardLoad(
+            shard: slot.shard, epoch: owned.shard.epoch,
+            reads: UInt32(clamping: reads), writes: UInt32(clamping: writes),
+            median: figures.median,
+            hottest: figures.hottest, hottestPercent: figures.hottestPercent,
+            spread: figures.spread, cost: costRates(slot, now).cost(reads: reads, writes: writes))
+    }
+}

@@ -1,0 +1,96 @@
+// Rates over the last ten seconds, from the counts of two consecutive windows.
+
+import KVBase
+
+/// A count in the current window and in the previous one.
+struct WindowCounter: Sendable {
+    private var total: UInt64
+    private var atTurn: UInt64
+    private(set) var previous: UInt64 = 0
+
+    /// Starts from a cumulative count that belongs to neither window.
+    init(total: UInt64 = 0) { (self.total, atTurn) = (total, total) }
+
+    /// A group's total arrives only with reports, so the count of a departed shard may be ahead of it.
+    var current: UInt64 { total - min(atTurn, total) }
+    var isIdle: Bool { total == atTurn && previous == 0 }
+
+    mutating func add(_ count: UInt64) { total &+= count }
+    mutating func raise(to total: UInt64) { self.total = max(self.total, total) }
+
+    /// Starts a new window.
+    mutating func turn() {
+        previous = current
+        atTurn = total
+    }
+
+    mutating func subtract(_ other: WindowCounter) {
+        atTurn += other.current
+        previous -= min(other.previous, previous)
+    }
+
+    mutating func merge(_ other: WindowCounter) {
+        total += other.current
+        previous += other.previous
+    }
+
+    /// Removes and returns the fraction `part / whole`.
+    mutating func split(_ part: UInt64, of whole: UInt64) -> WindowCounter {
+        var removed = WindowCounter()
+        removed.total = current.share(part, of: whole)
+        removed.previous = previous.share(part, of: whole)
+        total -= removed.total
+        previous -= removed.previous
+        return removed
+    }
+}
+
+/// A rate covers the current window, and the part of the previous one that lies within the last ten seconds.
+/// A jump therefore shows in full after 10 to 20 s.
+struct RateWindow: Sendable {
+    static let length = Nanoseconds.seconds(10)
+    /// Over a shorter time, the requests that queued during a handover would dominate the rate.
+    private static let shortest = Nanoseconds.milliseconds(250)
+
+    private var start: Instant
+    private(set) var previousLength = length
+
+    init(now: Instant) { start = now }
+
+    func isOver(at now: Instant) -> Bool { now - start >= Self.length }
+
+    /// Starts a new window.
+    mutating func turn(at now: Instant) { (previousLength, start) = (now - start, now) }
+
+    /// The part of the previous window that lies within the last ten seconds.
+    func overlap(at now: Instant) -> Nanoseconds {
+        min(Self.length - (now - start), previousLength)
+    }
+
+    /// Returns the count per second. If counting began only at `since`, the rate covers the time from then on.
+    func rate(_ counter: WindowCounter, since: Instant? = nil, _ now: Instant) -> UInt64 {
+        guard !counter.isIdle else { return 0 }
+        let elapsed = now - start
+        guard let since else {
+            let count =
+                counter.current
+                + counter.previous.share(overlap(at: now).count, of: previousLength.count)
+            return Self.perSecond(count, in: max(elapsed, Self.length))
+        }
+        let age = now - since
+        // Only part of the previous window was counted, and only part of that lies in the last ten seconds.
+        let before = min(age - elapsed, previousLength)
+        let part = min(Self.length - elapsed, before)
+        let count =
+            counter.current
+            + (before == .zero ? 0 : counter.previous.share(part.count, of: before.count))
+        let length = age < Self.length ? max(age, Self.shortest) : max(elapsed, Self.length)
+        return Self.perSecond(count, in: length)
+    }
+
+    /// Bytes times nanoseconds can exceed 64 bits.
+    private static func perSecond(_ count: UInt64, in time: Nanoseconds) -> UInt64 {
+        time.count.dividingFullWidth(count.multipliedFullWidth(by: 1_000_000_000)).quotient
+    }
+
+}

@@ -1,0 +1,76 @@
+// The CPU time that a node spends on log entries.
+
+import KVBase
+import ShardCore
+
+/// Replication is spread over many turns and threads, so it cannot be timed entry by entry. Instead, the entries share
+/// the CPU time that remains after timed work. A leader assumes that an entry costs its followers what it costs here.
+public struct ReplicationCost: Sendable {
+    /// The weights are nominal nanoseconds on one replica. An entry takes messages, wake-ups and a sync.
+    private static let entryWeight: UInt64 = 120_000
+    private static let writeWeight: UInt64 = 1_500
+    private static let byteWeight: UInt64 = 5
+    /// The leader's work grows by this percentage for each follower.
+    private static let sendPercent: UInt64 = 15
+    /// The time of frames is uncertain by about this percentage, which a few entries must not be blamed for.
+    private static let frameErrorPercent: UInt64 = 10
+    /// The time constant with which older measurements fade.
+    private static let memory = Nanoseconds.seconds(5)
+
+    private var sums: (untimed: UInt64, frames: UInt64, weight: UInt64) = (0, 0, 0)
+    /// These cover the time since the last update.
+    private var weight: UInt64 = 0
+    private var quorumWeight: UInt64 = 0
+    private var updatedAt = Instant.origin
+    private var price = RequestPrice.nominal
+
+    public init() {}
+
+    /// Returns the cost of entries that this node proposes.
+    public mutating func propose(entries: Int, writes: Int, bytes: Int, followers: Int)
+        -> ReplicaTimes
+    {
+        let each = Self.weight(entries: entries, writes: writes, bytes: bytes)
+        let sending = each * UInt64(followers) * Self.sendPercent / 100
+        weight += sending
+        return ReplicaTimes(
+            leader: time(of: each + sending), follower: time(of: each), followers: followers)
+    }
+
+    /// Records an entry that this node applies in any role.
+    public mutating func apply(writes: Int, bytes: Int, isQuorum: Bool) {
+        let entry = Self.weight(entries: 1, writes: writes, bytes: bytes)
+        if isQuorum { quorumWeight += entry } else { weight += entry }
+    }
+
+    /// Requests to quorum tables are not timed, so they share the same CPU time.
+    public mutating func addQuorumRequest(weight: UInt64) { quorumWeight += weight }
+
+    /// Takes the result of `UntimedWork` since the last update, and the part of it that was charged for frames.
+    /// The CPU time of copies says nothing about entries. Returns the time that is due to quorum tables.
+    public mutating func update(
+        untimed: Nanoseconds, frames: Nanoseconds, isCopying: Bool, now: Instant
+    ) -> Nanoseconds {
+        defer { (weight, quorumWeight, updatedAt) = (0, 0, now) }
+        guard !isCopying else { return time(of: quorumWeight) }
+        let kept = (Self.memory - (now - updatedAt)).count
+        func faded(_ sum: UInt64) -> UInt64 { sum.share(kept, of: Self.memory.count) }
+        sums.untimed = faded(sums.untimed) + untimed.count
+        sums.frames = faded(sums.frames) + frames.count
+        sums.weight = faded(sums.weight) + weight + quorumWeight
+        let error = sums.frames * Self.frameErrorPercent / 100
+        price = RequestPrice(
+            cpuTime: sums.untimed - min(sums.frames, sums.untimed) + error,
+            weight: sums.weight + error,
+            over: .seconds(1))
+        return time(of: quorumWeight)
+    }
+
+    private func time(of weight: UInt64) -> Nanoseconds {
+        Nanoseconds(weight * price.permille / 1_000)
+    }
+
+    private static func weight(entries: Int, writes: Int, bytes: Int) -> UInt64 {
+        UInt64(entries) * entryWeight + UInt64(writes) * writeWeight + UInt64(bytes) * byteWeight
+    }
+}

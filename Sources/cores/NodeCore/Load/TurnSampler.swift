@@ -1,0 +1,53 @@
+// Chooses the turns of the event loop in which frames of requests are timed.
+
+import KVBase
+
+/// Reading a thread's CPU clock is a system call, so a busy loop times only a random sample of its turns.
+public struct TurnSampler: Sendable {
+    private static let period = Nanoseconds.milliseconds(100)
+    private static let samplesPerPeriod: UInt64 = 50
+    /// A rare large frame would be missed or overrated by a sample, and can afford its own clock readings.
+    private static let largeFrameBytes = 16 << 10
+
+    private var random: SeededRandom
+    private var periodStart = Instant.origin
+    private var turns: UInt64 = 0
+    private var interval: UInt64 = 1
+    public private(set) var isSampled = false
+
+    public init(seed: UInt64) { random = SeededRandom(seed: seed) }
+
+    public mutating func beginTurn(now: Instant) {
+        turns += 1
+        let elapsed = now - periodStart
+        if elapsed >= Self.period {
+            interval = 1 + turns * Self.period.count / elapsed.count / Self.samplesPerPeriod
+            (periodStart, turns) = (now, 0)
+        }
+        isSampled = random.chance(1, in: interval)
+    }
+
+    /// Returns how many batches of this size one in the current turn stands for, or nil if it is not to be timed.
+    public func scale(forBytes bytes: Int) -> UInt64? {
+        bytes >= Self.largeFrameBytes ? 1 : isSampled ? interval : nil
+    }
+}
+
+/// The CPU time that a frame costs besides executing its requests: waking up, receiving and sending.
+public struct FrameOverhead: Sendable {
+    /// The average covers about this many turns.
+    private static let memory: UInt64 = 32
+    /// A timer may have run in the same turn, so one turn counts as at most this multiple of the average.
+    private static let outlierFactor: UInt64 = 3
+
+    public private(set) var time = Nanoseconds.microseconds(10)
+
+    public init() {}
+
+    /// Records a turn without replication, in which `remainder` was spent outside the timed work.
+    public mutating func observe(_ remainder: Nanoseconds, frames: UInt64) {
+        guard frames > 0, remainder > .zero else { return }
+        let sample = min(remainder.count / frames, Self.outlierFactor * max(time.count, 1_000))
+        time = Nanoseconds((time.count * (Self.memory - 1) + sample) / Self.memory)
+    }
+}

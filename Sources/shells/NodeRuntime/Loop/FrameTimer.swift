@@ -1,0 +1,60 @@
+// Measures the CPU time of frames of requests, in a sample of the event loop's turns.
+
+import KVBase
+import NodeCore
+
+struct FrameTimer {
+    /// The socket sends many responses at once, so each one's part of that is estimated.
+    static let sendNanosecondsPerByte: UInt64 = 1
+
+    /// A reading of the clock, and the work that had been timed until then.
+    struct Start {
+        fileprivate let cpuTime: Nanoseconds
+        fileprivate let timed: Nanoseconds
+    }
+
+    private let clock: () -> Nanoseconds
+    private var sampler: TurnSampler
+    private var overhead = FrameOverhead()
+    private var timed = Nanoseconds.zero
+    /// Nil unless the current turn is sampled.
+    private var turn: (start: Start, otherWork: UInt64)?
+    private var framesInTurn: UInt64 = 0
+
+    /// `clock` reads the CPU time of the loop's thread.
+    init(seed: UInt64, clock: @escaping () -> Nanoseconds) {
+        self.clock = clock
+        sampler = TurnSampler(seed: seed)
+    }
+
+    /// See `TurnSampler.scale`.
+    func scale(forBytes bytes: Int) -> UInt64? { sampler.scale(forBytes: bytes) }
+
+    func start() -> Start { Start(cpuTime: clock(), timed: timed) }
+
+    /// Leaves out work that was timed and charged separately.
+    mutating func exclude(_ time: Nanoseconds) { timed = timed + time }
+
+    func elapsed(since start: Start) -> Nanoseconds {
+        clock() - start.cpuTime - (timed - start.timed)
+    }
+
+    /// Returns the whole cost of `frames` frames whose requests took `execution`.
+    mutating func finish(execution: Nanoseconds, frames: UInt64, sentBytes: Int) -> Nanoseconds {
+        let time = execution + Nanoseconds(UInt64(sentBytes) * Self.sendNanosecondsPerByte)
+        exclude(time)
+        framesInTurn += frames
+        return time + Nanoseconds(overhead.time.count * frames)
+    }
+
+    /// Call after the responses were sent. `otherWork` is a counter that rises in each turn with replication.
+    mutating func endTurn(otherWork: UInt64, now: Instant) {
+        if let turn, turn.otherWork == otherWork, framesInTurn > 0 {
+            let remainder = elapsed(since: turn.start)
+            overhead.observe(remainder, frames: framesInTurn)
+        }
+        framesInTurn = 0
+        sampler.beginTurn(now: now)
+        turn = sampler.isSampled ? (start(), otherWork) : nil
+    }
+}

@@ -1,0 +1,165 @@
+// Charges CPU time to the shard and table of each request, and through its router to its client.
+
+import KVBase
+import Metrics
+import NodeCore
+import ShardCore
+
+/// A request pays for its share of a frame, its share of a log entry, and its own evaluation if that is timed.
+/// Each charge must precede the response, after which the router reuses the token.
+final class RequestCosts {
+    private unowned let node: NodeServer
+    @exclusivity(unchecked) private var timer: FrameTimer
+    @exclusivity(unchecked) private var replication = ReplicationCost()
+    private var untimed = UntimedWork()
+    private var random: SeededRandom
+    /// False in a simulation.
+    private let hasClock: Bool
+    /// Whether frames and log entries are charged. Otherwise plain reads and writes are only counted.
+    @exclusivity(unchecked) private(set) var isMeasuring = false
+    @exclusivity(unchecked) private var isTimingBatch = false
+    @exclusivity(unchecked) private var batch = CostBatch()
+    /// The time of all evaluations and the weight of all requests, from which the controller derives its price.
+    @exclusivity(unchecked) private var total = NodeTime()
+    /// What was charged for frames since the last update.
+    private var frameTime = Nanoseconds.zero
+    private var transferredBytes: UInt64 = 0
+    /// The cumulative CPU time that is due to requests that are only counted.
+    private(set) var countedTime = Nanoseconds.zero
+
+    init(_ node: NodeServer) {
+        self.node = node
+        timer = FrameTimer(seed: node.incarnation, clock: node.vitals.threadClock)
+        random = SeededRandom(seed: ~node.incarnation)
+        hasClock = node.vitals.processTime > .zero
+    }
+
+    /// Records the weight of a request, and returns the part of it that no measurement replaces.
+    func count(_ weight: NodeTime, isQuorum: Bool = false) -> NodeTime {
+        total += weight
+        if isQuorum { replication.addQuorumRequest(weight: weight.weight) }
+        return isMeasuring && !isQuorum ? NodeTime() : weight
+    }
+
+    /// Charges the time of a script, a collection command or a page of a list.
+    func charge(_ time: Nanoseconds, to parts: [OwnedShard], group: GroupID, for waiter: Waiter) {
+        guard time > .zero, let table = parts.first?.shard.table else { return }
+        total += NodeTime(timed: time.count)
+        timer.exclude(time)
+        node.tableLoads.add(time: time, to: table)
+        node.load.add(time: time, to: parts, group: group)
+        if node.level >= .seventh { node.sessions.session(of: waiter)?.report(time, for: waiter) }
+    }
+
+    // MARK: Frames
+
+    /// See `TurnSampler.scale`. Lanes may call this on their threads.
+    func scale(forBytes bytes: Int) -> UInt64? { isMeasuring ? timer.scale(forBytes: bytes) : nil }
+
+    /// Runs `body`, which executes up to `bytes` of the session's requests, and charges them if it is sampled.
+    @inline(__always) func measure<Failure>(
+        _ session: RouterSession, bytes: Int, _ body: () throws(Failure) -> Void
+    ) throws(Failure) {
+        let frames = session.takeFrameCount()
+        guard let scale = scale(forBytes: bytes) else { return try body() }
+        let start = timer.start()
+        session.reserveCosts()
+        let outputBefore = session.outputBytes
+        isTimingBatch = true
+        defer {
+            isTimingBatch = false
+            let execution = timer.elapsed(since: start)
+            charge(
+                batch, execution: execution, frames: frames,
+                sentBytes: session.outputBytes - outputBefore, scale: scale, in: session)
+            batch.removeAll()
+        }
+        try body()
+    }
+
+    /// Gives a request a share of the batch that is being timed, if there is one.
+    @inline(__always) func addToBatch(_ request: CostBatch.Request, operations: Int = 1, bytes: Int)
+    {
+        if isTimingBatch { batch.add(request, operations: operations, bytes: bytes) }
+    }
+
+    /// Charges what a lane has answered, before its responses are handed over.
+    func charge(_ timing: ReadLane.Timing?, in session: RouterSession) {
+        guard let timing else {
+            _ = session.takeFrameCount()
+            return
+        }
+        session.reserveCosts()
+        charge(
+            timing.batch, execution: timing.cpuTime, frames: session.takeFrameCount(),
+            sentBytes: session.lane.responses.count, scale: timing.scale, in: session)
+    }
+
+    private func charge(
+        _ batch: CostBatch, execution: Nanoseconds, frames: UInt64, sentBytes: Int, scale: UInt64,
+        in session: RouterSession
+    ) {
+        let cost = timer.finish(execution: execution, frames: frames, sentBytes: sentBytes)
+        let time = Nanoseconds(cost.count * scale)
+        var charges: [(waiter: Waiter, time: Nanoseconds)] = []
+        batch.divide(ReplicaTimes(leader: time), using: &random) { request, share in
+            record(share, for: request)
+            if request.waiter.slot == session.slot { charges.append((request.waiter, share.total)) }
+        }
+        session.fillReservedCosts(charges)
+        frameTime = frameTime + time
+        node.commandCosts.add(time, for: .requests)
+    }
+
+    func endTurn() {
+        isMeasuring = hasClock && node.level >= .seventh
+        guard isMeasuring else { return }
+        let metrics = node.metrics
+        let otherWork =
+            metrics.peerMessages.value &+ metrics.proposedOperations.value
+            &+ metrics.appliedEntries.value
+            &+ metrics.rangeReads.value
+        timer.endTurn(otherWork: otherWork, now: node.now)
+    }
+
+    // MARK: Log entries
+
+    /// Charges the writes that a group proposes for the work of all its replicas.
+    func charge(_ batch: CostBatch, entries: [Bytes], writes: Int, followers: Int) {
+        guard !batch.isEmpty else { return }
+        let time = replication.propose(
+            entries: entries.count, writes: writes, bytes: entries.reduce(0) { $0 + $1.count },
+            followers: followers)
+        batch.divide(time, using: &random) { request, share in
+            record(share, for: request)
+            // The report waits for the response, so that it takes no system call of its own.
+            node.sessions[request.waiter]?.report(share.total, for: request.waiter)
+        }
+        node.commandCosts.add(time.total, for: .replication)
+    }
+
+    func didApply(writes: Int, bytes: Int, isQuorum: Bool) {
+        replication.apply(writes: writes, bytes: bytes, isQuorum: isQuorum)
+    }
+
+    /// Call once for each load report. Returns the result of `UntimedWork.take`.
+    func update() -> (cpuTime: UInt64, weight: UInt64) {
+        let reading = UntimedWork.Reading(
+            cpuTime: node.vitals.processTime, requests: total,
+            appliedEntries: node.metrics.appliedEntries.value)
+        let work = untimed.take(reading, now: node.now)
+        let transferred = node.disks.reduce(UInt64(0)) { $0 &+ $1.scheduler.transferredBytes }
+        let quorumTime = replication.update(
+            untimed: Nanoseconds(work.cpuTime), frames: frameTime,
+            isCopying: transferred != transferredBytes, now: node.now)
+        countedTime = countedTime + (isMeasuring ? quorumTime : Nanoseconds(work.cpuTime))
+        (frameTime, transferredBytes) = (.zero, transferred)
+        return work
+    }
+
+    private func record(_ time: ReplicaTimes, for request: CostBatch.Request) {
+        node.tableLoads.add(time: time.total, to: request.table)
+        guard node.replicas[request.group]?.isLeader == true else { return }
+        node.load.add(time, to: request.shard, group: request.group)
+    }
+}

@@ -1,0 +1,53 @@
+// The usage by table and command that a node publishes for `kvctl who`.
+
+import KVBase
+import ShardCore
+
+struct UsageReporter {
+    private static let linesMax = 50
+    private static let refreshInterval = Nanoseconds.seconds(5)
+
+    private var span: UsageSpan
+    /// Turns with `span`, but over the untimed CPU time.
+    private var untimedSpan: UsageSpan
+    private var refreshedAt = Instant.origin
+    private(set) var report = TableReport()
+
+    init(now: Instant) { (span, untimedSpan) = (UsageSpan(now: now), UsageSpan(now: now)) }
+
+    /// `busy`, the loop's working time in nanoseconds, and `untimed` are cumulative.
+    mutating func advance(
+        to now: Instant, busy: UInt64, untimed: Nanoseconds, _ tables: inout TableLoads,
+        _ commands: inout CommandCosts
+    ) {
+        guard now - refreshedAt >= Self.refreshInterval else { return }
+        refreshedAt = now
+        _ = untimedSpan.turn(now: now, busy: untimed.count)
+        if span.turn(now: now, busy: busy) {
+            tables.turn()
+            commands.turn()
+        }
+        report = TableReport(
+            span: span.length(at: now), busy: span.busy(busy),
+            untimed: untimedSpan.busy(untimed.count), tables: tables.busiest(Self.linesMax),
+            commands: commands.costliest(Self.linesMax))
+    }
+}
+
+/// The page `/debug/who`.
+struct TableReport: Sendable {
+    var span = Nanoseconds.zero
+    /// The part of the span in which the loop was working.
+    var busy = Nanoseconds.zero
+    var untimed = Nanoseconds.zero
+    var tables: (lines: [UsageTotals<TableID>.Line], rest: Usage) = ([], Usage())
+    var commands: [CommandCosts.Line] = []
+
+    var json: String {
+        let lines = tables.lines.map { "{\"table\":\($0.key.rawValue),\($0.usage.json)}" }
+        return "{\"span_ms\":\(span.count / 1_000_000),\"busy_ms\":\(busy.count / 1_000_000)"
+            + ",\"untimed_ns\":\(untimed.count)"
+            + ",\"commands\":[\(commands.map(\.json).joined(separator: ","))]"
+            + ",\"tables\":[\(lines.joined(separator: ","))],\"other_tables\":{\(tables.rest.json)}}\n"
+    }
+}
