@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 import redis
 from conftest import wait_for
-from test_metrics import page
+from measure_costs import gets
+from test_metrics import page, value
 
 SCRIPT = "local n = 0 for i = 1, 1000000 do n = n + i end return n"
 
@@ -61,3 +62,29 @@ def test_a_script_is_blamed_for_its_cpu_time_and_not_its_victim(fresh_cluster):
     wait_for(lambda: any(sum(row["amounts"]) > 0.25e6 * used
                          for row in cluster.json("heat", "--by", "time", "--client", "reports")["rows"]),
              what="the script's time in its client's heat map")
+
+
+def test_pipelined_gets_do_not_pay_for_the_replication_of_single_puts(fresh_cluster):
+    cluster = fresh_cluster
+    cluster.wait_until_risen()
+    reader, writer = cluster.redis(client_name="reader"), cluster.redis(client_name="writer")
+    for table in ("catalog", "orders"):
+        writer.hset(table, "a", "b")
+    for number in range(1000):
+        writer.hset("orders", str(number), "b")
+        if number % 20 == 0:
+            gets(reader, "catalog", 200)
+
+    def report():
+        who = cluster.json("who")
+        clients = {one["name"]: one for one in who["clients"]}
+        return "reader" in clients and clients["reader"]["operations"] > 9 * clients["writer"]["operations"] and clients
+
+    def seconds(label, **labels):
+        return sum(value(node, f"kvnode_{label}_cpu_seconds_total", **labels) or 0 for node in cluster.info["nodes"])
+
+    clients = wait_for(report, what="both clients in the report")
+    assert 0 < 3 * clients["reader"]["nodesPercent"] < clients["writer"]["nodesPercent"]
+    wait_for(lambda: 0 < 3 * seconds("table", table="catalog") < seconds("table", table="orders")
+             and seconds("command") == pytest.approx(seconds("table")), what="the same costs in the metrics")
+    assert seconds("command", command="(replication)") > seconds("command", command="(requests)")

@@ -98,6 +98,7 @@ import Testing
         let priced = report.priced(at: price)
         #expect(priced.groups[0].cost == LoadCost(leader: 3_000, follower: 600))
         #expect(priced.shards[0].cost.leader == 2_250 && priced.heat[0].heat.time == 12_000)
+        #expect(priced.shards[0].cost.follower == 150)
     }
 
     @Test func transactionalTablesAreSentWithoutCostsOrVitals() throws {

@@ -1,6 +1,7 @@
 // Rates over the last ten seconds, from the counts of two consecutive windows.
 
 import KVBase
+import ShardCore
 
 /// A count in the current window and in the previous one.
 struct WindowCounter: Sendable {

@@ -46,9 +46,9 @@ final class NodeStatus: Sendable {
         var load = LoadReport(groups: [], shards: [])
         /// Of the groups led here that are asked most.
         var groups: [LoadMeter.GroupTotals] = []
-        /// Keys that were too long to be sampled.
         var tableTimes = CPUSeries()
         var commandTimes = CPUSeries()
+        /// Keys that were too long to be sampled.
         var keysSkipped: UInt64 = 0
         var tables = TableReport()
         /// When this was published, by the clock of the disks.
