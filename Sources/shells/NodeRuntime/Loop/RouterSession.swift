@@ -101,7 +101,7 @@ final class RouterSession {
     }
 
     private func handOver() {
-        invariant(reservedCosts == nil, "reserved costs are filled before they are sent")
+        precondition(reservedCosts == nil, "internal error: a reserved frame was not filled")
         endFrame()
         if output.count > 0 { connection.takeFrames(from: &output) }
     }

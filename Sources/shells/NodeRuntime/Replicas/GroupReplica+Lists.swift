@@ -72,7 +72,7 @@ extension GroupReplica {
             guard disk.widePages < Self.widePagesMax else { return false }
             countList(all, from: request.from, waiter)
         }
-        let parts = CountPage.remaining(all, from: request.from, waiter)
+        let parts = CountPage.remaining(all, from: request.from)
         if parts.first?.isImporting == true {
             try countImporting(operation, request, parts, overlays: overlays, waiter: waiter)
             return true
