@@ -9,6 +9,8 @@ half of which can be split, so the mean is taken as the best possible result. Th
 
 import os
 import random
+import re
+import socket
 import sys
 import tempfile
 import threading
@@ -17,13 +19,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from statistics import mean
 
 from conftest import Cluster, _running
-from measure_costs import cpu_seconds, gets
-from redis import Redis, RedisError
+from measure_costs import cpu_seconds
 
 #: Each node's share of a core.
 QUOTA = 0.2
@@ -37,23 +37,42 @@ RELIEF_SECONDS_MAX = 30
 RELIEF = 0.85
 RECORDS = 5000
 SCRIPT = "local n = 0 for i = 1, 300000 do n = n + i end return n"
-CALLS: dict[str, Callable[[Redis, str], object]] = {
-    "gets": lambda client, table: gets(client, table, 20),
-    "scans": lambda client, table: client.execute_command(
-        "KV.LIST", table, "FROM", f"k{random.randrange(RECORDS - 500):05}", "LIMIT", 500),
-    "scripts": lambda client, _: client.eval(SCRIPT, 1, "report"),
-    "sets": lambda client, _: client.sintercard(2, ["a", "b"]),
+COMMANDS: dict[str, Callable[[str], list[tuple[object, ...]]]] = {
+    "gets": lambda table: [("HGET", table, f"k{random.randrange(RECORDS):05}") for _ in range(50)],
+    "scans": lambda table: [("KV.LIST", table, "FROM", f"k{random.randrange(RECORDS - 500):05}", "LIMIT", 500)],
+    "scripts": lambda _: [("EVAL", SCRIPT, 1, "report")],
+    "sets": lambda _: [("SINTERCARD", 2, "a", "b")],
 }
 
 
-@dataclass
 class Part:
-    """One client with a table or database of its own."""
+    """One client with a table or database of its own. redis-py parses replies too slowly to keep the nodes busy."""
 
-    kind: str
-    table: str
-    client: Redis
-    calls: int = 0
+    def __init__(self, cluster: Cluster, kind: str, table: str, database: int = 0) -> None:
+        self.kind, self.table, self.calls = kind, table, 0
+        self._socket = socket.create_connection(("127.0.0.1", cluster.resp_port), timeout=30)
+        self._pipelines = [self._encode(COMMANDS[kind](table)) for _ in range(100)]
+        errors = self._send(self._encode([("SELECT", database)]))
+        assert not errors, errors
+
+    def call(self) -> list[str]:
+        """Returns the error replies."""
+        self.calls += 1
+        return self._send(random.choice(self._pipelines))
+
+    @staticmethod
+    def _encode(commands: list[tuple[object, ...]]) -> bytes:
+        return "".join(f"*{len(words)}\r\n" + "".join(f"${len(str(word))}\r\n{word}\r\n" for word in words)
+                       for words in [*commands, ("PING",)]).encode()
+
+    def _send(self, pipeline: bytes) -> list[str]:
+        self._socket.sendall(pipeline)
+        replies = b"\r\n"
+        while not replies.endswith(b"+PONG\r\n"):
+            received = self._socket.recv(1 << 17)
+            assert received, "the router closed the connection"
+            replies += received
+        return [error.decode() for error in re.findall(rb"\r\n-([A-Z]+ [^\r]*)", replies)]
 
 
 class Quotas:
@@ -84,11 +103,11 @@ def create_parts(cluster: Cluster) -> list[Part]:
         client = cluster.redis(timeout=30, db=number)
         for key in "ab":
             client.sadd(key, *range(3000))
-        parts.append(Part(("scripts", "sets")[number // 2 % 2], f"_db{number}", client))
+        parts.append(Part(cluster, ("scripts", "sets")[number // 2 % 2], f"_db{number}", number))
     for number in range(16):
         client = cluster.redis(timeout=30)
         client.hset(f"t{number}", mapping={f"k{key:05}": "v" * 100 for key in range(RECORDS)})
-        parts.append(Part(("gets", "scans")[number // 2 % 2], f"t{number}", client))
+        parts.append(Part(cluster, ("gets", "scans")[number // 2 % 2], f"t{number}"))
     return parts
 
 
@@ -100,11 +119,7 @@ def running(parts: list[Part], rates: dict[str, float], failures: list[str]) -> 
     def run(part: Part) -> None:
         due = time.monotonic() + random.random() / rates[part.kind]
         while not stopped.wait(max(0, due - time.monotonic())):
-            try:
-                CALLS[part.kind](part.client, part.table)
-                part.calls += 1
-            except RedisError as error:
-                failures.append(str(error))
+            failures.extend(part.call())
             due = max(due + 1 / rates[part.kind], time.monotonic() - 1)
 
     with ThreadPoolExecutor(len(parts)) as pool:
@@ -127,7 +142,7 @@ def cores(cluster: Cluster, seconds: float) -> list[float]:
 def calibrate(cluster: Cluster, parts: list[Part], failures: list[str]) -> dict[str, float]:
     """Returns the CPU seconds of one call of each kind."""
     idle, costs = sum(cores(cluster, 2)), {}
-    for kind, rate in {"gets": 600, "scans": 200, "scripts": 40, "sets": 40}.items():
+    for kind, rate in {"gets": 300, "scans": 200, "scripts": 40, "sets": 40}.items():
         part = next(part for part in parts if part.kind == kind)
         with running([part], {kind: rate}, failures):
             used = 2 * (sum(cores(cluster, 2)) - idle)
@@ -171,7 +186,7 @@ def observe(cluster: Cluster, name: str, parts: list[Part], rates: dict[str, flo
           f"| {holds_from(is_even) or 'never'} | {percents(last)} | {10 * (served[-1] - served[-11]):.0f} |", flush=True)
     if "--verbose" in sys.argv:
         print(Counter(part.kind for part in parts), " / ".join(map(percents, windows[::WINDOW_SECONDS])),
-              cluster.kvctl("why").stdout, sep="\n", file=sys.stderr)
+              cluster.kvctl("why", "--since", f"{PHASE_SECONDS + 2}s").stdout, sep="\n", file=sys.stderr)
     return imbalance <= IMBALANCE_MAX and relief is not None and relief <= RELIEF_SECONDS_MAX
 
 

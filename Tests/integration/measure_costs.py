@@ -21,7 +21,7 @@ from redis import Redis
 
 SCRIPT = "local n = 0 for i = 1, 500000 do n = n + i end return n"
 RECORDS = 5000
-ROUNDS = 4
+ROUNDS = 3
 
 
 def cpu_seconds(cluster: Cluster) -> list[float]:
@@ -89,7 +89,7 @@ def cpu_time(cluster: Cluster, clients: Clients, names: Iterable[str], seconds: 
 
 def shard_times(cluster: Cluster, clients: Clients) -> dict[str, float]:
     """Waits for the nodes' current window to end, and returns each shard's CPU seconds in the heat map."""
-    time.sleep(13)
+    time.sleep(22)
     return {name: sum(sum(row["amounts"]) for row in cluster.json("heat", table, "--by", "time")["rows"]) / 1e6
             for name, (_, table) in clients.items()}
 
@@ -103,7 +103,7 @@ def measure(cluster: Cluster, is_together: bool) -> None:
     for _ in range(ROUNDS):
         idle = cpu_time(cluster, alone, [], 2) / 2
         for name in LOADS:
-            actual[name] += cpu_time(cluster, alone, [name], 1, idle)
+            actual[name] += cpu_time(cluster, alone, [name], 2, idle)
     total = cpu_time(cluster, reported, LOADS, 20, idle) if is_together else sum(actual.values())
     shards = {name: seconds - loading[name] for name, seconds in shard_times(cluster, reported).items()}
     percents = {client["name"]: client["nodesPercent"] for client in cluster.json("who", "--limit", "50")["clients"]}

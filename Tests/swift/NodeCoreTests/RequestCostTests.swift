@@ -110,7 +110,15 @@ private func isClose(_ value: UInt64, to expected: UInt64, percent: UInt64) -> B
     @Test func aFewWritesAreNotBlamedForAnErrorInTheTimeOfManyReads() {
         var leader = Leader()
         let time = leader.run(entries: 2, untimed: 840, frames: 800)
-        #expect(time < 300_000)
+        #expect(time < 500_000)
+    }
+
+    @Test func thePriceIsHeldBetweenBurstsOfWrites() {
+        var leader = Leader()
+        _ = leader.run(entries: 500, untimed: 220, frames: 20)
+        _ = leader.run(entries: 0, untimed: 20, frames: 25)
+        let time = leader.cost.propose(entries: 1, writes: 1, bytes: 100, followers: 2)
+        #expect(isClose(time.leader.count, to: 400_000, percent: 5))
     }
 }
 

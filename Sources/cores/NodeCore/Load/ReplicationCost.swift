@@ -7,7 +7,7 @@ import ShardCore
 /// the CPU time that remains after timed work. A leader assumes that an entry costs its followers what it costs here.
 public struct ReplicationCost: Sendable {
     /// The weights are nominal nanoseconds on one replica. An entry takes messages, wake-ups and a sync.
-    private static let entryWeight: UInt64 = 120_000
+    private static let entryWeight: UInt64 = 200_000
     private static let writeWeight: UInt64 = 1_500
     private static let byteWeight: UInt64 = 5
     /// The leader's work grows by this percentage for each follower.
@@ -47,12 +47,12 @@ public struct ReplicationCost: Sendable {
     public mutating func addQuorumRequest(weight: UInt64) { quorumWeight += weight }
 
     /// Takes the result of `UntimedWork` since the last update, and the part of it that was charged for frames.
-    /// The CPU time of copies says nothing about entries. Returns the time that is due to quorum tables.
+    /// The price is held during copies and without entries. Returns the time that is due to quorum tables.
     public mutating func update(
         untimed: Nanoseconds, frames: Nanoseconds, isCopying: Bool, now: Instant
     ) -> Nanoseconds {
         defer { (weight, quorumWeight, updatedAt) = (0, 0, now) }
-        guard !isCopying else { return time(of: quorumWeight) }
+        guard !isCopying, weight + quorumWeight > 0 else { return time(of: quorumWeight) }
         let kept = (Self.memory - (now - updatedAt)).count
         func faded(_ sum: UInt64) -> UInt64 { sum.share(kept, of: Self.memory.count) }
         sums.untimed = faded(sums.untimed) + untimed.count
