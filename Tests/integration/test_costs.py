@@ -51,7 +51,8 @@ def test_a_script_is_blamed_for_its_cpu_time_and_not_its_victim(fresh_cluster):
 
     def report():
         who = cluster.json("who")
-        return who["clients"][0]["name"] == "reports" and who["clients"][0]["nodesPercent"] > 75 and who
+        # The list is empty until the router first refreshes its report.
+        return any(top["name"] == "reports" and top["nodesPercent"] > 75 for top in who["clients"][:1]) and who
 
     who = wait_for(report, what="the script's client at the top")
     clients, commands = ({one["name"]: one for one in who[kind]} for kind in ("clients", "commands"))

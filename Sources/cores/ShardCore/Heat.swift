@@ -17,13 +17,18 @@ public struct Heat: Hashable, Sendable {
         self.time = time
     }
 
-    /// The same load in small requests: each request, each KiB, and the timed work. Routers of all releases agree
-    /// on the first two, whereas they weigh requests differently in `time`.
+    /// A plain request with a frame and a log entry of its own may take this many microseconds beyond its weight.
+    private static let unbatched: (read: UInt64, write: UInt64) = (200, 2_000)
+
+    /// The same load in small requests: each request, each KiB, and the time that plain requests cannot explain.
+    /// Routers of all releases agree on the first two, whereas they weigh requests differently in `time`.
     public var smallRequests: UInt64 {
         let counted = NodeTime(
             reads: reads, writes: writes, bytesRead: writes == 0 ? bytes : 0,
             bytesWritten: writes == 0 ? 0 : bytes)
-        let timed = time - min(time, counted.weight / 1_000)
+        let plain =
+            counted.weight / 1_000 &+ reads &* Self.unbatched.read &+ writes &* Self.unbatched.write
+        let timed = time - min(time, plain)
         return reads &+ writes &+ bytes / 1_024 &+ timed / (LoadCost.Weights.read / 1_000)
     }
 

@@ -67,10 +67,10 @@ import Testing
     }
 
     @Test func aClientsLoadIsTheSameAtRoutersOfAllReleasesApartFromTimedWork() {
-        for time: UInt64 in [2_400, 57_252] {
+        for time: UInt64 in [2_400, 57_252, 900_000] {
             #expect(Heat(writes: 1_000, bytes: 102_400, time: time).smallRequests == 1_100)
         }
-        #expect(Heat(writes: 10, time: 550 + 60_000).smallRequests == 6_010)
+        #expect(Heat(writes: 10, time: 20_550 + 60_000).smallRequests == 6_010)
     }
 
     @Test func thePriceIsNominalWithoutLoadAndHasBounds() {

@@ -4,8 +4,12 @@ import KVBase
 import NodeCore
 
 struct FrameTimer {
+    private static let sentBytesPerNanosecond: UInt64 = 2
+
     /// The socket sends many responses at once, so each one's part of that is estimated.
-    static let sendNanosecondsPerByte: UInt64 = 1
+    static func sendTime(ofBytes bytes: Int) -> Nanoseconds {
+        Nanoseconds(UInt64(bytes) / sentBytesPerNanosecond)
+    }
 
     /// A reading of the clock, and the work that had been timed until then.
     struct Start {
@@ -41,7 +45,7 @@ struct FrameTimer {
 
     /// Returns the whole cost of `frames` frames whose requests took `execution`.
     mutating func finish(execution: Nanoseconds, frames: UInt64, sentBytes: Int) -> Nanoseconds {
-        let time = execution + Nanoseconds(UInt64(sentBytes) * Self.sendNanosecondsPerByte)
+        let time = execution + Self.sendTime(ofBytes: sentBytes)
         exclude(time)
         framesInTurn += frames
         return time + Nanoseconds(overhead.time.count * frames)

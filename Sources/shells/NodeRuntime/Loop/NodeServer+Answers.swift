@@ -28,6 +28,7 @@ extension NodeServer {
     func remindRouters() {
         let now = now
         for session in sessions.all where !session.connection.isCongested {
+            if costs.isMeasuring { session.announceCosts() }
             for replica in replicas.elements
             where replica.isLed && !replica.isFailed && replica.core.canServeReads(at: now) {
                 tell(session, replica)

@@ -31,6 +31,7 @@ final class RouterSession {
     private var frameStart = -1
     private var frameKind = FrameKind.responses
     private var reservedCosts: CostFrame?
+    private var hasAnnouncedCosts = false
     @exclusivity(unchecked) private var frameCount: UInt64 = 0
 
     init(connection: RPCConnection, slot: Int32, generation: UInt32) {
@@ -68,6 +69,11 @@ final class RouterSession {
 
     /// Returns the number of frames of requests since the previous call.
     func takeFrameCount() -> UInt64 { exchange(&frameCount, with: 0) }
+
+    /// Sends one empty report, so that the router stops estimating costs before its first requests.
+    func announceCosts() {
+        if !exchange(&hasAnnouncedCosts, with: true) { connection.send(.requestCosts) { _ in } }
+    }
 
     /// Reports CPU time for a request that has no response yet.
     func report(_ time: Nanoseconds, for waiter: Waiter) {

@@ -26,8 +26,7 @@ struct PageTimer: Sendable {
         var timer = self
         timer.pause()
         var call = timer.call
-        call.cpuTime =
-            call.cpuTime + Nanoseconds(UInt64(sentBytes) * FrameTimer.sendNanosecondsPerByte)
+        call.cpuTime = call.cpuTime + FrameTimer.sendTime(ofBytes: sentBytes)
         return call
     }
 }
