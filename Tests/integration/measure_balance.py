@@ -98,6 +98,7 @@ class Quotas:
 
 
 def create_parts(cluster: Cluster) -> list[Part]:
+    cluster.wait_until_risen()
     parts = []
     for number in range(1, 15):
         client = cluster.redis(timeout=30, db=number)
@@ -108,6 +109,7 @@ def create_parts(cluster: Cluster) -> list[Part]:
         client = cluster.redis(timeout=30)
         client.hset(f"t{number}", mapping={f"k{key:05}": "v" * 100 for key in range(RECORDS)})
         parts.append(Part(cluster, ("gets", "scans")[number // 2 % 2], f"t{number}"))
+    time.sleep(2)
     return parts
 
 
@@ -139,14 +141,16 @@ def cores(cluster: Cluster, seconds: float) -> list[float]:
     return [(new - old) / elapsed for old, new in zip(before, cpu_seconds(cluster), strict=True)]
 
 
-def calibrate(cluster: Cluster, parts: list[Part], failures: list[str]) -> dict[str, float]:
+def calibrate(cluster: Cluster) -> dict[str, float]:
     """Returns the CPU seconds of one call of each kind."""
+    parts = create_parts(cluster)
+    failures: list[str] = []
     idle, costs = sum(cores(cluster, 2)), {}
     for kind, rate in {"gets": 300, "scans": 200, "scripts": 40, "sets": 40}.items():
         part = next(part for part in parts if part.kind == kind)
         with running([part], {kind: rate}, failures):
             used = 2 * (sum(cores(cluster, 2)) - idle)
-        assert part.calls and used > 0, f"cannot measure {kind}: {failures[:1]}"
+        assert used > 0 and not failures, f"cannot measure {kind}: {failures[:1]}"
         costs[kind] = used / part.calls
     return costs
 
@@ -190,12 +194,11 @@ def observe(cluster: Cluster, name: str, parts: list[Part], rates: dict[str, flo
     return imbalance <= IMBALANCE_MAX and relief is not None and relief <= RELIEF_SECONDS_MAX
 
 
-def measure(cluster: Cluster, quotas: Quotas) -> bool:
-    cluster.wait_until_risen()
+def measure(cluster: Cluster, quotas: Quotas, costs: dict[str, float]) -> bool:
     parts = create_parts(cluster)
     failures: list[str] = []
-    time.sleep(3)
-    costs = calibrate(cluster, parts, failures)
+    # The cost of filling the tables leaves the reports meanwhile.
+    time.sleep(10)
     quotas.limit_nodes(cluster)
     print(f"| phase | busiest / mean at first | in the last 10 s | relief, s | within {IMBALANCE_MAX}, s "
           "| use of quotas, % | load served, % |\n|---|---|---|---|---|---|---|")
@@ -219,9 +222,13 @@ def measure(cluster: Cluster, quotas: Quotas) -> bool:
 
 def main() -> int:
     # Outside pytest, a cluster has the settings of production.
-    with (tempfile.TemporaryDirectory() as directory, closing(Quotas()) as quotas,
-          closing(_running(Path(directory, "cluster"), "--nodes", "3", "--spares", "0")) as clusters):
-        return 0 if measure(next(clusters), quotas) else 1
+    flags = ("--nodes", "3", "--spares", "0")
+    with tempfile.TemporaryDirectory() as directory, closing(Quotas()) as quotas:
+        # The calibration has a cluster of its own, because the balancer reacts to it.
+        with closing(_running(Path(directory, "calibration"), *flags)) as clusters:
+            costs = calibrate(next(clusters))
+        with closing(_running(Path(directory, "cluster"), *flags)) as clusters:
+            return 0 if measure(next(clusters), quotas, costs) else 1
 
 
 if __name__ == "__main__":
