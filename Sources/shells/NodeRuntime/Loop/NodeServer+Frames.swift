@@ -136,7 +136,10 @@ extension NodeServer {
             open = answerInLanes(open, until: end)
         }
         guard !open.isEmpty else { return }
-        let counts = wantsReadAhead ? readAhead(for: open) : open.map { $0.leftByLane ?? .max }
+        let counts =
+            wantsReadAhead
+            ? costs.measureReadAhead(for: open, { readAhead(for: open) })
+            : open.map { $0.leftByLane ?? .max }
         // To gather long keys may have taken the whole share, and would again in the next turn.
         let until = max(end, now + .milliseconds(2))
         var unserved: [RouterSession] = []

@@ -60,7 +60,7 @@ final class RequestCosts {
     @inline(__always) func measure<Failure>(
         _ session: RouterSession, bytes: Int, _ body: () throws(Failure) -> Void
     ) throws(Failure) {
-        let frames = session.takeFrameCount()
+        let preparation = session.takePreparation()
         guard let scale = scale(forBytes: bytes) else { return try body() }
         let start = timer.start()
         session.reserveCosts()
@@ -70,11 +70,24 @@ final class RequestCosts {
             isTimingBatch = false
             let execution = timer.elapsed(since: start)
             charge(
-                batch, execution: execution, frames: frames,
+                batch, execution: execution, preparation: preparation,
                 sentBytes: session.outputBytes - outputBefore, scale: scale, in: session)
             batch.removeAll()
         }
         try body()
+    }
+
+    /// Runs `body`, which reads ahead and returns the number of requests of each session. Helper threads do much of
+    /// that work, so it is timed with the clock of the process.
+    func measureReadAhead(for sessions: [RouterSession], _ body: () -> [Int]) -> [Int] {
+        guard isMeasuring else { return body() }
+        let start = node.vitals.processTime
+        let counts = body()
+        let (time, requests) = (node.vitals.processTime - start, UInt64(counts.reduce(0, +)))
+        for (session, count) in zip(sessions, counts) where count > 0 {
+            session.didReadAhead(for: Nanoseconds(time.count.share(UInt64(count), of: requests)))
+        }
+        return counts
     }
 
     /// Gives a request a share of the batch that is being timed, if there is one.
@@ -86,20 +99,23 @@ final class RequestCosts {
     /// Charges what a lane has answered, before its responses are handed over.
     func charge(_ timing: ReadLane.Timing?, in session: RouterSession) {
         guard let timing else {
-            _ = session.takeFrameCount()
+            _ = session.takePreparation()
             return
         }
         session.reserveCosts()
         charge(
-            timing.batch, execution: timing.cpuTime, frames: session.takeFrameCount(),
+            timing.batch, execution: timing.cpuTime, preparation: session.takePreparation(),
             sentBytes: session.lane.responses.count, scale: timing.scale, in: session)
     }
 
     private func charge(
-        _ batch: CostBatch, execution: Nanoseconds, frames: UInt64, sentBytes: Int, scale: UInt64,
+        _ batch: CostBatch, execution: Nanoseconds, preparation: RouterSession.Preparation,
+        sentBytes: Int, scale: UInt64,
         in session: RouterSession
     ) {
-        let cost = timer.finish(execution: execution, frames: frames, sentBytes: sentBytes)
+        let cost = timer.finish(
+            execution: execution + preparation.readAhead, frames: preparation.frames,
+            sentBytes: sentBytes)
         let time = Nanoseconds(cost.count * scale)
         var charges: [(waiter: Waiter, time: Nanoseconds)] = []
         batch.divide(ReplicaTimes(leader: time), using: &random) { request, share in

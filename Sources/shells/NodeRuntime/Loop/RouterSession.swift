@@ -17,6 +17,12 @@ final class RouterSession {
     /// its other clients.
     private static let postponedBytesMax = 64 << 20
 
+    /// The work that was done for requests before their execution, and that the next batch pays for.
+    struct Preparation {
+        var frames: UInt64 = 0
+        var readAhead = Nanoseconds.zero
+    }
+
     let connection: RPCConnection
     let slot: Int32
     let generation: UInt32
@@ -32,7 +38,7 @@ final class RouterSession {
     private var frameKind = FrameKind.responses
     private var reservedCosts: CostFrame?
     private var hasAnnouncedCosts = false
-    @exclusivity(unchecked) private var frameCount: UInt64 = 0
+    @exclusivity(unchecked) private var preparation = Preparation()
 
     init(connection: RPCConnection, slot: Int32, generation: UInt32) {
         self.connection = connection
@@ -65,10 +71,12 @@ final class RouterSession {
 
     var outputBytes: Int { output.count }
 
-    func didReceiveFrame() { frameCount += 1 }
+    func didReceiveFrame() { preparation.frames += 1 }
+    func didReadAhead(for time: Nanoseconds) {
+        preparation.readAhead = preparation.readAhead + time
+    }
 
-    /// Returns the number of frames of requests since the previous call.
-    func takeFrameCount() -> UInt64 { exchange(&frameCount, with: 0) }
+    func takePreparation() -> Preparation { exchange(&preparation, with: Preparation()) }
 
     /// Sends one empty report, so that the router stops estimating costs before its first requests.
     func announceCosts() {
