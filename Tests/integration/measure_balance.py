@@ -197,8 +197,6 @@ def observe(cluster: Cluster, name: str, parts: list[Part], rates: dict[str, flo
 def measure(cluster: Cluster, quotas: Quotas, costs: dict[str, float]) -> bool:
     parts = create_parts(cluster)
     failures: list[str] = []
-    # The cost of filling the tables leaves the reports meanwhile.
-    time.sleep(10)
     quotas.limit_nodes(cluster)
     print(f"| phase | busiest / mean at first | in the last 10 s | relief, s | within {IMBALANCE_MAX}, s "
           "| use of quotas, % | load served, % |\n|---|---|---|---|---|---|---|")
