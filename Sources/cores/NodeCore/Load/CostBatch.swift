@@ -74,7 +74,7 @@ public struct CostBatch: Sendable {
 
     /// Calls `charge` at most `chargesMax` times. Each request's expected charge is its share of the weight.
     public func divide(
-        _ time: ReplicaTimes, using random: inout SeededRandom,
+        _ time: ReplicaTimes, using generator: inout SeededRandom,
         charge: (Request, ReplicaTimes) -> Void
     ) {
         guard entries.count > Self.chargesMax else {
@@ -88,7 +88,7 @@ public struct CostBatch: Sendable {
         let share = time.share(1, of: parts)
         var (index, end) = (0, entries[0].weight)
         for part in 0..<parts {
-            let point = (part * totalWeight + random.below(totalWeight)) / parts
+            let point = (part * totalWeight + generator.below(totalWeight)) / parts
             while end <= point {
                 index += 1
                 end += entries[index].weight

@@ -9,13 +9,13 @@ public struct TurnSampler: Sendable {
     /// A rare large frame would be missed or overrated by a sample, and can afford its own clock readings.
     private static let largeFrameBytes = 16 << 10
 
-    private var random: SeededRandom
+    private var generator: SeededRandom
     private var periodStart = Instant.origin
     private var turns: UInt64 = 0
     private var interval: UInt64 = 1
     public private(set) var isSampled = false
 
-    public init(seed: UInt64) { random = SeededRandom(seed: seed) }
+    public init(seed: UInt64) { generator = SeededRandom(seed: seed) }
 
     public mutating func beginTurn(now: Instant) {
         turns += 1
@@ -24,7 +24,7 @@ public struct TurnSampler: Sendable {
             interval = 1 + turns * Self.period.count / elapsed.count / Self.samplesPerPeriod
             (periodStart, turns) = (now, 0)
         }
-        isSampled = random.chance(1, in: interval)
+        isSampled = generator.chance(1, in: interval)
     }
 
     /// Returns how many batches of this size one in the current turn stands for, or nil if it is not to be timed.
