@@ -55,10 +55,7 @@ final class Disk {
     @exclusivity(unchecked) private(set) var allowance = LogAllowance()
     private var isRelieving = false
     private var reclaims = Reclaims()
-    /// Space was short when a range was deleted: the next checkpoint also frees the log, which has those records too.
-    private var wantsLogTrimmed = false
-    /// From `releaseUnusedSpace` until the log is trimmed.
-    private(set) var isReleasingLog = false
+    private(set) var logTrims = LogTrims()
 
     private let metrics: NodeMetrics
     /// For the hints and counters that only RocksDB has; nil for a simulated engine.
@@ -263,7 +260,7 @@ final class Disk {
             at: EventLoop.runningNow(),
             loggedBytesMax: min(loggedBytesMax, space.checkpointBytesMax),
             memtablePercent: lsm?.tableFillPercent ?? 0,
-            engines: wantsLogTrimmed
+            engines: logTrims.needsCheckpoint
                 ? .now : lsm?.defersCompactions == true ? .eventually : .nothing)
     }
 
@@ -284,7 +281,7 @@ final class Disk {
     func checkpoint(_ replicas: [GroupReplica], backedUp: [GroupID: LogPosition]?) {
         guard !schedule.isUnderWay, failure == nil else { return }
         schedule.begin(at: EventLoop.runningNow())
-        let trimsLog = exchange(&wantsLogTrimmed, with: false)
+        logTrims.beginCheckpoint()
         let positions = replicas.map { ($0, $0.store.state.applied) }
         checkpoint(allEngines) { [unowned self] in
             schedule.end()
@@ -297,9 +294,8 @@ final class Disk {
                     replica, upTo: position.index,
                     releasing: bound.index < position.index ? bound : position)
             }
-            if trimsLog { isReleasingLog = false }
             // The new segment needs a little room before the old ones go.
-            if trimsLog, !volume.lacks(1 << 20) {
+            if logTrims.endCheckpoint(), !volume.lacks(1 << 20) {
                 submit()
                 log.trim()
             }
@@ -357,7 +353,7 @@ final class Disk {
 
     /// Deletes the log segments and engine files that nothing needs any more.
     func releaseUnusedSpace(of kind: EngineKind) {
-        (wantsLogTrimmed, isReleasingLog) = (true, true)
+        logTrims.request(isAwaited: true)
         // A round would give up the reserves of a spent disk.
         if !isSpent { reclaims.addSweep(of: kind) }
     }
@@ -406,7 +402,8 @@ final class Disk {
         } then: { [unowned self] (errors: [EngineKind: DatabaseError]) in
             for error in parts.compactMap({ errors[$0.kind] }) { report(error) }
             reclaims.end(at: EventLoop.runningNow(), failed: Set(errors.keys))
-            if lacksRoom { wantsLogTrimmed = true }
+            // The log holds the deleted records too.
+            if lacksRoom { logTrims.request(isAwaited: false) }
             measure()
         }
     }

@@ -69,7 +69,7 @@ final class FillSpace {
     /// 0 while garbage or log segments are being deleted, which may make room by itself.
     private func measureOldRecords() -> UInt64 {
         let store = replica.store
-        guard store.state.shards.count > 0, store.garbage.isEmpty, !replica.disk.isReleasingLog
+        guard store.state.shards.count > 0, store.garbage.isEmpty, !replica.disk.logTrims.isAwaited
         else { return 0 }
         if let estimate = store.estimatedDiskBytes { return estimate }
         if measurement?.store != store.id { measurement = StoreMeasurement(replica) }
