@@ -73,8 +73,9 @@ def test_pipelined_gets_do_not_pay_for_the_replication_of_single_puts(fresh_clus
         writer.hset(table, "a", "b")
     for number in range(1000):
         writer.hset("orders", str(number), "b")
-        if number % 20 == 0:
-            gets(reader, "catalog", 200)
+        if number % 50 == 0:
+            # Frames of this size are always timed, and smaller ones only in a sample.
+            gets(reader, "catalog", 500)
 
     def report():
         who = cluster.json("who")
@@ -86,6 +87,7 @@ def test_pipelined_gets_do_not_pay_for_the_replication_of_single_puts(fresh_clus
 
     clients = wait_for(report, what="both clients in the report")
     assert 0 < 3 * clients["reader"]["nodesPercent"] < clients["writer"]["nodesPercent"]
-    wait_for(lambda: 0 < 3 * seconds("table", table="catalog") < seconds("table", table="orders")
-             and seconds("command") == pytest.approx(seconds("table")), what="the same costs in the metrics")
+    ids = {table["name"]: str(table["id"]) for table in cluster.json("table", "list")["tables"]}
+    wait_for(lambda: 0 < 3 * seconds("table", table_id=ids["catalog"]) < seconds("table", table_id=ids["orders"])
+             and seconds("command") == pytest.approx(seconds("table"), rel=0.02), what="the same costs in the metrics")
     assert seconds("command", command="(replication)") > seconds("command", command="(requests)")

@@ -129,6 +129,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
     cluster = Cluster(tmp_path / "cluster", "--controllers", "3")
     cluster.up()
     try:
+        cluster.wait_until_risen()
         assert cluster.kvctl("table", "create", "orders", "--split", "m").returncode == 0
         client = cluster.redis(client_name="cart")
         client.hset("orders", mapping={f"a{number}": "v" * 100 for number in range(300)})

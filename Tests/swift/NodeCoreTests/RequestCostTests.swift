@@ -123,7 +123,7 @@ private func isClose(_ value: UInt64, to expected: UInt64, percent: UInt64) -> B
 }
 
 @Suite struct MeasuredLoadTests {
-    @Test func measuredTimesReplaceTheWeightsAndFollowASplit() {
+    @Test(arguments: [0, 2]) func measuredTimesReplaceTheWeightsAndFollowASplit(followers: Int) {
         var meter = LoadMeter(seed: 1, now: .origin)
         let group = GroupID(1)
         func report(writes: UInt64, at seconds: UInt64) -> LoadReport {
@@ -133,7 +133,7 @@ private func isClose(_ value: UInt64, to expected: UInt64, percent: UInt64) -> B
         }
         _ = report(writes: 0, at: 0)
         let time = ReplicaTimes(
-            leader: .milliseconds(30), follower: .milliseconds(20), followers: 2)
+            leader: .milliseconds(30), follower: .milliseconds(20), followers: followers)
         meter.add(time, to: ShardID(1), group: group)
         meter.split(ShardID(1), at: [1], into: ShardID(2))
         let load = report(writes: 5_000, at: 5)

@@ -175,7 +175,8 @@ public struct LoadMeter: Sendable {
     public mutating func add(_ time: ReplicaTimes, to shard: ShardID, group: GroupID) {
         guard let index = place(of: shard, group) else { return }
         slots[index].timed.add(time.leader.count)
-        guard time.followers > 0 else { return }
+        // The balancer tells writes from reads by this time, so it is kept even without followers.
+        guard time.follower > .zero else { return }
         slots[index].followerTime.add(time.follower.count)
         slots[index].followers = UInt8(clamping: time.followers)
     }

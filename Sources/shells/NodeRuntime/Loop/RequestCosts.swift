@@ -64,6 +64,8 @@ final class RequestCosts {
         guard let scale = scale(forBytes: bytes) else { return try body() }
         let start = timer.start()
         session.reserveCosts()
+        // Without a response the frame would stay in the session, and make it look busy for good.
+        node.sessions.scheduleFlush(of: session)
         let outputBefore = session.outputBytes
         isTimingBatch = true
         defer {
@@ -124,7 +126,7 @@ final class RequestCosts {
         }
         session.fillReservedCosts(charges)
         frameTime = frameTime + time
-        node.commandCosts.add(time, for: .requests)
+        if !batch.isEmpty { node.commandCosts.add(time, for: .requests) }
     }
 
     func endTurn() {

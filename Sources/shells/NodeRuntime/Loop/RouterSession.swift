@@ -78,9 +78,13 @@ final class RouterSession {
 
     func takePreparation() -> Preparation { exchange(&preparation, with: Preparation()) }
 
-    /// Sends one empty report, so that the router stops estimating costs before its first requests.
+    /// Sends one empty report, so that the router stops estimating costs before its first requests. Operator tools
+    /// get none, because those of earlier releases reject the frame.
     func announceCosts() {
-        if !exchange(&hasAnnouncedCosts, with: true) { connection.send(.requestCosts) { _ in } }
+        guard !exchange(&hasAnnouncedCosts, with: true), connection.peer?.role == .router else {
+            return
+        }
+        connection.send(.requestCosts) { _ in }
     }
 
     /// Reports CPU time for a request that has no response yet.

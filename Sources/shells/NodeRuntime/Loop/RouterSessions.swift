@@ -37,11 +37,14 @@ final class RouterSessions {
     /// The session to answer a waiter in, which is flushed with this turn; nil when it is gone.
     func session(of waiter: Waiter) -> RouterSession? {
         guard let session = self[waiter] else { return nil }
-        if !session.isDirty {
-            session.isDirty = true
-            dirty.append(waiter.slot)
-        }
+        scheduleFlush(of: session)
         return session
+    }
+
+    func scheduleFlush(of session: RouterSession) {
+        guard !session.isDirty else { return }
+        session.isDirty = true
+        dirty.append(session.slot)
     }
 
     /// Hands the answers of the turn to the connections.

@@ -123,12 +123,14 @@ final class GroupReplica {
     var isAwaited: Bool { isLeader || hasLoggedRequests }
 
     /// Counts a request for one record; `store.key` holds its key. What is carried out again
-    /// after it waited for the former owner was counted before.
+    /// after it waited for the former owner was counted before, but is logged only now.
     func count(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter) {
-        guard !operation.flags.contains(.previousImported) else { return }
-        count(
-            owned, routedKey: store.key.routedKey, isWrite: operation.code.isWrite,
-            bytes: operation.key.count + operation.value.count, waiter)
+        let (isWrite, bytes) = (operation.code.isWrite, operation.key.count + operation.value.count)
+        if !operation.flags.contains(.previousImported) {
+            count(owned, routedKey: store.key.routedKey, isWrite: isWrite, bytes: bytes, waiter)
+        } else if isWrite, node.costs.isMeasuring {
+            unchargedWrites.add(costRequest(owned, waiter), bytes: bytes)
+        }
     }
 
     func count(

@@ -67,7 +67,7 @@ extension NodeStatus {
         registry.collector(
             "kvnode_table_cpu_seconds_total", .counter,
             "CPU time of the requests served here, with their replication on all nodes, for up to 64 tables."
-        ) { [self] in read().tableTimes.samples(label: "table") }
+        ) { [self] in read().tableTimes.samples(label: "table_id") }
         registry.collector(
             "kvnode_command_cpu_seconds_total", .counter,
             "CPU time of the requests served here, with their replication on all nodes, for up to 64 commands."

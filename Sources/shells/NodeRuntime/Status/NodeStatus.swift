@@ -502,7 +502,10 @@ extension NodeServer {
         usage.advance(
             to: now, busy: loop.busyNanoseconds, untimed: untimed, &tableLoads, &commandCosts)
         snapshot.tables = usage.report
-        snapshot.tableTimes = CPUSeries(tableLoads.cpuTimes) { cluster.map.tables[$0]?.name }
+        // A node does not know whether routers hide names with `metrics.names`, so it exports ids.
+        snapshot.tableTimes = CPUSeries(tableLoads.cpuTimes) { table in
+            cluster.map.tables[table].map { _ in "\(table.rawValue)" }
+        }
         snapshot.commandTimes = CPUSeries(commandCosts.cpuTimes) { $0 }
         status.publish(snapshot)
     }
