@@ -20,6 +20,9 @@ private final class GrayCluster {
     var reportsVitals = true
     /// The stall of whichever node leads.
     var leaderStall: UInt32 = 0
+    /// CPU quotas by node, and how much of its quota a leader uses, in thousandths.
+    var quotas: [UInt32: UInt32] = [:]
+    var leaderQuotaUse: UInt32 = 0
     private(set) var leaders: [UInt32] = [1]
     var silent: [UInt32] = []
     private var restarts: [UInt32: UInt64] = [:]
@@ -131,8 +134,11 @@ private final class GrayCluster {
     private func heartbeat(_ node: UInt32, withLoad: Bool) -> NodeHeartbeat {
         sequence += 1
         let (leads, term) = (leaders.last == node, UInt64(leaders.count))
-        let vitals = NodeVitals(
+        var vitals = NodeVitals(
             cpu: leads ? 1_000 : 0, stalled: stalled[node] ?? (leads ? leaderStall : 0))
+        if let quota = quotas[node] {
+            (vitals.cpuLimit, vitals.quotaUse) = (quota, leads ? leaderQuotaUse : 0)
+        }
         let disk = DiskReport(
             path: "/disk", state: logDelay[node, default: 0] > 500 ? .slow : .healthy,
             totalBytes: 1 << 40, freeBytes: 1 << 40, dataBytes: 0,
@@ -206,6 +212,16 @@ private final class GrayCluster {
         // One more move checks that it was no coincidence.
         cluster.run(seconds: 60)
         #expect(cluster.leaders.count == 3 && !cluster.hasDecided("probation"), cluster.log)
+    }
+
+    @Test(arguments: [(200, 1_000, false), (120, 800, false), (50, 1_000, true), (200, 300, true)])
+    func usingUpTheCommonCPUQuotaIsNoIllness(quota: Int, use: Int, isDegraded: Bool) throws {
+        let cluster = try GrayCluster()
+        cluster.quotas = [1: UInt32(quota), 2: 200, 3: 200]
+        cluster.run(seconds: 2)
+        (cluster.stalled, cluster.leaderQuotaUse) = ([1: 400], UInt32(use))
+        cluster.run(seconds: 8)
+        #expect(cluster.hasDecided("node-1 is degraded") == isDegraded, cluster.log)
     }
 
     @Test(arguments: [false, true]) func anOverloadDoesNotHideAWorseFailure(isDisk: Bool) throws {

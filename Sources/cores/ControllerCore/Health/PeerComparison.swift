@@ -66,6 +66,7 @@ struct PeerComparison: Sendable {
     private struct History: Sendable {
         /// Nil for a node that reports no vitals.
         var stall: Series?
+        var cpuLimit: UInt64?
         var logWrites: [Series] = []
         var symptoms = Symptoms()
         /// How its latest symptoms began.
@@ -84,6 +85,8 @@ struct PeerComparison: Sendable {
     /// Time for leaders to leave a node, and for symptoms to appear on the next one.
     private static let followTime = Nanoseconds.seconds(10)
     private static let overloadMemory = Nanoseconds.seconds(600)
+    /// In thousandths of a CPU quota. Load is uneven within a second, so throttling begins below the full quota.
+    private static let throttledUse: UInt32 = 750
 
     private var histories = SortedRecords<NodeID, History>()
     /// Groups that slow down whichever node leads them. They expire, because it may have been a coincidence.
@@ -101,7 +104,10 @@ struct PeerComparison: Sendable {
     ) {
         var history = histories[node] ?? History()
         history.stall = vitals == nil ? nil : history.stall ?? Series()
-        history.stall?.add(UInt64(vitals?.stalled ?? 0))
+        history.cpuLimit = vitals.map { UInt64($0.cpuLimit) }
+        if let vitals {
+            history.stall?.add(isThrottledByLoad(vitals, peers) ? 0 : UInt64(vitals.stalled))
+        }
         if history.logWrites.count != disks.count {
             history.logWrites = disks.map { _ in Series() }
         }
@@ -123,6 +129,14 @@ struct PeerComparison: Sendable {
         }
         history.symptoms = symptoms
         histories.set(history, for: node)
+    }
+
+    /// A node that uses up a CPU quota like that of its peers needs the balancer, because its leaders would overload
+    /// any of them too. A node with less than half of their quota is at fault itself.
+    private func isThrottledByLoad(_ vitals: NodeVitals, _ peers: () -> [NodeID]) -> Bool {
+        guard vitals.quotaUse >= Self.throttledUse else { return false }
+        let usual = peers().compactMap { histories[$0]?.cpuLimit }.upperMedian ?? 0
+        return 2 * UInt64(vitals.cpuLimit) >= usual
     }
 
     private func judge(_ history: History, _ disks: [DiskReport], _ peers: () -> [NodeID])
@@ -151,7 +165,7 @@ struct PeerComparison: Sendable {
     }
 
     /// Whether the symptoms came with the leadership of these groups, from a peer that recovered when it lost them. That
-    /// happens when all nodes have the same CPU quota. Moving the leaders again would only pass the overload on.
+    /// happens under a limit that the nodes cannot see. Moving the leaders again would only pass the overload on.
     private mutating func isOverloaded(
         _ severity: Severity, by led: [GroupID], peers: [NodeID], now: Instant
     ) -> Bool {
