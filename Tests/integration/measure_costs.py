@@ -102,11 +102,13 @@ def measure(cluster: Cluster, is_together: bool) -> None:
     actual = dict.fromkeys(LOADS, 0.0)
     for _ in range(ROUNDS):
         idle = cpu_time(cluster, alone, [], 2) / 2
-        for name in LOADS:
+        # In a fixed order, one load would always pay for the checkpoints that follow another.
+        for name in random.sample(list(LOADS), len(LOADS)):
             actual[name] += cpu_time(cluster, alone, [name], 2, idle)
     total = cpu_time(cluster, reported, LOADS, 20, idle) if is_together else sum(actual.values())
-    shards = {name: seconds - loading[name] for name, seconds in shard_times(cluster, reported).items()}
+    time.sleep(6)
     percents = {client["name"]: client["nodesPercent"] for client in cluster.json("who", "--limit", "50")["clients"]}
+    shards = {name: seconds - loading[name] for name, seconds in shard_times(cluster, reported).items()}
     clients = {name: percents[table] for name, (_, table) in reported.items()}
     print("| load | operating system | client in `kvctl who` | shard in `kvctl heat` |\n|---|---|---|---|")
     for name in LOADS:

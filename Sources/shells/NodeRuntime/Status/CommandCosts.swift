@@ -16,10 +16,9 @@ struct CommandCosts {
         var duration: Nanoseconds
     }
 
-    /// Work that many commands share, with its label in the metrics.
-    enum SharedWork: String {
-        case requests = "(requests)"
-        case replication = "(replication)"
+    /// Work that many commands share.
+    enum SharedWork {
+        case requests, replication
     }
 
     struct Line: Sendable {
@@ -60,10 +59,22 @@ struct CommandCosts {
     private var current: [String: Line] = [:]
     private var previous: [String: Line] = [:]
     /// Cumulative. All scripts share one counter, so that generated scripts do not create ever new series.
-    private(set) var cpuTimes = CPUCounters<String>()
+    private var cpuTimes = CPUCounters<String>()
+    /// What `cpuTimes` has yet to count. Hashing a name for each frame would cost 0.5 % of the CPU time.
+    private var shared = (requests: Nanoseconds.zero, replication: Nanoseconds.zero)
 
     mutating func add(_ time: Nanoseconds, for work: SharedWork) {
-        cpuTimes.add(time, to: work.rawValue)
+        switch work {
+        case .requests: shared.requests = shared.requests + time
+        case .replication: shared.replication = shared.replication + time
+        }
+    }
+
+    /// The cumulative time of each command, and of the shared work.
+    mutating func counters() -> CPUCounters<String> {
+        cpuTimes.add(exchange(&shared.requests, with: .zero), to: "(requests)")
+        cpuTimes.add(exchange(&shared.replication, with: .zero), to: "(replication)")
+        return cpuTimes
     }
 
     mutating func add(_ call: Call) {

@@ -503,10 +503,10 @@ extension NodeServer {
             to: now, busy: loop.busyNanoseconds, untimed: untimed, &tableLoads, &commandCosts)
         snapshot.tables = usage.report
         // A node does not know whether routers hide names with `metrics.names`, so it exports ids.
-        snapshot.tableTimes = CPUSeries(tableLoads.cpuTimes) { table in
+        snapshot.tableTimes = CPUSeries(tableLoads.counters()) { table in
             cluster.map.tables[table].map { _ in "\(table.rawValue)" }
         }
-        snapshot.commandTimes = CPUSeries(commandCosts.cpuTimes) { $0 }
+        snapshot.commandTimes = CPUSeries(commandCosts.counters()) { $0 }
         status.publish(snapshot)
     }
 }

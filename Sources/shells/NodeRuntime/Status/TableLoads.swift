@@ -7,7 +7,7 @@ import ShardCore
 struct TableLoads {
     private var totals = UsageTotals<TableID>()
     private var recent = TableUsage()
-    private(set) var cpuTimes = CPUCounters<TableID>()
+    private var cpuTimes = CPUCounters<TableID>()
 
     mutating func add(
         to table: TableID, operations: UInt64 = 0, records: Int = 0, received: Int = 0,
@@ -21,7 +21,12 @@ struct TableLoads {
 
     mutating func add(time: Nanoseconds, to table: TableID) {
         add(to: table, nodeTime: NodeTime(timed: time.count))
-        cpuTimes.add(time, to: table)
+    }
+
+    /// The cumulative measured time of each table.
+    mutating func counters() -> CPUCounters<TableID> {
+        use(recent.table)
+        return cpuTimes
     }
 
     /// Starts a new period.
@@ -41,5 +46,6 @@ struct TableLoads {
         let former = recent.table
         let usage = recent.turn(to: table)
         if !usage.isNothing { totals.add(usage, to: former) }
+        if usage.nodeTime.timed > 0 { cpuTimes.add(Nanoseconds(usage.nodeTime.timed), to: former) }
     }
 }
