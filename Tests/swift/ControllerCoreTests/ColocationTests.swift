@@ -133,6 +133,18 @@ import Testing
                 && stored("t").colocation?.awaitsReunion == false)
     }
 
+    @Test func aReunionDoesNotWarnOfTheMovesOfPartners() throws {
+        simulation.request(1_002, ControllerSimulationTests.create("v"))
+        ask(.move(try shard("u").id, to: .any))
+        ask(.move(try shard("v").id, to: .group(try shard("u").group)))
+        ask(.colocation(.declare(["u", "v"])))
+        try #require(groups.count == 2, log)
+        ask(.colocation(.declare(["t", "v"])))
+        simulation.run(for: .seconds(30))
+        #expect(groups.count == 1, log)
+        #expect(!HotShardTests.why(simulation).contains { $0.contains("will fail") }, log)
+    }
+
     @Test func aRuleThatWasRefusedActsSoonAfterARelease() throws {
         report(try shard("t"), try shard("u"))
         ask(.configure(name: "split.sustain", value: "2s"))

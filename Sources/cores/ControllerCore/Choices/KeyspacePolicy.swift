@@ -80,9 +80,9 @@ public struct KeyspacePolicy {
     }
 
     private func colocationWarning(for plan: ShardPlan) -> String? {
-        guard plan.moves, let colocation = plan.table.colocation, !colocation.awaitsReunion else {
-            return nil
-        }
+        guard plan.moves, let colocation = plan.table.colocation,
+            !colocated.awaitsReunion(plan.table.id)
+        else { return nil }
         return
             "transactions on \(Controller.list(colocated.members(with: plan.table.id))) will fail for keys in different groups"
             + (colocation.isDeclared
