@@ -401,7 +401,7 @@ package.targets += tests([
     "SessionCoreTests": [
         "PubSubCore",
         "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
-        "WireProtocol", "SessionCore", "RedisCommands",
+        "WireProtocol", "SessionCore", "RedisCommands", "Programs",
     ],
     "RouterRuntimeTests": [
         "KVBase", "SecurityCore", "Cryptography", "SessionCore", "EventLoop", "RouterRuntime",
