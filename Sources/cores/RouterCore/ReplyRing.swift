@@ -18,8 +18,10 @@ public struct ReplyRing: Sendable {
         public var remaining: UInt32
         /// Sum over the answered ones, as the kind has it.
         public var tally: UInt32 = 0
+        /// The CPU time that nodes have spent on its execution since `opened`.
+        public var executedMicros: UInt32 = 0
         /// When the command was taken.
-        public var opened: Instant
+        public var opened: Instant { didSet { executedMicros = 0 } }
         /// That its last operation is on.
         public fileprivate(set) var table = TableID.none
         public fileprivate(set) var shard = ShardID.none
@@ -30,6 +32,10 @@ public struct ReplyRing: Sendable {
         fileprivate var isStashed = false
         fileprivate var stashStart: UInt32 = 0
         fileprivate var stashEnd: UInt32 = 0
+
+        public mutating func addExecution(_ time: Nanoseconds) {
+            executedMicros = UInt32(clamping: UInt64(executedMicros) + time.count / 1_000)
+        }
     }
 
     @usableFromInline var slots: [Slot] = []

@@ -106,7 +106,7 @@ public enum FrameKind: UInt8, Sendable {
     case strain = 65
     /// Router to the active controller, from format version 7: what transactions need in one group (`LinkReport`).
     case transactionLinks = 66
-    /// Node to router, from format version 7: the CPU time of unanswered requests, a sequence of (token 4, nanoseconds 4).
+    /// Node to router, from format version 7: the CPU time of unanswered requests, a sequence of `RequestCost`.
     case requestCosts = 67
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70

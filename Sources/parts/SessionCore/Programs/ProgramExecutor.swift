@@ -322,6 +322,12 @@ struct ProgramExecutor: SessionComponent {
 
     private func receive(_ result: ProgramResult, _ destination: Destination) throws(DatabaseError)
     {
+        // A command that exceeded a limit has run too, but has no reply.
+        var ranCount = result.replies.count
+        if case .failed = result.ending { ranCount += 1 }
+        ranCount = min(ranCount, session.programState.sentCount!)
+        programSender.shareExecutionTime(
+            of: destination, with: session.programState.queue.prefix(ranCount).lazy.map(\.slot))
         var answers = result.replies[...]
         if case .blocked(let retry) = result.ending, !answers.isEmpty {
             let last = session.programState.queue.startIndex + answers.count - 1

@@ -130,6 +130,14 @@ struct ProgramSender: SessionComponent {
         }
     }
 
+    /// A node times a program as a whole, so the slow log shows that time for each of its commands. Otherwise the first
+    /// would be blamed for a script that follows it.
+    func shareExecutionTime(of destination: Destination, with slots: some Sequence<UInt32>) {
+        let time = replies[destination.slot].executedMicros
+        guard time > 0 else { return }
+        for slot in slots where replies.contains(slot) { replies[slot].executedMicros = time }
+    }
+
     /// `chargedSlot`: that of the command which was charged with the bytes of the whole program.
     func finish(_ command: QueuedCommand, with reply: Bytes, chargedSlot: UInt32?) {
         if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }

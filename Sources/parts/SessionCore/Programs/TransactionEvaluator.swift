@@ -31,6 +31,8 @@ struct TransactionEvaluator: SessionComponent {
         var messages: [(slot: UInt32, channel: Bytes, payload: Bytes, isSharded: Bool)] = []
         /// The operations on tables; nil if there are none.
         var plan: TransactionPlan?
+
+        var slots: [UInt32] { commands.map(\.slot) + [slot] }
     }
 
     let session: ClientSession
@@ -132,6 +134,8 @@ struct TransactionEvaluator: SessionComponent {
 
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
         let hasPlan = session.evaluatorState.pending!.plan != nil
+        programSender.shareExecutionTime(
+            of: destination, with: session.evaluatorState.pending!.slots)
         do throws(DatabaseError) {
             switch answer.error {
             case nil: break

@@ -238,9 +238,9 @@ public final class Router {
         receivesCosts = true
         var reader = ByteReader(body)
         while !reader.isAtEnd {
-            let (token, time) = (try reader.readUInt32(), try reader.readUInt32())
-            guard let destination = core.destination(of: token, sentTo: node) else { continue }
-            clients[destination.client]?.charge(timed: Nanoseconds(UInt64(time)), destination)
+            let cost = try RequestCost(from: &reader)
+            guard let destination = core.destination(of: cost.token, sentTo: node) else { continue }
+            clients[destination.client]?.charge(cost, destination)
         }
     }
 

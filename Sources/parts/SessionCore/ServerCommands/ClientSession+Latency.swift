@@ -104,6 +104,10 @@ extension ClientSession {
             entry.queued = submitted - slot.opened
             entry.upstream = router.now - submitted
         }
+        if router.receivesCosts, map.tables[slot.table]?.quorum == nil {
+            // The shards of a scan execute in parallel.
+            entry.executed = min(.microseconds(UInt64(slot.executedMicros)), entry.took)
+        }
         if router.settings.redactsKeys, !entry.key.isEmpty { entry.key = Bytes("(redacted)".utf8) }
         router.statistics.countSlow(operation)
         router.slowLog.add(entry)

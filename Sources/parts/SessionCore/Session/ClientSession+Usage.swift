@@ -3,6 +3,7 @@
 import KVBase
 import RouterCore
 import ShardCore
+import WireProtocol
 
 extension ClientSession {
     /// For the router's books.
@@ -83,10 +84,11 @@ extension ClientSession {
     }
 
     /// A node has measured this CPU time for an operation of the slot.
-    func charge(timed: Nanoseconds, _ destination: Destination) {
+    func charge(_ cost: RequestCost, _ destination: Destination) {
         guard isWaiting(for: destination) else { return }
+        if cost.isExecution { replies[destination.slot].addExecution(cost.time) }
         let (table, shard) = (replies[destination.slot].table, replies[destination.slot].shard)
-        let time = NodeTime(timed: timed.count)
+        let time = NodeTime(timed: cost.time.count)
         if usage.table != table { use(table) }
         usage.add(nodeTime: time)
         let ticket = validTicket()

@@ -33,10 +33,16 @@ public struct SlowLog {
         /// answered by itself.
         public var queued: Nanoseconds?
         public var upstream: Nanoseconds?
+        /// The CPU time of its scripts, collection commands and scan pages on nodes, at most `took`. Plain reads and
+        /// writes take microseconds, which count as zero. Nil if the nodes do not measure it.
+        public var executed: Nanoseconds?
         /// Who answered; empty likewise.
         public var node = ""
         /// Where the last operation was, in order; empty when that alone was not slow.
         public var stays: [Stay] = []
+
+        /// The rest of `took`: for other requests, disks, replication and the network.
+        public var waited: Nanoseconds? { executed.map { Nanoseconds(took.count - $0.count) } }
     }
 
     static let entriesMax = 128

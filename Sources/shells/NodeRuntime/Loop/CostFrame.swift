@@ -17,9 +17,12 @@ struct CostFrame {
         output.writeRaw(Self.placeholder)
     }
 
-    static func write(_ time: Nanoseconds, for waiter: Waiter, into writer: inout ByteWriter) {
-        writer.write(UInt32(truncatingIfNeeded: waiter.token))
-        writer.write(UInt32(clamping: time.count))
+    static func write(
+        _ time: Nanoseconds, isExecution: Bool = false, for waiter: Waiter,
+        into writer: inout ByteWriter
+    ) {
+        let token = UInt32(truncatingIfNeeded: waiter.token)
+        RequestCost(token: token, time: time, isExecution: isExecution).encode(into: &writer)
     }
 
     /// Unused entries have all bits set, which is the token of no request.

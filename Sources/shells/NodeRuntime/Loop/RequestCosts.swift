@@ -48,7 +48,9 @@ final class RequestCosts {
         timer.exclude(time)
         node.tableLoads.add(time: time, to: table)
         node.load.add(time: time, to: parts, group: group)
-        if node.level >= .seventh { node.sessions.session(of: waiter)?.report(time, for: waiter) }
+        if node.level >= .seventh {
+            node.sessions.session(of: waiter)?.report(time, isExecution: true, for: waiter)
+        }
     }
 
     // MARK: Frames

@@ -84,8 +84,10 @@ final class RouterSession {
     }
 
     /// Reports CPU time for a request that has no response yet.
-    func report(_ time: Nanoseconds, for waiter: Waiter) {
-        respond(as: .requestCosts) { CostFrame.write(time, for: waiter, into: &$0) }
+    func report(_ time: Nanoseconds, isExecution: Bool = false, for waiter: Waiter) {
+        respond(as: .requestCosts) {
+            CostFrame.write(time, isExecution: isExecution, for: waiter, into: &$0)
+        }
     }
 
     /// Reserves space for the costs of the responses that follow. It must be filled before they are handed over.

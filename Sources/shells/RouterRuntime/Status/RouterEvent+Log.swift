@@ -62,6 +62,9 @@ extension RouterEvent {
                 LogField("node", slow.node),
             ]
         }
+        if let executed = slow.executed, let waited = slow.waited {
+            fields += [milliseconds("executed", executed), milliseconds("waited", waited)]
+        }
         if slow.stays.count > 1 {
             let tried = slow.stays.map { stay in
                 "\(stay.node.isEmpty ? "none" : stay.node) \(stay.took.count / 1_000_000) ms"

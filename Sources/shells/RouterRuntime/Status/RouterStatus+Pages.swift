@@ -104,6 +104,7 @@ extension SlowLog.Entry {
             + ",\"client\":\(JSONText.quoted(String(decoding: clientName, as: UTF8.self)))"
             + ",\"user\":\(JSONText.quoted(user)),\"address\":\(JSONText.quoted(address))"
             + ",\"queue_ms\":\(milliseconds(queued)),\"upstream_ms\":\(milliseconds(upstream))"
+            + ",\"executed_ms\":\(milliseconds(executed)),\"waited_ms\":\(milliseconds(waited))"
             + ",\"node\":\(node.isEmpty ? "null" : JSONText.quoted(node))"
             + ",\"tried\":[\(tried.joined(separator: ","))]}"
     }

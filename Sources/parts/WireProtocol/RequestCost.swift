@@ -1,0 +1,34 @@
+// One entry of a `requestCosts` frame.
+
+import KVBase
+
+/// Layout: token 4 | nanoseconds 4, whose highest bit is `isExecution`.
+public struct RequestCost: Equatable, Sendable {
+    private static let executionFlag: UInt32 = 1 << 31
+
+    public let token: UInt32
+    /// The encoding caps it at 2.1 s.
+    public let time: Nanoseconds
+    /// The node timed this request alone. Otherwise `time` is a share of a frame or log entry, which may be sampled, and
+    /// is meaningful only in sums.
+    public let isExecution: Bool
+
+    public init(token: UInt32, time: Nanoseconds, isExecution: Bool) {
+        self.token = token
+        self.time = time
+        self.isExecution = isExecution
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        token = try reader.readUInt32()
+        let word = try reader.readUInt32()
+        time = Nanoseconds(UInt64(word & ~Self.executionFlag))
+        isExecution = word & Self.executionFlag != 0
+    }
+
+    public func encode(into writer: inout ByteWriter) {
+        let nanoseconds = min(UInt32(clamping: time.count), Self.executionFlag - 1)
+        writer.write(token)
+        writer.write(isExecution ? nanoseconds | Self.executionFlag : nanoseconds)
+    }
+}
