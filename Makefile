@@ -15,7 +15,8 @@ LINT_PACKAGES := nodejs node-typescript
 TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) $(LINT_PACKAGES) redis-tools redis-server curl gcc iproute2 openssl zstd \
     systemd-container lintian man-db bash-completion zsh fish prometheus prometheus-alertmanager \
     etcd-server etcd-client nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
-    golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1 libgcrypt20 openssh-server sudo
+    golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1 libgcrypt20 openssh-server sudo \
+    prometheus-redis-exporter
 
 SWIFT ?= swift
 # DEBUG_INFO=dwarf gives debuggers and profilers line numbers. Function names are always there.
