@@ -1,4 +1,4 @@
-// The Top clients page: load by client, table and command, and slow requests.
+// The Top clients page: load by client, table and command, large keys, and slow requests.
 
 import {UNSELECTED} from './address.js';
 import {call} from './api.js';
@@ -67,7 +67,21 @@ function loadTables(who, view) {
             figure('Calls/s', 'calls', count), figure('Errors/s', 'errors', count), figure('Aborts/s', 'aborts', count),
             figure('p99', 'p99Ms', (millis) => latency(1_000 * millis)),
         ], who.commands, (command) => command.name) : [],
+        keyTable('Largest keys', who.largestKeys, view),
+        keyTable('Fastest-growing keys', who.growingKeys, view),
     ];
+}
+
+function keyTable(title, keys, view) {
+    if (!keys?.length) return [];
+    const signed = (growth) => growth < 0 ? `-${bytes(-growth)}` : bytes(growth);
+    return card(title, {key: title}, dataTable(view, [
+        {title: 'Key', cell: (key) => name(key.key)},
+        {title: 'Database', cell: (key) => String(key.database), sort: (key) => key.database, numeric: true},
+        {title: 'Type', cell: (key) => key.type},
+        {title: 'Size', cell: (key) => bytes(key.bytes), sort: (key) => key.bytes, numeric: true},
+        {title: 'Growth/s', cell: (key) => signed(key.growthBytes), sort: (key) => key.growthBytes ?? 0, numeric: true},
+    ], keys, {caption: title, key: (key) => `${keys.indexOf(key)}`, pageSize: 10}));
 }
 
 /**
@@ -103,9 +117,11 @@ function slowRequest(request, longest, address) {
     return h('details', {class: 'request', 'data-key': `${request.router} ${at} ${millis} ${key}`},
         h('summary', {}, h('time', {}, moment(at)), h('strong', {}, duration(millis)), bar(millis / longest, 'slow'),
             h('code', {class: 'text'}, `${request.command} `, name(table), ' ', name(key)),
+            request.executed_ms ? h('span', {}, `executed for ${duration(request.executed_ms)}`) : [],
             h('span', {class: 'muted'}, name(clientOf({...request, name: request.client}))), badge(request.result, request.result === 'ok' ? undefined : 'warn')),
         h('div', {class: 'more'},
-            properties([['Router', name(request.router)], ['User', name(request.user || '-')], ['Client address', name(request.address)], ['Size', bytes(request.bytes)]]),
+            properties([['Router', name(request.router)], ['User', name(request.user || '-')], ['Client address', name(request.address)], ['Size', bytes(request.bytes)],
+                ...request.executed_ms === undefined ? [] : [['Executing', duration(request.executed_ms)], ['Waiting', duration(request.waited_ms)]]]),
             stages(request),
             FULL_SCANS.includes(request.command.toLowerCase()) ? h('p', {}, 'This command reads the whole table and delays other requests. Use HSCAN to read it in pages.') : [],
             h('p', {class: 'ways'},

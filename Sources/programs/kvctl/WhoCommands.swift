@@ -7,16 +7,19 @@ import OperatorClient
 extension Command {
     static let whoCommands: [Command] = [
         Command(
-            path: ["who"], summary: "show the busiest tables, clients and commands, p99 and errors",
+            path: ["who"],
+            summary: "show the busiest tables, clients and commands, and large keys",
             details: """
                 Covers the last one to two minutes. TIME is the share of all request processing time
                 on routers, where it is estimated, or on nodes, where it is measured. The first
                 errors count cluster failures, not invalid commands. The commands listed are those
-                that nodes evaluate: scripts, collection commands and scans. A final line sums up the
-                last day's slow requests and errors, if there were any.
+                that nodes evaluate: scripts, collection commands and scans. The largest and the
+                fastest-growing keys and tables follow, from 64 KiB on. A final line sums up the last
+                day's slow requests and errors, if there were any.
                 """,
             flags: [
-                .option("limit", "N", "tables, clients and commands shown; default: 10 of each")
+                .option(
+                    "limit", "N", "tables, clients, commands and keys shown; default: 10 of each")
             ],
             examples: ["who --dir /tmp/rk", "who --limit 50 --dir /tmp/rk -o json"], run: who),
         Command(
@@ -24,6 +27,7 @@ extension Command {
             details: """
                 Each router keeps its last 128 requests that exceeded slow.request; the newest is
                 shown last. A retried request lists each node tried and the reason for each wait.
+                A request that executed for long is expensive; one that only waited is a victim.
                 """,
             flags: [
                 .option("limit", "N", "maximum number of requests; default: 20"), sinceFlag,
@@ -37,15 +41,12 @@ extension Command {
         let limit = try invocation.int("limit", in: 1...50) ?? 10
         let cluster = try Cluster(invocation)
         let status = try cluster.call(API.Status())
-        var names: [Int: String] = [:]
-        for table in try cluster.call(API.ListTables()).tables {
-            names[Int(table.id)] = table.name
-        }
+        let tables = try cluster.call(API.ListTables()).tables
         let routers = try pages(
             "/debug/who", "routers", status.routers.map { ($0.name, $0.admin) }, cluster)
         let nodes = try pages(
             "/debug/who", "nodes", status.nodes.map { ($0.name, $0.admin) }, cluster)
-        let report = WhoReport(routers: routers, nodes: nodes, tableNames: names, limit: limit)
+        let report = WhoReport(routers: routers, nodes: nodes, tables: tables, limit: limit)
         if invocation.wantsJSON {
             Terminal.data(JSONValue(encoding: report.view).encoded(pretty: true))
         } else {
@@ -97,7 +98,7 @@ extension Command {
 extension WhoReport {
     func lines(_ palette: Palette) -> [String] {
         guard !tables.isEmpty || answers?.errors ?? 0 > 0 else {
-            return ["no requests in the last minute"] + troubleLines
+            return ["no requests in the last minute"] + keyLines(palette) + troubleLines
         }
         let figures: [TextTable.Column] = [
             .number("OPS/S"), .number("RECORDS/S"), .number("IN/S"), .number("OUT/S"),
@@ -122,7 +123,8 @@ extension WhoReport {
         }
         return ["over the last \(Quantity.duration(seconds: seconds))", answerLine]
             + tableLines.lines(palette)
-            + [""] + clientLines.lines(palette) + commandLines(palette) + troubleLines
+            + [""] + clientLines.lines(palette) + commandLines(palette) + keyLines(palette)
+            + troubleLines
     }
 
     private func commandLines(_ palette: Palette) -> [String] {
@@ -139,6 +141,26 @@ extension WhoReport {
             ])
         }
         return [""] + table.lines(palette)
+    }
+
+    private func keyLines(_ palette: Palette) -> [String] {
+        func lines(_ title: String, _ keys: [WhoView.Key]) -> [String] {
+            guard !keys.isEmpty else { return [] }
+            var table = TextTable([
+                .text(title), .number("DB"), .text("TYPE"), .number("SIZE"), .number("GROWTH/S"),
+            ])
+            for key in keys {
+                let growth = key.growthBytes.value.map {
+                    ($0 < 0 ? "-" : "") + Quantity.bytes(Int(clamping: $0.magnitude))
+                }
+                table.add([
+                    TextTable.shortened(key.key), "\(key.database)", key.type,
+                    Quantity.bytes(key.bytes), growth ?? "-",
+                ])
+            }
+            return [""] + table.lines(palette)
+        }
+        return lines("LARGEST KEY", largestKeys) + lines("FASTEST-GROWING KEY", growingKeys)
     }
 
     private static func duration(_ milliseconds: Double) -> String {
@@ -202,9 +224,15 @@ enum SlowReport {
             lines.append(
                 "\(time.clock)  \(Quantity.milliseconds(request.tookMillis))  \(what): "
                     + "\(request.result), \(Quantity.bytes(request.bytes)), for \(who)"
-                    + " by \(request.router)" + stages(request))
+                    + " by \(request.router)" + stages(request) + execution(request))
         }
         return lines
+    }
+
+    private static func execution(_ request: SlowRequestView) -> String {
+        guard let executed = request.executedMillis else { return "" }
+        return "\n          executed for \(Quantity.milliseconds(executed)), "
+            + "waited for \(Quantity.milliseconds(request.waitedMillis))"
     }
 
     /// Where its time went.

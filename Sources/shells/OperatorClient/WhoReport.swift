@@ -32,14 +32,27 @@ public struct WhoReport {
     public private(set) var clients: [Line] = []
     /// The costliest first.
     public private(set) var commands: [WhoView.Command] = []
+    private let keys: KeyLists
+
+    public var largestKeys: [WhoView.Key] { keys.largest }
+    public var growingKeys: [WhoView.Key] { keys.growing }
+
+    /// `tables`: all, as the controller lists them.
+    public init(routers: [DaemonPage], nodes: [DaemonPage], tables: [TableView], limit: Int) {
+        var names: [Int: String] = [:]
+        for table in tables { names[Int(table.id)] = table.name }
+        self.init(routers: routers, nodes: nodes, tableNames: names, sizes: tables, limit: limit)
+    }
 
     /// `tableNames`: by id, for nodes know no others. Routers know those of tables that were dropped lately.
-    public init(
-        routers: [DaemonPage], nodes: [DaemonPage], tableNames: [Int: String], limit: Int
+    init(
+        routers: [DaemonPage], nodes: [DaemonPage], tableNames: [Int: String],
+        sizes: [TableView] = [], limit: Int
     ) {
         self.limit = limit
         answers = ResponseReport(routers)
         let (routers, nodes) = (routers.map(\.page), nodes.map(\.page))
+        keys = KeyLists(nodes: nodes, tables: sizes, limit: limit)
         seconds = routers.map(\.spanSeconds).max() ?? 0
         var known = tableNames
         for line in routers.flatMap({ $0["tables"].elements }) {
@@ -148,6 +161,7 @@ public struct WhoReport {
                     tables: $0.tables.sorted(), routersPercent: $0.routers, nodesPercent: $0.nodes,
                     operations: $0.operations, records: $0.records, receivedBytes: $0.receivedBytes,
                     sentBytes: $0.sentBytes)
-            }, commands: Array(commands.prefix(limit)))
+            }, commands: Array(commands.prefix(limit)), largestKeys: largestKeys,
+            growingKeys: growingKeys)
     }
 }

@@ -40,6 +40,31 @@ private final class Surveyed {
         }
     }
 
+    /// Nil deletes.
+    func write(pages: Range<UInt32>, of owner: UInt64, bytes: Int?) throws {
+        try fixture.apply { store in
+            for number in pages {
+                let page = ReservedKey.page(number, of: owner, slot: 0)
+                StorageLayout.key(store.id, TableID(1), page).withUnsafeBytes { key in
+                    guard let bytes else { return store.changes.batch.delete(key: key) }
+                    Bytes(repeating: 1, count: bytes).withUnsafeBytes {
+                        let value = StoredValue(kind: .page, content: $0)
+                        store.changes.put(key, hash: stableHash(key), fixture.at(2), value)
+                    }
+                }
+            }
+        }
+    }
+
+    /// The sizes of the large values of all shards, the largest first.
+    var largeValues: [Int] {
+        var values = LargeValues(countMax: 100)
+        for owned in shards {
+            store.sizes.addLargeValues(of: owned.shard, in: store.id, to: &values)
+        }
+        return values.largest.map(\.bytes)
+    }
+
     func run(_ command: ShardCommand) throws {
         try fixture.apply { $0.apply(.shard(command), fixture.at(3), nil) }
     }
@@ -118,6 +143,38 @@ private final class Surveyed {
 
 struct StoreSizesTests {
     private let first = ShardID(1)
+
+    @Test(arguments: [3_000, 50_000, 1 << 20])
+    func largeValuesAreFoundAcrossSegmentsAndFollowChanges(segmentBytes: Int) throws {
+        let world = try Surveyed(segmentBytes: segmentBytes)
+        try world.write(0..<50, bytes: 100)
+        try world.write([7], bytes: 69_995)
+        for (owner, count) in [(1, 3), (2, 200), (3, 2), (4, 90), (5, 60)] as [(UInt64, UInt32)] {
+            try world.write(pages: 0..<count, of: owner, bytes: 1_000)
+        }
+        world.tick()
+        world.step(bytesMax: 200_000)
+        #expect(world.largeValues.isEmpty, "the first count is incomplete")
+        world.survey()
+        #expect(world.largeValues == [200_000, 90_000, 70_000])
+
+        // Scans that stop within a collection must not make it shrink.
+        try world.write(pages: 0..<200, of: 2, bytes: 1_000)
+        try world.write([7], bytes: 69_995)
+        world.tick()
+        while world.store.sizes.isSurveying {
+            world.step(bytesMax: 2_500)
+            try #require(world.largeValues == [200_000, 90_000, 70_000])
+        }
+
+        try world.run(
+            .split(first, world.shards[0].shard.epoch, at: world.routed(20), into: ShardID(9)))
+        try world.write(pages: 60..<300, of: 5, bytes: 1_000)
+        try world.write(pages: 1..<80, of: 4, bytes: nil)
+        try world.write([7], bytes: nil)
+        for _ in 0..<2 { world.survey() }
+        #expect(world.largeValues == [300_000, 200_000])
+    }
 
     @Test func thePartThatASplitMovesIsCountedOnce() throws {
         let world = try Surveyed()

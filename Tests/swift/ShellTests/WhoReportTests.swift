@@ -1,5 +1,6 @@
 // Shares of tables and clients, added up over daemons.
 
+import AdminAPI
 import Testing
 
 @testable import OperatorClient
@@ -14,6 +15,47 @@ import Testing
                 "span_ms": .integer(seconds * 1_000), "busy_ms": 500, "tables": .array(tables),
                 "clients": .array(clients),
             ])
+    }
+
+    @Test func keysAndTablesOfAllNodesAreRankedTogether() {
+        func key(_ name: String, in database: Int64 = 0, _ bytes: Int64, _ growth: JSONValue)
+            -> JSONValue
+        {
+            [
+                "database": .integer(database), "key": .string(name), "type": "list",
+                "bytes": .integer(bytes), "growth": growth,
+            ]
+        }
+        func table(_ name: String, id: UInt32, bytes: UInt64) -> TableView {
+            TableView(
+                name: name, id: id, partitioning: "RANGE", engine: "LSM", replicas: 3,
+                state: "active", shards: .count(1), groups: [], bytes: bytes, records: 0,
+                acks: "majority", reads: 0, writes: 0)
+        }
+        let nodes: [JSONValue] = [
+            [
+                "keys": [key("q", 900_000, 50), key("old", 800_000, -9)],
+                "table_growth": [["table": 2, "growth": 40]],
+            ],
+            // This node has just lost `q` of database 0.
+            [
+                "keys": [key("q", 890_000, 50), key("q", in: 3, 70_000, .null)],
+                "table_growth": [["table": 2, "growth": 30]],
+            ],
+            // A node of an earlier release reports neither.
+            ["span_ms": 1],
+        ]
+        let tables = [
+            table("_keys", id: 1, bytes: 9_000_000), table("orders", id: 2, bytes: 100_000),
+            table("tiny", id: 3, bytes: 10),
+        ]
+        let pages = nodes.map { DaemonPage(name: "node", page: $0) }
+        let view = WhoReport(routers: [], nodes: pages, tables: tables, limit: 9).view
+        #expect(view.largestKeys.map(\.key) == ["q", "old", "orders", "q"])
+        #expect(view.largestKeys.map(\.growthBytes.value) == [50, -9, 70, nil])
+        #expect(view.growingKeys.map(\.type) == ["table", "list"])
+        let short = WhoReport(routers: [], nodes: pages, tables: tables, limit: 1).view
+        #expect((short.largestKeys + short.growingKeys).map(\.key) == ["q", "orders"])
     }
 
     @Test func sharesAreThoseOfTheWorkForRequests() {

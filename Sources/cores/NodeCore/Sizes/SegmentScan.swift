@@ -10,6 +10,7 @@ public struct SegmentScan: Sendable {
     struct Piece: Sendable {
         var start: Bytes
         var tally = RangeTally()
+        var large = LargeValues()
     }
 
     /// Storage keys.
@@ -51,6 +52,10 @@ public struct SegmentScan: Sendable {
         open.tally.bytes += UInt64(bytes)
         middle.add(routedKey, bytes: UInt64(bytes))
         if record?.isTombstone != true, record?.value.kind != .page { open.tally.records += 1 }
+        if let record {
+            let key = routedKey.dropFirst(partitioning.prefixByteCount)
+            open.large.add(record, at: UnsafeRawBufferPointer(rebasing: key))
+        }
         if let deadline = try? record?.value.firstDeadline() {
             open.tally.deadline = min(open.tally.deadline, deadline)
         } else {

@@ -14,6 +14,7 @@ struct Segment: Sendable {
     /// False until its first scan.
     var isCounted = false
     var tally = RangeTally()
+    var large = LargeValues()
     /// What an unfinished scan has left of the earlier figures. Negative once it has found more than those.
     var leftover = (bytes: 0, records: 0)
     /// Since its last scan.
@@ -110,13 +111,16 @@ struct ShardSegments: Sendable {
         var found = scan.pieces.map {
             Segment(
                 start: $0.start, changedAt: rest.changedAt, isStale: isStale, isCounted: true,
-                tally: $0.tally)
+                tally: $0.tally, large: $0.large)
         }
         let records = found.reduce(0) { $0 + $1.records }
         rest.leftover = (rest.bytes - scan.bytesRead, rest.records - records)
         if let stop = scan.stop {
             (rest.start, rest.isStale) = (stop, true)
             rest.tally = RangeTally(deadline: rest.tally.deadline)
+            var scanned = LargeValues()
+            for piece in scan.pieces { scanned.append(piece.large) }
+            rest.large = rest.large.remainder(after: scanned)
             found.append(rest)
         }
         all.replaceSubrange(index...index, with: found)
@@ -148,6 +152,7 @@ struct ShardSegments: Sendable {
         else { return }
         left.tally.append(right.tally, partitioning)
         left.tally.thinCuts()
+        left.large.append(right.large)
         left.changedAt = max(left.changedAt, right.changedAt)
         all[index - 1] = left
         all.remove(at: index)

@@ -363,6 +363,18 @@ public struct StoreSizes: Sendable {
             start: compareBytes(from, start) < 0 ? start : from, end: segments.end(of: last))
     }
 
+    // MARK: Large values
+
+    /// Adds what the last scans of a shard have found. Adds nothing until all of it is counted, since a collection would
+    /// seem to grow as the first count proceeds.
+    public func addLargeValues(of shard: Shard, in store: StoreID, to values: inout LargeValues) {
+        let range = StorageLayout.range(store, shard.table, shard.range)
+        for entry in entries[indices(overlapping: range)]
+        where entry.segments.range == range && entry.segments.all.allSatisfy(\.isCounted) {
+            for segment in entry.segments.all { values.append(segment.large, of: shard.id) }
+        }
+    }
+
     // MARK: Look-up
 
     private func scan(_ keys: KeyRange, of index: Int) -> SegmentScan {

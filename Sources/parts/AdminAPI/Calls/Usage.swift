@@ -6,7 +6,8 @@ extension API {
     public struct Who: APIRequest {
         public typealias Response = WhoView
         public static let endpoint = Endpoint(
-            "who", .viewer, .reads, "Show the busiest tables, clients and commands, p99 and errors")
+            "who", .viewer, .reads,
+            "Show the busiest tables, clients and commands, and large keys")
         public var limit: Int?
 
         public init(limit: Int? = nil) {
@@ -113,6 +114,27 @@ public struct WhoView: Codable, Sendable {
         public init(name: String) { self.name = name }
     }
 
+    /// A Redis key, or a table.
+    public struct Key: Codable, Sendable {
+        public var database: Int
+        /// Its first 128 bytes, with `\xNN` for those that are not printable ASCII.
+        public var key: String
+        /// As TYPE reports it, or `table`.
+        public var type: String
+        /// Uncompressed, on one replica.
+        public var bytes: Int
+        /// Per second, and negative if it shrinks. Null until it was measured twice.
+        public var growthBytes: Nullable<Int>
+
+        public init(database: Int, key: String, type: String, bytes: Int, growthBytes: Int?) {
+            self.database = database
+            self.key = key
+            self.type = type
+            self.bytes = bytes
+            self.growthBytes = Nullable(growthBytes)
+        }
+    }
+
     /// The period covered.
     public var seconds: Double
     /// Per second, over all tables.
@@ -122,11 +144,14 @@ public struct WhoView: Codable, Sendable {
     public var tables: [Table]
     public var clients: [Client]
     public var commands: [Command]
+    public var largestKeys: [Key]
+    public var growingKeys: [Key]
     public var without: [SkippedDaemonView]?
 
     public init(
         seconds: Double, operations: Double, answers: Nullable<ResponseStatisticsView>,
-        tables: [Table], clients: [Client], commands: [Command], without: [SkippedDaemonView]? = nil
+        tables: [Table], clients: [Client], commands: [Command], largestKeys: [Key],
+        growingKeys: [Key], without: [SkippedDaemonView]? = nil
     ) {
         self.seconds = seconds
         self.operations = operations
@@ -134,6 +159,8 @@ public struct WhoView: Codable, Sendable {
         self.tables = tables
         self.clients = clients
         self.commands = commands
+        self.largestKeys = largestKeys
+        self.growingKeys = growingKeys
         self.without = without
     }
 }
@@ -233,6 +260,9 @@ public struct SlowRequestView: Codable, Sendable {
     public var router: String
     public var queueMillis: Nullable<Int>
     public var upstreamMillis: Nullable<Int>
+    /// The parts of `took_ms`: CPU time on nodes, and the rest. Absent below format version 7, and for quorum tables.
+    public var executedMillis: Int?
+    public var waitedMillis: Int?
     public var node: Nullable<String>
     public var tried: [Attempt]
 
@@ -264,5 +294,7 @@ public struct SlowRequestView: Codable, Sendable {
         case tookMillis = "took_ms"
         case queueMillis = "queue_ms"
         case upstreamMillis = "upstream_ms"
+        case executedMillis = "executed_ms"
+        case waitedMillis = "waited_ms"
     }
 }

@@ -52,14 +52,13 @@ extension ControllerServer {
         let nodes = views.nodes().filter { $0.state != "down" }
             .map { (name: $0.name, admin: $0.admin) }
         let (routers, identity) = (routerPlaces, identityForPages)
-        var names: [Int: String] = [:]
-        for table in views.controller.tables.elements { names[Int(table.id.rawValue)] = table.name }
+        let tables = views.tables()
         let limit = max(1, min(call.request.limit ?? 10, 50))
-        try desk.inquiries.run("who") { [names] () throws(DatabaseError) -> WhoView in
+        try desk.inquiries.run("who") { () throws(DatabaseError) -> WhoView in
             let routers = try Self.read("/debug/who", of: routers, identity)
             let nodes = try Self.read("/debug/who", of: nodes, identity)
             var view = WhoReport(
-                routers: routers.pages, nodes: nodes.pages, tableNames: names, limit: limit
+                routers: routers.pages, nodes: nodes.pages, tables: tables, limit: limit
             ).view
             view.without = Self.skipped(routers.silent + nodes.silent)
             return view

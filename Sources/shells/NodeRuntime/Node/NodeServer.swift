@@ -102,6 +102,7 @@ final class NodeServer: LoopService {
     private(set) lazy var expiries = ExpirySweep(self)
     private lazy var pageSweep = PageSweep(self)
     var survey = ShardSurvey()
+    private(set) lazy var keySizes = KeySizeReporter(self)
     var digests = ShardDigests()
     /// Calls back what waits for the surveyors and listers of the disks.
     private(set) var surveys: Completions
@@ -343,6 +344,7 @@ final class NodeServer: LoopService {
             replica.dropUnneededSnapshot()
         }
         surveyShards()
+        keySizes.step()
         pageSweep.step()
         loadReport = measureLoad()
         loadNumber += 1

@@ -87,10 +87,7 @@ final class PageSweep {
         }
         let pages = KeyRange(
             start: routedKey, end: routedKey.dropLast(4) + [0xFF, 0xFF, 0xFF, 0xFF, 0])
-        let keyPage = ReservedKey.page(PageID.keyPageNumber, of: page.owner, slot: page.slot)
-        if let key = try replica.store.value(of: keyPage, in: owned)?.content,
-            try replica.store.value(of: key, in: owned)?.withStored({ $0.pageOwner }) == page.owner
-        {
+        if try replica.store.collection(page.owner, slot: page.slot, in: owned) != nil {
             return pages.end
         }
         let (dead, rest) = try replica.store.pageKeys(
@@ -144,8 +141,18 @@ extension ReplicaStore {
         return (keys, (last ?? stop).map { $0[StorageLayout.keyPrefixByteCount...] + [0] })
     }
 
-    fileprivate func value(of name: Bytes, in owned: OwnedShard) throws(DatabaseError) -> NewValue?
-    {
+    /// The key that refers to the pages of `owner`, and its value; nil if none does.
+    func collection(_ owner: UInt64, slot: UInt16, in owned: OwnedShard) throws(DatabaseError) -> (
+        key: Bytes, root: NewValue
+    )? {
+        let keyPage = ReservedKey.page(PageID.keyPageNumber, of: owner, slot: slot)
+        guard let key = try value(of: keyPage, in: owned)?.content,
+            let root = try value(of: key, in: owned), try root.withStored({ $0.pageOwner }) == owner
+        else { return nil }
+        return (key, root)
+    }
+
+    private func value(of name: Bytes, in owned: OwnedShard) throws(DatabaseError) -> NewValue? {
         let stored = StorageLayout.key(
             id, owned.shard.table, name.withUnsafeBytes(owned.partitioning.routedKey))
         guard let bytes = try engine.value(of: stored) else { return nil }

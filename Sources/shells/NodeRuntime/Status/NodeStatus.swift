@@ -502,6 +502,7 @@ extension NodeServer {
         usage.advance(
             to: now, busy: loop.busyNanoseconds, untimed: untimed, &tableLoads, &commandCosts)
         snapshot.tables = usage.report
+        snapshot.tables.keySizes = keySizes.report
         snapshot.tableTimes = CPUSeries(tableLoads.cpuTimes) { cluster.map.tables[$0]?.name }
         snapshot.commandTimes = CPUSeries(commandCosts.cpuTimes) { $0 }
         status.publish(snapshot)

@@ -42,11 +42,12 @@ struct TableReport: Sendable {
     var untimed = Nanoseconds.zero
     var tables: (lines: [UsageTotals<TableID>.Line], rest: Usage) = ([], Usage())
     var commands: [CommandCosts.Line] = []
+    var keySizes = KeySizeReport()
 
     var json: String {
         let lines = tables.lines.map { "{\"table\":\($0.key.rawValue),\($0.usage.json)}" }
         return "{\"span_ms\":\(span.count / 1_000_000),\"busy_ms\":\(busy.count / 1_000_000)"
-            + ",\"untimed_ns\":\(untimed.count)"
+            + ",\"untimed_ns\":\(untimed.count),\(keySizes.json)"
             + ",\"commands\":[\(commands.map(\.json).joined(separator: ","))]"
             + ",\"tables\":[\(lines.joined(separator: ","))],\"other_tables\":{\(tables.rest.json)}}\n"
     }

@@ -1,0 +1,66 @@
+// Chooses the largest and the fastest-growing keys among the large values of a node.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+public struct KeyRanking: Sendable {
+    public struct Line: Equatable, Sendable {
+        /// With its key and kind.
+        public var value: LargeValue
+        /// In bytes per second; nil until the key was measured twice.
+        public var growth: Int?
+    }
+
+    /// The key that refers to some pages.
+    public enum Lookup: Sendable {
+        case found(key: Bytes, kind: ValueKind, recordBytes: Int)
+        /// The collection was deleted or replaced, and its pages await the sweep.
+        case unreferenced
+        /// The last result still applies.
+        case skipped
+    }
+
+    private struct ID: Hashable, Sendable {
+        let shard: ShardID
+        let source: LargeValue.Source
+
+        init(_ value: LargeValue) { (shard, source) = (value.shard, value.source) }
+    }
+
+    /// Growth is known for so many of the largest values.
+    public static let valuesMax = 1_000
+    /// For each of the two rankings.
+    static let linesMax = 50
+
+    private var history = SizeHistory<ID>()
+    /// Of the collections in the last result. For look-up only.
+    private var lookups: [ID: Lookup] = [:]
+
+    public init() {}
+
+    /// Returns the keys of both rankings, each once. `lookUp` is called for each collection among them.
+    public mutating func update(
+        _ values: LargeValues, now: Instant, lookUp: (LargeValue) -> Lookup
+    ) -> [Line] {
+        let largest = values.largest
+        let rates = history.update(largest.map { (ID($0), $0.bytes) }, now: now)
+        let growing = largest.indices.filter { rates[$0] ?? 0 > 0 }
+            .sorted { (rates[$1]!, $0) < (rates[$0]!, $1) }.prefix(Self.linesMax)
+        let others = largest.indices.prefix(Self.linesMax).filter { !growing.contains($0) }
+        let former = exchange(&lookups, with: [:])
+        return (growing + others).compactMap { index in
+            var line = Line(value: largest[index], growth: rates[index])
+            guard case .pages = line.value.source else { return line }
+            var lookup = lookUp(line.value)
+            if case .skipped = lookup { lookup = former[ID(line.value)] ?? .skipped }
+            guard case .found(let key, let kind, let recordBytes) = lookup else { return nil }
+            line.value.key = Bytes(key.prefix(LargeValue.keyBytesMax))
+            line.value.kind = kind
+            line.value.bytes += recordBytes
+            lookups[ID(line.value)] = .found(
+                key: line.value.key, kind: kind, recordBytes: recordBytes)
+            return line
+        }
+    }
+}

@@ -1,0 +1,131 @@
+// The largest values that scans found in a range of keys. Those of adjacent ranges add up.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+/// A large record, or the pages of a collection.
+public struct LargeValue: Equatable, Sendable {
+    /// Collections compare in the order of their pages.
+    public enum Source: Hashable, Comparable, Sendable {
+        /// The owner stays the same when the collection is renamed.
+        case pages(slot: UInt16, owner: UInt64)
+        case record(keyHash: UInt64)
+    }
+
+    public static let keyBytesMax = 128
+
+    public var source: Source
+    /// Uncompressed, as MEMORY USAGE counts them.
+    public var bytes: Int
+    /// Cut to `keyBytesMax`. A scan of pages does not reveal the key and its kind.
+    public var key: Bytes = []
+    public var kind = ValueKind.page
+    /// `.none` within a segment, which outlives splits and merges.
+    public var shard = ShardID.none
+
+    /// The largest come first.
+    static func precedes(_ left: LargeValue, _ right: LargeValue) -> Bool {
+        (right.bytes, left.source) < (left.bytes, right.source)
+    }
+}
+
+/// The pages of a collection are adjacent, so only the first and the last collection can continue in another range.
+/// Those two are kept however small they are.
+public struct LargeValues: Sendable {
+    /// Smaller values are never reported.
+    static let bytesMin = 64 << 10
+
+    private let countMax: Int
+    private var first: LargeValue?
+    /// Nil while there is only one collection.
+    private var last: LargeValue?
+    /// Unsorted, and fewer than twice `countMax`.
+    private var complete: [LargeValue] = []
+    /// A smaller value cannot be among the largest.
+    private var threshold = LargeValues.bytesMin
+
+    /// The default is that of a segment.
+    public init(countMax: Int = 16) { self.countMax = countMax }
+
+    /// The largest first.
+    public var largest: [LargeValue] {
+        all.filter { $0.bytes >= Self.bytesMin }.sorted(by: LargeValue.precedes).prefix(countMax)
+            .map { $0 }
+    }
+
+    private var all: [LargeValue] { complete + [first, last].compactMap { $0 } }
+
+    /// Records must come in the order of their routed keys. `key` is without the virtual range.
+    @inline(__always)
+    mutating func add(_ record: StoredRecord, at key: UnsafeRawBufferPointer) {
+        if record.value.kind == .page {
+            guard let page = ReservedKey.parsePage(key) else { return }
+            let source = LargeValue.Source.pages(slot: page.slot, owner: page.owner)
+            addPages(LargeValue(source: source, bytes: record.value.content.count))
+        } else if key.count + record.body.count >= threshold, !record.isTombstone,
+            record.value.pageOwner == 0
+        {
+            keep(
+                LargeValue(
+                    source: .record(keyHash: stableHash(key)), bytes: key.count + record.body.count,
+                    key: Bytes(key.prefix(LargeValue.keyBytesMax)), kind: record.value.kind))
+        }
+    }
+
+    /// Adds the range that follows this one, or that starts another shard.
+    mutating func append(_ next: LargeValues, of shard: ShardID = .none) {
+        func inShard(_ value: LargeValue) -> LargeValue {
+            var value = value
+            value.shard = shard
+            return value
+        }
+        if let pages = next.first { addPages(inShard(pages)) }
+        if let pages = next.last { addPages(inShard(pages)) }
+        for value in next.complete where value.bytes >= threshold { keep(inShard(value)) }
+    }
+
+    /// What is presumably left for the rest of a segment, after a new scan of its beginning has found `scanned`. Without
+    /// it, a collection would seem to shrink and grow again with each scan that stops early.
+    func remainder(after scanned: LargeValues) -> LargeValues {
+        var rest = LargeValues(countMax: countMax)
+        let found = scanned.all.map(\.source)
+        let reached = scanned.last ?? scanned.first
+        for var value in all.sorted(by: { $0.source < $1.source }) {
+            guard case .pages = value.source else {
+                if !found.contains(value.source) { rest.keep(value) }
+                continue
+            }
+            if let reached {
+                if value.source < reached.source { continue }
+                if value.source == reached.source { value.bytes -= reached.bytes }
+            }
+            if value.bytes > 0 { rest.addPages(value) }
+        }
+        return rest
+    }
+
+    private mutating func addPages(_ pages: LargeValue) {
+        func isContinued(_ value: LargeValue?) -> Bool {
+            value?.source == pages.source && value?.shard == pages.shard
+        }
+        if isContinued(last) {
+            last?.bytes += pages.bytes
+        } else if last == nil, isContinued(first) {
+            first?.bytes += pages.bytes
+        } else if first == nil {
+            first = pages
+        } else if let ended = exchange(&last, with: pages) {
+            keep(ended)
+        }
+    }
+
+    private mutating func keep(_ value: LargeValue) {
+        guard value.bytes >= threshold else { return }
+        complete.append(value)
+        guard complete.count >= 2 * countMax else { return }
+        complete.sort(by: LargeValue.precedes)
+        complete.removeLast(complete.count - countMax)
+        threshold = complete[countMax - 1].bytes + 1
+    }
+}

@@ -1,0 +1,32 @@
+// The growth of keys or shards, from repeated measurements of their sizes.
+
+import KVBase
+
+/// Remembers only what the last `update` was given.
+public struct SizeHistory<ID: Hashable & Sendable>: Sendable {
+    private struct Sample: Sendable {
+        var bytes: Int
+        var time: Instant
+    }
+
+    /// Growth covers one to two of these, as the other figures of `kvctl who` do.
+    private static var period: Nanoseconds { .seconds(60) }
+
+    /// For look-up only.
+    private var samples: [ID: (older: Sample, newer: Sample)] = [:]
+
+    public init() {}
+
+    /// Returns the growth of each in bytes per second; nil for one that the last call did not have.
+    public mutating func update(_ sizes: [(id: ID, bytes: Int)], now: Instant) -> [Int?] {
+        let former = exchange(&samples, with: [:])
+        return sizes.map { id, bytes in
+            let current = Sample(bytes: bytes, time: now)
+            var (older, newer) = former[id] ?? (current, current)
+            if now - newer.time >= Self.period { (older, newer) = (newer, current) }
+            samples[id] = (older, newer)
+            let milliseconds = Int((now - older.time).count / 1_000_000)
+            return milliseconds > 0 ? (bytes - older.bytes) * 1_000 / milliseconds : nil
+        }
+    }
+}
