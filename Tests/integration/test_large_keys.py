@@ -64,7 +64,7 @@ def test_the_console_shows_large_keys_and_execution_times(cluster, page):
     client.eval(SCRIPT, 1, "report")
     wait_for(lambda: (2, "<b>jobs") in keys(cluster), what="the list")
     go(page, "clients")
-    expect(page.get_by_role("region", name="Largest keys").get_by_role("row").filter(has_text="<b>jobs")).to_contain_text("1.9 MiB")
+    expect(page.get_by_role("region", name="Largest keys").get_by_role("row").filter(has_text="<b>jobs")).to_contain_text("1.91 MiB")
     request = page.locator(".request").filter(has_text="executed for").filter(has_text="eval").first
     request.locator("summary").click()
     expect(request).to_contain_text("Waiting")
