@@ -502,6 +502,7 @@ extension NodeServer {
         usage.advance(
             to: now, busy: loop.busyNanoseconds, untimed: untimed, &tableLoads, &commandCosts)
         snapshot.tables = usage.report
+        snapshot.tables.keySizes = keySizes.report
         // A node does not know whether routers hide names with `metrics.names`, so it exports ids.
         snapshot.tableTimes = CPUSeries(tableLoads.counters()) { table in
             cluster.map.tables[table].map { _ in "\(table.rawValue)" }
