@@ -427,7 +427,7 @@ package.targets += tests([
     "ShellTests": [
         "KVBase", "Threads", "SecurityCore", "Cryptography", "EventLoop", "Metrics", "AdminHTTP",
         "SystemdSupport", "Configuration", "Daemon", "RPC", "WireProtocol", "SecurityFiles",
-        "OperatorClient", "TestKit", "AdminAPI",
+        "OperatorClient", "TestKit", "AdminAPI", "TelemetryCore",
     ],
     "SettingsTests": [
         "KVBase", "Configuration", "Daemon", "NodeRuntime", "RouterRuntime", "ControllerRuntime",
