@@ -17,7 +17,10 @@ chromium, cluster, page = test_console.chromium, test_console.cluster, test_cons
 pytestmark = pytest.mark.rules
 
 STEP = 10_000
-GRAPHS = ["Requests", "Errors", "Latency", "CPU", "Memory", "Disk", "Replication lag", "Copy traffic"]
+GRAPHS = ["Requests", "Errors", "Latency", "Client connections", "Requests by node", "p99 latency by node", "CPU", "Memory",
+          "File descriptors", "Disk", "Disk used by node", "Disk reads", "Disk writes", "Replication lag", "Copy traffic"]
+NODE_GRAPHS = [title for title in GRAPHS if title != "Client connections" and not title.endswith("by node")]
+ROUTER_GRAPHS = GRAPHS[:4] + GRAPHS[6:9]
 HEALTHY = {"health": "healthy", "summary": "", "findings": []}
 
 
@@ -198,7 +201,7 @@ def test_graphs_of_a_node_mark_only_its_operations(page, canned):
 @pytest.mark.extended
 def test_graphs_of_one_daemon_and_of_one_table(page):
     go(page, "metrics")
-    for source, graphs in (("node-2", GRAPHS), ("router-1", GRAPHS[:5])):
+    for source, graphs in (("node-2", NODE_GRAPHS), ("router-1", ROUTER_GRAPHS)):
         with page.expect_request(lambda request, source=source: f'"node":"{source}"' in (request.post_data or "")):
             page.get_by_label("Source").select_option(label=source)
         expect(page.locator(".graph h2")).to_have_text(graphs)

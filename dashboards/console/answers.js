@@ -18,11 +18,14 @@ function rows(caption, columns, all, isProblem) {
 const state = (word, isHealthy) => h('span', {class: isHealthy ? undefined : 'warn'}, word);
 const health = (report) => state(report.health.replace('_', ' '), report.health === 'healthy');
 const sum = (some, field) => some.reduce((all, one) => all + one[field], 0);
-const isUp = (node) => ['up', 'spare'].includes(node.state);
+/** The last report of a silent node says nothing about its disks now. */
+const diskState = (node) => ['suspect', 'down'].includes(node.state) ? undefined
+    : ['failed', 'full', 'slow'].find((state) => node.disks.some((disk) => disk.state === state));
+const isUp = (node) => ['up', 'spare'].includes(node.state) && !diskState(node);
 const isActive = (replica) => replica.state === 'active';
 
 const nodes = (answer) => rows('nodes', [
-    ['Node', (one) => name(one.name)], ['State', (one) => stateBadge(one.state)], ['Zone', (one) => name(one.zone || '-')],
+    ['Node', (one) => name(one.name)], ['State', (one) => stateBadge({state: one.state, diskState: diskState(one)})], ['Zone', (one) => name(one.zone || '-')],
     ['Replicas', (one) => one.replicas, true], ['Leaders', (one) => one.leaders, true], ['Heartbeat', (one) => duration(one.heartbeatAgeMillis), true],
     ['Data', (one) => bytes(sum(one.disks, 'dataBytes')), true], ['Free space', (one) => one.disks.map((disk) => bytes(disk.freeBytes)).join(', '), true],
 ], answer.nodes, (one) => !isUp(one));

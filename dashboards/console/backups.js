@@ -5,14 +5,12 @@ import {askHealth} from './banner.js';
 import {changeButton} from './change.js';
 import {badge, card, dataTable, empty, nodeLink, pageHeader, properties, tableLink, tile, tiles} from './components.js';
 import {h, name} from './dom.js';
-import {findingsCard} from './findings.js';
+import {BACKUP_PROBLEMS, backupProblem, findingsCard} from './findings.js';
 import {operationLink, operationTable} from './operation.js';
 import {bytes, duration, list, moment, several} from './words.js';
 
 const OPERATION_KINDS = ['backup', 'verifyBackup', 'restore', 'backupData', 'verifyData', 'restoreTable', 'drill'];
-/** Findings that say that a backup is not current. The controller owns their thresholds. */
-const [METADATA_BEHIND, DATA_BEHIND] = [['RK060'], ['RK062', 'RK063']];
-const FINDINGS = [...METADATA_BEHIND, ...DATA_BEHIND, 'RK064', 'RK065', 'RK066', 'RK067', 'RK068'];
+const FINDINGS = [...Object.values(BACKUP_PROBLEMS).flatMap(Object.keys), 'RK067', 'RK068'];
 const NOT_CONFIGURED = Object.freeze({});
 const JOB_POLL_MILLIS = 500;
 
@@ -37,8 +35,8 @@ function render({records, metadata, doctor, operations}, view) {
         pageHeader('Backups'),
         findingsCard(doctor, ({code}) => FINDINGS.includes(code), view),
         tiles(
-            statusTile('Data backup', records, doctor, DATA_BEHIND, ({recoveryPoint}) => recoveryPoint),
-            statusTile('Metadata backup', metadata, doctor, METADATA_BEHIND, ({revision, lagSeconds, now}) => revision && now - lagSeconds * 1_000),
+            statusTile('Data backup', records, doctor, 'data', ({recoveryPoint}) => recoveryPoint),
+            statusTile('Metadata backup', metadata, doctor, 'metadata', ({revision, lagSeconds, now}) => revision && now - lagSeconds * 1_000),
             records?.destination ? [trialTile('Last data verification', records.lastVerify, view), trialTile('Last restore drill', records.lastDrill, view)] : []),
         h('div', {class: 'columns', 'data-key': 'parts'},
             part('Data', 'data', records, dataDetails,
@@ -57,16 +55,17 @@ const setupHint = () => empty(['Set ', h('code', {}, 'backup.destination'), ' on
  * @param {string} label
  * @param {Object|undefined} status
  * @param {Object|undefined} doctor
- * @param {string[]} codes The findings that mean that this backup is behind.
+ * @param {'data' | 'metadata'} backup
  * @param {(status: Object) => number} recoveryPoint Unix milliseconds; 0 for none.
  */
-function statusTile(label, status, doctor, codes, recoveryPoint) {
+function statusTile(label, status, doctor, backup, recoveryPoint) {
     if (status === NOT_CONFIGURED) return tile(label, 'Not configured', {tone: 'warn'});
     if (!status?.destination || !doctor?.findings) return tile(label, undefined);
     const point = recoveryPoint(status);
     const isFailing = status.problem || status.nodes?.some(({problem}) => problem);
+    const problem = backupProblem(doctor, backup);
     /** @type {[string, Tone]} */
-    const [text, tone] = isFailing ? ['Failing', 'bad'] : doctor.findings.some(({code}) => codes.includes(code)) ? ['Behind', 'warn']
+    const [text, tone] = isFailing ? ['Failing', 'bad'] : problem ? [problem.label, problem.tone]
         : !point || status.gap ? ['Incomplete', 'warn'] : ['Up to date', 'good'];
     return tile(label, text, {tone, detail: point ? `Recovery point ${moment(point)}` : 'No recovery point'});
 }

@@ -21,6 +21,7 @@ const SEVERITY_TONES = {critical: 'bad', warning: 'warn'};
 const EXPANDED_FINDINGS = 3;
 const FINDINGS_PER_CODE = 10;
 const MAX_LINKS = 8;
+const HOST_DOWN = 'RK008';
 
 /**
  * The health report. In a large outage the full one has megabytes, which is too much to poll.
@@ -60,13 +61,16 @@ function findingRow(finding, address) {
 
 /** @type {(findings: any[], address: Address, omitted?: number) => Content} */
 export function findingList(findings, address, omitted = 0) {
-    const problems = findings.filter((finding) => finding.severity !== 'notice').length;
-    const expanded = Math.max(1, Math.min(EXPANDED_FINDINGS, problems));
-    const rows = (from, to) => h('ul', {}, findings.slice(from, to).map((finding) => findingRow(finding, address)));
+    const isProblem = (finding) => finding.severity !== 'notice';
+    // The finding about a dead host already names its daemons.
+    const separate = findings.filter((finding, index) => !index || finding.causedBy !== HOST_DOWN);
+    const expanded = separate.slice(0, Math.max(1, Math.min(EXPANDED_FINDINGS, separate.filter(isProblem).length)));
+    const rest = findings.filter((finding) => !expanded.includes(finding));
+    const rows = (shown) => h('ul', {}, shown.map((finding) => findingRow(finding, address)));
     return [
-        rows(0, expanded),
-        findings.length > expanded && h('details', {'data-key': 'more'},
-            h('summary', {}, several(findings.length + omitted - expanded, problems > expanded ? 'more finding' : 'more notice')), rows(expanded),
+        rows(expanded),
+        rest.length > 0 && h('details', {'data-key': 'more'},
+            h('summary', {}, several(rest.length + omitted, rest.some(isProblem) ? 'more finding' : 'more notice')), rows(rest),
             omitted > 0 && h('p', {class: 'empty'}, h('code', {}, 'kvctl doctor'), ` lists ${omitted} more`)),
     ];
 }

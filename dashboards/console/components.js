@@ -68,11 +68,26 @@ export const badge = (text, tone) => h('span', {class: `badge ${tone ?? ''}`}, t
 /** @type {Record<string, Tone>} */
 const STATE_TONES = {up: 'good', active: 'good', spare: 'info', standby: 'info', down: 'bad', ill: 'bad', unreachable: 'bad', stopped: undefined, unknown: undefined};
 
-/** @type {(state: string) => Tone | undefined} */
-export const stateTone = (state) => state in STATE_TONES ? STATE_TONES[state] : 'warn';
+/** What a finding says about a daemon that runs. Other findings are shown by their code. */
+const PROBLEMS = {RK023: 'clock skew', RK024: 'degraded', RK026: 'unreachable', RK035: 'on probation', RK086: 'at a limit', RK087: 'low on memory', RK088: 'was out of memory'};
 
-/** @param {string} state Of a node, router or controller. */
-export const stateBadge = (state) => badge(state === 'ill' ? 'Slow' : capitalize(state), stateTone(state));
+/**
+ * The state of a node, router or controller. One that runs is not shown as well while the health report says otherwise.
+ * @param {{state: string, diskState?: string, finding?: string}} member
+ * @returns {{label: string, tone: Tone | undefined}}
+ */
+export function memberState({state, diskState, finding}) {
+    const tone = state in STATE_TONES ? STATE_TONES[state] : 'warn';
+    if (diskState) return {label: `disk ${diskState}`, tone: diskState === 'slow' && tone !== 'bad' ? 'warn' : 'bad'};
+    if (finding && (tone === 'good' || tone === 'info')) return {label: `${state}, ${PROBLEMS[finding] ?? finding}`, tone: 'warn'};
+    return {label: state === 'ill' ? 'slow' : state, tone};
+}
+
+/** @param {{state: string, diskState?: string, finding?: string}} member */
+export function stateBadge(member) {
+    const {label, tone} = memberState(member);
+    return badge(capitalize(label), tone);
+}
 
 /** @type {(share: number, text: Content, tone?: Tone) => HTMLElement} */
 export const meter = (share, text, tone) => h('span', {class: 'meter'}, bar(share, tone), h('span', {}, text));

@@ -20,6 +20,7 @@ import {clock, day, moment} from './words.js';
  * @property {(value: number) => string} format
  * @property {number} minScale The vertical axis reaches at least this value, so that noise looks small.
  * @property {boolean} [isBytes] Puts ticks at powers of two.
+ * @property {boolean} [isLogarithmic] For positive values that span decades, so that one spike does not flatten the rest.
  * @property {number} start The time of the first value.
  * @property {number} step
  * @property {Line[]} lines
@@ -70,6 +71,13 @@ function valueTicks(peak, isBytes) {
     const decade = 10 ** Math.floor(Math.log10(minStep));
     const step = isBytes ? 2 ** Math.ceil(Math.log2(minStep)) : decade * [1, 2, 5, 10].find((factor) => decade * factor >= minStep);
     return Array.from({length: Math.ceil(peak / step) + 1}, (_, index) => index * step);
+}
+
+/** Powers of ten from at most `low` to at least `peak`, over two decades or more. */
+function decadeTicks(low, peak) {
+    const top = Math.ceil(Math.log10(peak));
+    const bottom = Math.min(top - 2, Math.floor(Math.log10(Math.max(1, low))));
+    return Array.from({length: top - bottom + 1}, (_, index) => 10 ** (bottom + index));
 }
 
 function timeLabel(date, granularity) {
@@ -166,13 +174,15 @@ class TimeGraph extends HTMLElement {
         const signature = JSON.stringify([this.#options, isDark(), innerWidth]);
         if (!this.isConnected || signature === this.#signature) return;
         this.#signature = signature;
-        const {start, step, lines, range} = this.#options;
-        const rows = lines[0].values.map((_, index) => [start + index * step, ...lines.map((line) => line.values[index] ?? null)]);
+        const {start, step, lines, range, isLogarithmic} = this.#options;
+        // A logarithmic axis has no zero.
+        const drawn = (value) => isLogarithmic && value === 0 ? 1 : value ?? null;
+        const rows = lines[0].values.map((_, index) => [start + index * step, ...lines.map((line) => drawn(line.values[index]))]);
         const known = rows.flatMap((row) => row.slice(1)).filter(Number.isFinite);
         this.#parts.message.textContent = known.length ? '' : 'No data in this time range';
         // The library rejects an empty table.
         const file = rows.length ? rows : [[range[0], ...lines.map(() => null)]];
-        const settings = this.#chartSettings(Math.max(0, ...known));
+        const settings = this.#chartSettings(known);
         if (this.#chart) {
             this.#chart.resize();
             this.#chart.updateOptions({...settings, file});
@@ -183,20 +193,22 @@ class TimeGraph extends HTMLElement {
         this.setCursor(this.#cursorTime);
     }
 
-    /** @param {number} peak */
-    #chartSettings(peak) {
-        const {lines, range, format, minScale, isBytes, onZoom} = this.#options;
+    /** @param {number[]} values */
+    #chartSettings(values) {
+        const {lines, range, format, minScale, isBytes, isLogarithmic = false, onZoom} = this.#options;
         const style = getComputedStyle(this);
         const color = (variable) => style.getPropertyValue(variable).trim();
         const fontSize = Math.round(parseFloat(style.fontSize) * 0.78);
-        const ticks = valueTicks(Math.max(minScale, peak), isBytes);
-        const isFilled = lines.filter((line) => !line.isLimit).length === 1;
+        const peak = Math.max(minScale, ...values);
+        const ticks = isLogarithmic ? decadeTicks(Math.min(peak, ...values), peak) : valueTicks(peak, isBytes);
+        const isFilled = !isLogarithmic && lines.filter((line) => !line.isLimit).length === 1;
         return {
-            labels: ['Time', ...lines.map((line) => line.label)],
-            series: Object.fromEntries(lines.map((line) => [line.label, {
+            // By position, because a daemon may have any name.
+            labels: ['Time', ...lines.map((_, index) => `line ${index}`)],
+            series: Object.fromEntries(lines.map((line, index) => [`line ${index}`, {
                 color: color(line.color), fillGraph: isFilled && !line.isLimit, strokePattern: line.isLimit ? [5, 4] : null,
             }])),
-            dateWindow: range, valueRange: [0, ticks.at(-1) * 1.06], yRangePad: 2,
+            dateWindow: range, logscale: isLogarithmic, valueRange: [ticks[0], ticks.at(-1) * (isLogarithmic ? 1.5 : 1.06)], yRangePad: 2,
             strokeWidth: 1.75, pointSize: 2, highlightCircleSize: 0, fillAlpha: 0.1, rightGap: 12,
             gridLineColor: color('--line'), gridLineWidth: 1, axisLineColor: color('--line'), axisLabelFontSize: fontSize,
             axes: {

@@ -63,7 +63,8 @@ const show = (data, view) => {
     const measure = measureOf(address);
     const client = address.get('client');
     return [
-        pageHeader('Heat map', {subtitle: ['Load by key range and time', client === undefined ? [] : [' for client ', name(client)]]}),
+        pageHeader('Heat map', {subtitle: ['Load by key range and time', client === undefined ? [] : [' for client ', name(client)],
+            '. Load is measured per shard, so a table with one shard is one row.']}),
         h('div', {class: 'tools'},
             tabs('Measure', Object.entries(MEASURES).map(([by, label]) => [label, address.to('heat', {by}), by === measure])),
             takesNode(address) ? nodeChoice(data, address) : []),

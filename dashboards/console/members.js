@@ -1,7 +1,7 @@
 // Tables of the members that the `overview` call lists.
 
-import {compareNames, dataTable, meter, nodeLink, stateBadge, stateTone} from './components.js';
-import {name} from './dom.js';
+import {compareNames, dataTable, memberState, meter, nodeLink, stateBadge} from './components.js';
+import {h, name} from './dom.js';
 import {bytes, capitalize, cores, count, duration} from './words.js';
 
 /** @typedef {import('./components.js').Column} Column */
@@ -10,7 +10,7 @@ import {bytes, capitalize, cores, count, duration} from './words.js';
 export const diskTone = (share) => share >= 0.9 ? 'bad' : share >= 0.8 ? 'warn' : undefined;
 
 const diskShare = (member) => member.diskTotal ? member.diskUsed / member.diskTotal : undefined;
-const urgency = (member) => ({bad: 0, warn: 1})[stateTone(member.state)] ?? 2;
+const urgency = (member) => ({bad: 0, warn: 1})[memberState(member).tone] ?? 2;
 const problemsFirst = (a, b) => urgency(a) - urgency(b) || compareNames(a.name, b.name);
 
 /** @type {(title: string, field: string) => Column} */
@@ -22,7 +22,7 @@ const numberColumn = (title, field, format) => ({title, cell: (member) => format
 /** @type {(address: Address) => Column[]} */
 const identityColumns = (address) => [
     {title: 'Name', cell: (member) => member.kind === 'controller' ? name(member.name) : nodeLink(address, member.name, member.kind), sort: (member) => member.name},
-    {title: 'State', cell: (member) => stateBadge(member.state), sort: (member) => member.state},
+    {title: 'State', cell: (member) => stateBadge(member), sort: (member) => memberState(member).label},
 ];
 
 const PROCESS_COLUMNS = [
@@ -35,10 +35,12 @@ const PROCESS_COLUMNS = [
 
 function diskCell(member) {
     const share = diskShare(member);
-    return share === undefined ? '-' : meter(share, `${Math.floor(share * 100)} % of ${bytes(member.diskTotal)}`, diskTone(share));
+    // The last figures of a failed disk say nothing about the room on the node.
+    if (member.diskState === 'failed') return h('span', {class: 'bad'}, 'Failed');
+    return share === undefined ? '-' : meter(share, `${Math.floor(share * 100)} % of ${bytes(member.diskTotal)}`, member.diskState === 'full' ? 'bad' : diskTone(share));
 }
 
-const OPTIONS = {key: (member) => `${member.kind} ${member.name}`, filter: (member) => [member.name, member.state, member.zone, member.version].join(' ')};
+const OPTIONS = {key: (member) => `${member.kind} ${member.name}`, filter: (member) => [member.name, member.state, memberState(member).label, member.zone, member.version].join(' ')};
 
 /** @type {(view: View, members: any[], pageSize?: number) => HTMLElement} */
 export const nodeTable = (view, members, pageSize) => dataTable(view, [

@@ -21,7 +21,7 @@ let members = [];
 /** @type {Page} */
 const page = {
     title: 'Metrics', uses: () => ['node'], every: 5_000, isHistory: true,
-    ask: ({address}) => ({...askCharts(address, address.get('node')), overview: cachedCall(30_000, 'overview')}),
+    ask: ({address}) => ({...askCharts(address, address.get('node'), address.get('node') ? undefined : true), overview: cachedCall(30_000, 'overview')}),
     view(data, view) {
         const {address} = view;
         const source = address.get('node');

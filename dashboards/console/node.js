@@ -13,7 +13,7 @@ import {bytes, capitalize, cores, count, duration, moment, percent} from './word
 
 /**
  * @typedef {{name: string, kind: string, state: string, version?: string, uptimeMillis?: number, requests?: number, cpu?: number, memory?: number,
- *     diskUsed?: number, diskTotal?: number, replicas?: number, leaders?: number}} Member An entry of `members` in the `overview` call.
+ *     diskUsed?: number, diskTotal?: number, replicas?: number, leaders?: number, diskState?: string}} Member An entry of `members` in the `overview` call.
  */
 
 const DISK_TONES = {healthy: 'good', slow: 'warn', full: 'bad', failed: 'bad'};
@@ -49,7 +49,7 @@ const render = (data, view) => view.part(data.overview, (overview) => {
     const isNode = member.kind === 'node';
     const record = data.status?.[isNode ? 'nodes' : 'routerMembers']?.find((candidate) => candidate.name === wanted);
     return [
-        pageHeader([name(wanted), ' ', stateBadge(member.state)], {
+        pageHeader([name(wanted), ' ', stateBadge(member)], {
             parent, actions: record && (isNode ? nodeActions : routerActions)(record, view),
         }),
         findingsCard(data.doctor, isAbout(member.kind, wanted), view),
@@ -64,7 +64,7 @@ const render = (data, view) => view.part(data.overview, (overview) => {
 /** @param {Member} member */
 function summary(member) {
     const known = (value, format) => value === undefined ? undefined : format(value);
-    const used = member.diskTotal ? member.diskUsed / member.diskTotal : undefined;
+    const used = member.diskTotal && member.diskState !== 'failed' ? member.diskUsed / member.diskTotal : undefined;
     return tiles(
         tile('Uptime', known(member.uptimeMillis, (millis) => duration(Math.ceil(millis / 1_000) * 1_000))),
         tile('Requests/s', known(member.requests, count)),
@@ -72,7 +72,7 @@ function summary(member) {
         tile('Memory', known(member.memory, bytes)),
         member.kind === 'node' ? [
             tile('Disk used', known(used, (share) => percent(Math.floor(share * 100))),
-                {share: used, tone: diskTone(used), detail: known(used, () => `${bytes(member.diskUsed)} of ${bytes(member.diskTotal)}`)}),
+                {share: used, tone: member.diskState === 'full' ? 'bad' : diskTone(used), detail: known(used, () => `${bytes(member.diskUsed)} of ${bytes(member.diskTotal)}`)}),
             tile('Replicas', member.replicas, {detail: known(member.leaders, (leaders) => `${leaders} as leader`)}),
         ] : []);
 }
@@ -119,7 +119,7 @@ const routerActions = (router, view) => router.state === 'up' ? [] : changeButto
 function disks(node, view) {
     // The controller keeps a silent node's last report, which says nothing about its disks now.
     const isStale = ['suspect', 'down'].includes(node.state) || node.heartbeatAgeMillis > 5_000;
-    const usage = ({totalBytes, freeBytes}) => totalBytes ? meter(1 - freeBytes / totalBytes, `${bytes(freeBytes)} free of ${bytes(totalBytes)}`) : '-';
+    const usage = ({totalBytes, freeBytes, state}) => totalBytes && state !== 'failed' ? meter(1 - freeBytes / totalBytes, `${bytes(freeBytes)} free of ${bytes(totalBytes)}`) : '-';
     const delay = (millis) => isStale ? '-' : millis ? duration(millis) : '< 1 ms';
     return card(isStale ? 'Disks (last report)' : 'Disks', {key: 'disks'}, dataTable(view, [
         {title: 'Path', cell: (disk) => name(disk.path)},

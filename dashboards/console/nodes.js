@@ -1,7 +1,7 @@
 // The Nodes page: the cluster's zones, daemons and replication groups.
 
 import {call} from './api.js';
-import {card, compareNames, dataTable, pageHeader, stateTone} from './components.js';
+import {card, compareNames, dataTable, memberState, pageHeader} from './components.js';
 import {h, name} from './dom.js';
 import {groupColumns, groupState, worstFirst} from './groups.js';
 import {nodeTable, serviceTable} from './members.js';
@@ -11,7 +11,7 @@ import {several} from './words.js';
 const NAMED_MAX = 40;
 const TONES = ['bad', 'warn', 'muted', 'good', 'info'];
 
-const toneOf = ({state}) => stateTone(state) ?? 'muted';
+const toneOf = (node) => memberState(node).tone ?? 'muted';
 
 const ask = () => ({overview: call('overview'), status: call('status')});
 
@@ -47,7 +47,7 @@ function zoneMap(nodes, address) {
     const zones = [...Map.groupBy(nodes, (node) => node.zone ?? '')].sort(([a], [b]) => compareNames(a, b));
     const notable = nodes.filter((node) => toneOf(node) !== 'good').length;
     const cell = (node) => {
-        const state = node.state === 'ill' ? 'slow' : node.state;
+        const state = memberState(node).label;
         const label = `${node.name}: ${state}`;
         const isNamed = nodes.length <= NAMED_MAX || notable <= NAMED_MAX && toneOf(node) !== 'good';
         // Keyboard users reach the unnamed ones through the node table.

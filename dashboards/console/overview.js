@@ -6,6 +6,7 @@ import {askHealth, banner} from './banner.js';
 import {askCharts, charts} from './charts.js';
 import {card, tile, tiles} from './components.js';
 import {h} from './dom.js';
+import {backupProblem} from './findings.js';
 import {diskTone, nodeTable} from './members.js';
 import {askLoadHistory, loadHistory, timeline} from './timeline.js';
 import {bytes, duration, several} from './words.js';
@@ -35,24 +36,26 @@ function capacityTile(capacity, href) {
     return tile('Capacity used', `${Math.floor(share * 100)} %`, {href, share, tone: diskTone(share), detail: [`${bytes(usedBytes)} of ${bytes(totalBytes)}`, h('br'), forecast]});
 }
 
-/** @type {(backup: any, href: string) => HTMLElement} */
-function backupTile(backup, href) {
+/** @type {(backup: any, doctor: any, href: string) => HTMLElement} */
+function backupTile(backup, doctor, href) {
     if (!backup) return tile('Data backup age', undefined, {href});
     const age = (isConfigured, millis) => !isConfigured ? 'Off' : millis === undefined ? undefined : duration(Math.max(1, Math.round(millis / 1_000)) * 1_000);
+    const [problem, metadataProblem] = [backupProblem(doctor, 'data'), backupProblem(doctor, 'metadata')];
+    const metadata = `Metadata: ${age(backup.metadataConfigured, backup.metadataAgeMillis)?.toLowerCase() ?? 'unknown'}`;
     return tile('Data backup age', age(backup.dataConfigured, backup.dataAgeMillis), {
-        href, tone: backup.dataConfigured ? undefined : 'warn',
-        detail: `Metadata: ${age(backup.metadataConfigured, backup.metadataAgeMillis)?.toLowerCase() ?? 'unknown'}`,
+        href, tone: problem?.tone ?? (backup.dataConfigured ? undefined : 'warn'),
+        detail: [problem && [h('span', {class: problem.tone}, problem.label), h('br')], h('span', {class: metadataProblem?.tone}, metadata)],
     });
 }
 
-/** @type {(overview: any, address: Address) => HTMLElement} */
-const headlineTiles = ({nodes, routers, shards, capacity, backup}, address) => tiles(
+/** @type {(overview: any, doctor: any, address: Address) => HTMLElement} */
+const headlineTiles = ({nodes, routers, shards, capacity, backup}, doctor, address) => tiles(
     liveTile('Live nodes', nodes, address.to('nodes')),
     liveTile('Live routers', routers, address.to('nodes')),
     shardTile('Unavailable shards', shards?.unavailable, shards?.total, 'bad', address.to('tables')),
     shardTile('Under-replicated shards', shards?.underReplicated, shards?.total, 'warn', address.to('tables')),
     capacityTile(capacity, address.to('metrics')),
-    backupTile(backup, address.to('backups')));
+    backupTile(backup, doctor, address.to('backups')));
 
 /** @type {(data: Responses, view: View) => any} */
 function knownFigures(data, view) {
@@ -74,7 +77,7 @@ const page = {
     },
     view: (data, view) => [
         banner(data, view),
-        headlineTiles(knownFigures(data, view), view.address),
+        headlineTiles(knownFigures(data, view), data.doctor, view.address),
         view.address.get('table') !== undefined && h('p', {class: 'legend'}, 'The table filter applies to the load history, slow requests, changes and timeline.'),
         charts(data, view, 'summary'),
         loadHistory(data, view),
