@@ -17,7 +17,8 @@ from harness.versions import FORMATS
 from mixed_cluster import MixedCluster
 
 STEP = 10
-KINDS = {"requests", "errors", "p50", "p99", "p999", "cpu", "memory", "diskUsed", "diskTotal", "lag", "copy"}
+KINDS = {"requests", "errors", "p50", "p99", "p999", "cpu", "memory", "diskUsed", "diskTotal", "lag", "copy",
+         "diskRead", "diskWrite", "connections", "descriptors"}
 
 
 def call(cluster, **arguments):

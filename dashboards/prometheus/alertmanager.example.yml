@@ -17,6 +17,7 @@ route:
           DiskFilling|DiskLow|DomainMajority|ErrorBudgetFast|ErrorBudgetSlow|FileDescriptors|Finding|\
           GroupsNoQuorum|HealthUnknown|Hotspot|LatencyBudget|LeaderChurn|LimitNear|MetadataStoreDown|\
           MetadataSyncSlow|MetadataWentBack|NoRouter|NodeDown|NodeFlapping|NodeUnwell|OperationFailed|\
+          MemoryPressure|OutOfMemory|\
           OperationStuck|PeersUnreachable|ProcessFlapping|ReconcileStuck|ReplicasDiverged|\
           ReplicationLag|RequestsShed|RouterDown|RouterStaleRoutes|RouterUnroutable|ScrubStale|\
           ShardsUnavailable|ShardsUnderReplicated|SparePoolEmpty|TargetsAbsent|VersionSkew|\

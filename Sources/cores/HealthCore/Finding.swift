@@ -1,5 +1,7 @@
 // One result of a health check.
 
+import KVBase
+
 public struct Finding: Hashable, Sendable {
     /// Stays the same for as long as a problem lasts, while its text and severity change.
     public struct Identity: Hashable, Sendable {
@@ -16,9 +18,14 @@ public struct Finding: Hashable, Sendable {
     public let subjects: [Subject]
     public let text: String
     /// What to do.
-    public let advice: String
+    public internal(set) var advice: String
     /// Unix milliseconds. A check sets it if it knows when the problem began; in a report it is never nil.
     public var since: UInt64?
+    /// How long the problem has lasted, for a check that knows this but has no wall clock. `since` overrides it.
+    public var age = Nanoseconds.zero
+    /// It reports an error that a daemon got from the system, rather than an inference from delays or silence. Such a
+    /// finding needs no other as its cause, and is preferred as the cause of others.
+    public var isKnownError = false
     /// Replaces `text` in the summary of a report, to cover all findings of this kind.
     public var headline: String?
     /// The text names its own causes, so no other finding is ranked ahead as its cause.
@@ -29,13 +36,15 @@ public struct Finding: Hashable, Sendable {
     /// `about` identifies the problem, and is empty for the whole cluster. `related` may change while it lasts.
     public init(
         _ code: FindingCode, _ severity: FindingSeverity, about: [Subject] = [],
-        related: [Subject] = [], text: String, advice: String, since: UInt64? = nil
+        related: [Subject] = [], text: String, advice: String, since: UInt64? = nil,
+        isKnownError: Bool = false
     ) {
         identity = Identity(code: code, subjects: about)
         self.severity = severity
         self.text = text
         self.advice = advice
         self.since = since
+        self.isKnownError = isKnownError
         var subjects = about
         var counts: [Subject.Kind: Int] = [:]
         for subject in related

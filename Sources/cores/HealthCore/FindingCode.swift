@@ -8,6 +8,10 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case noRouter = "RK003"
 
     // Machines and networks
+    case hostDown = "RK008"
+    case outOfMemory = "RK088"
+    case connectionLimit = "RK086"
+    case memoryPressure = "RK087"
     case nodeUnreachable = "RK026"
     case nodeDown = "RK020"
     case diskFault = "RK021"
@@ -17,7 +21,6 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case routerDown = "RK006"
     case strayController = "RK004"
     case controllerMissing = "RK002"
-    case connectionLimit = "RK086"
     case cannotIssueCertificates = "RK073"
     case certificateNotRenewed = "RK072"
     case certificateExpiring = "RK076"

@@ -24,6 +24,9 @@ public struct HealthReport: Sendable {
     public let summary: String
     /// The cause of the worst problem first.
     public let findings: [Finding]
+    /// Earlier findings that are absent only because a worse one hides them, such as a missing replica in a group
+    /// that has since lost its quorum. They are not resolved.
+    public let masked: [Finding]
     /// All findings but the first may only mean that a daemon has not reported yet.
     let isProvisional: Bool
 

@@ -6,12 +6,17 @@ import KVBase
 public struct HealthTracker: Sendable {
     /// Daemons that have not reported this long after a takeover are treated as down.
     public static let takeoverGrace = Nanoseconds.seconds(5)
+    /// A shorter problem is only a stage on the way to the one that masks it.
+    private static let maskableAfterMillis: UInt64 = 10_000
 
     private var startedAt: Instant?
     private var isTakingOver = true
     private var current: (state: HealthState, since: UInt64)?
-    /// For look-up only.
-    private var onsets: [Finding.Identity: UInt64] = [:]
+    private var onsets = Onsets()
+    /// The start times that reports show. For look-up only.
+    private var startTimes: [Finding.Identity: UInt64] = [:]
+    /// The findings of the previous report that a worse one could mask, and those that one did.
+    private var maskable: [Finding] = []
 
     public init() {}
 
@@ -23,29 +28,48 @@ public struct HealthTracker: Sendable {
         startedAt = start
         isTakingOver = isTakingOver && awaitsReports && now - start < Self.takeoverGrace
 
-        var entries = Ranking.rank(findings)
+        onsets.record(findings, at: now - start, wallClock: wallClock)
+        var entries = Ranking.rank(findings, onsets: onsets)
         // Every node looks down to a new controller. Those findings stay, so that scripts keep waiting.
-        if isTakingOver { entries = Ranking.rank([Self.takeover]) + entries }
+        if isTakingOver { entries = Ranking.rank([Self.takeover], onsets: onsets) + entries }
         let state = isTakingOver ? .unknown : entries.lazy.map(\.state).max() ?? .healthy
         let since = current.flatMap { $0.state == state ? $0.since : nil } ?? wallClock
         current = (state, since)
 
         let reason = state == .healthy ? nil : entries.first { $0.state == state }?.finding
+        let ranked = dated(entries.map(\.finding), wallClock: wallClock)
         return HealthReport(
             state: state, since: since,
             summary: reason.map { $0.headline ?? $0.text } ?? "no problems found",
-            findings: dated(entries.map(\.finding), wallClock: wallClock),
+            findings: ranked, masked: masked(by: ranked, wallClock: wallClock),
             isProvisional: isTakingOver)
     }
 
     private mutating func dated(_ findings: [Finding], wallClock: UInt64) -> [Finding] {
-        let previous = exchange(&onsets, with: [:])
+        let previous = exchange(&startTimes, with: [:])
         return findings.map { finding in
             var finding = finding
-            finding.since = previous[finding.identity] ?? finding.since ?? wallClock
-            onsets[finding.identity] = finding.since
+            let began = wallClock - min(wallClock, finding.age.count / 1_000_000)
+            finding.since = previous[finding.identity] ?? finding.since ?? began
+            startTimes[finding.identity] = finding.since
             return finding
         }
+    }
+
+    private mutating func masked(by findings: [Finding], wallClock: UInt64) -> [Finding] {
+        let masked = maskable.filter { finding in
+            let subject = Array(finding.identity.subjects.prefix(1))
+            return startTimes[finding.identity] == nil
+                && finding.code.maskedBy.contains {
+                    startTimes[Finding.Identity(code: $0, subjects: subject)] != nil
+                }
+        }
+        let lasting = findings.filter {
+            !$0.code.maskedBy.isEmpty
+                && ($0.since ?? wallClock) + Self.maskableAfterMillis <= wallClock
+        }
+        maskable = masked + lasting
+        return masked
     }
 
     private static let takeover = Finding(

@@ -1,56 +1,4 @@
-// Orders findings so that the first one names the cause of the worst problem.
-
-extension FindingCode {
-    /// What can explain a finding with this code, most likely first.
-    var causes: [FindingCode] {
-        switch self {
-        case .nodeDown: [.nodeDown, .nodeUnreachable]
-        case .nodeOnProbation: Self.faults
-        case .certificateNotRenewed: [.cannotIssueCertificates]
-        case .certificateExpiring: [.certificateNotRenewed]
-        case .nodeOverloaded, .groupHot:
-            [.hotKey, .noisyTenant, .sequentialWrites, .sequentialScan]
-        case .noisyTenant: [.hotKey]
-        case .noSpaceForSnapshot: [.diskFull]
-        case .groupUnavailable, .tombstonesKept: Self.faults
-        case .followersLagging: Self.faults + [.nodeOverloaded]
-        case .replicaLagging, .underReplicated: Self.faults + [.noSpaceForSnapshot]
-        case .repairSuspended: [.nodeDown, .nodeUnreachable]
-        case .operationStuck: [.groupUnavailable, .noSpaceForSnapshot] + Self.faults
-        case .operationBlocked: [.operationStuck] + Self.operationStuck.causes
-        case .dataBackupLagging: [.groupUnavailable, .dataBackupNotConfigured]
-        case .clientErrors:
-            [.noGroups, .groupUnavailable] + Self.faults + [.connectionLimit, .nodeOverloaded]
-        case .highLatency:
-            [.groupUnavailable] + Self.faults + Self.loads + [.followersLagging, .nodeOnProbation]
-        case .telemetryMissing: [.nodeDown, .routerDown]
-        case .timestampsAhead: [.clockSkew]
-        default: []
-        }
-    }
-
-    /// Whether a cause explains it without having a subject in common.
-    fileprivate var isClusterWide: Bool {
-        switch self {
-        case .clientErrors, .highLatency, .repairSuspended, .certificateNotRenewed,
-            .timestampsAhead:
-            true
-        default: false
-        }
-    }
-
-    /// Calls for attention now even as a notice.
-    fileprivate var isIncident: Bool {
-        Self.loads.contains(self) || self == .operationStuck || self == .certificateExpiring
-    }
-
-    private static let faults: [FindingCode] = [
-        .nodeDown, .diskFault, .diskFull, .nodeUnreachable, .nodeDegraded,
-    ]
-    private static let loads: [FindingCode] = [
-        .hotKey, .noisyTenant, .sequentialWrites, .sequentialScan, .nodeOverloaded,
-    ]
-}
+// Links effects to their causes, and orders findings so that the first one names the cause of the worst problem.
 
 enum Ranking {
     /// A finding, and the worst of itself and everything that it explains.
@@ -86,22 +34,26 @@ enum Ranking {
     }
 
     /// A cause is as urgent as its worst effect, and precedes it. Ties keep the order of `findings`.
-    static func rank(_ findings: [Finding]) -> [Entry] {
+    static func rank(_ findings: [Finding], onsets: Onsets) -> [Entry] {
         let byCode = Dictionary(grouping: findings, by: \.code)
         var entries: [Entry] = []
         var causeIndices: [Int?] = []
         // For look-up only. It holds earlier entries only, so explanations cannot form a cycle.
-        var candidates: [Key: Int] = [:]
+        var candidates: [Key: [Int]] = [:]
         for code in FindingCode.allCases {
             guard let same = byCode[code] else { continue }
             let causes = code.causes.filter { byCode[$0] != nil }
             for var finding in same.filter(\.isBroad) + same.filter({ !$0.isBroad }) {
-                let index = cause(of: finding, among: causes, in: candidates)
-                finding.causedBy = index.map { entries[$0].finding.code }
+                let suspects = suspects(for: finding, among: causes, in: candidates)
+                let index = cause(of: finding, among: suspects, in: entries, onsets)
+                if let cause = index.map({ entries[$0].finding }) {
+                    finding.causedBy = cause.code
+                    if cause.overridesAdvice(of: finding) {
+                        finding.advice = "resolve \(cause.code.rawValue) first"
+                    }
+                }
                 for subject in finding.explainedSubjects {
-                    let key = Key(code: code, subject: subject)
-                    // A node replaces its zone as the direct cause of its groups' findings.
-                    if subject != nil || candidates[key] == nil { candidates[key] = entries.count }
+                    candidates[Key(code: code, subject: subject), default: []].append(entries.count)
                 }
                 causeIndices.append(index)
                 entries.append(
@@ -118,31 +70,50 @@ enum Ranking {
             .map { entries[$0] }
     }
 
-    private static func cause(
-        of finding: Finding, among causes: [FindingCode], in candidates: [Key: Int]
-    ) -> Int? {
-        guard !finding.isRootCause else { return nil }
-        let subjects: [Subject?] = finding.code.isClusterWide ? [nil] : finding.subjects
-        for code in causes {
-            for subject in subjects {
-                if let index = candidates[Key(code: code, subject: subject)] { return index }
+    /// The entries of a kind that can explain `finding` and with a subject in common, the most direct one first.
+    private static func suspects(
+        for finding: Finding, among causes: [FindingCode], in candidates: [Key: [Int]]
+    ) -> [Int] {
+        guard !finding.isRootCause, !finding.isKnownError else { return [] }
+        return causes.flatMap { code -> [Int] in
+            if finding.code.isClusterWide { return candidates[Key(code: code, subject: nil)] ?? [] }
+            // A node comes after its zone, and is the more direct cause of its groups' findings.
+            return finding.subjects.flatMap { subject -> [Int] in
+                (candidates[Key(code: code, subject: subject)] ?? []).reversed()
             }
         }
-        return nil
+    }
+
+    /// Rules out the suspects that began after the effect. Of the others, it prefers those that began just before it,
+    /// and then known errors.
+    private static func cause(
+        of effect: Finding, among suspects: [Int], in entries: [Entry], _ onsets: Onsets
+    ) -> Int? {
+        guard !suspects.isEmpty else { return nil }
+        let began = onsets[effect]
+        var best: (index: Int, evidence: Int)?
+        for index in suspects {
+            let suspect = entries[index].finding
+            let onset = onsets[suspect]
+            guard onset.mayPrecede(began, delay: suspect.code.detectionDelay) else { continue }
+            let coincides = onset.isSoonFollowed(by: began)
+            // A kill is reported for long after it has ceased to have effects.
+            guard coincides || suspect.code != .outOfMemory else { continue }
+            let evidence = (coincides ? 2 : 0) + (suspect.isKnownError ? 1 : 0)
+            if evidence > (best?.evidence ?? -1) { best = (index, evidence) }
+        }
+        return best?.index
+    }
+}
+
+extension FindingCode {
+    /// Calls for attention now even as a notice.
+    fileprivate var isIncident: Bool {
+        Self.loads.contains(self) || self == .operationStuck || self == .certificateExpiring
     }
 }
 
 extension Finding {
     /// Goes before the other findings with its code.
     fileprivate var isBroad: Bool { isRootCause || identity.subjects.first?.kind == .zone }
-
-    /// The subjects whose problems it can explain. A limit that is only near explains nothing.
-    fileprivate var explainedSubjects: [Subject?] {
-        guard severity != .caution else { return [] }
-        // Nor does a decommissioned node.
-        if code == .nodeDown, severity == .notice { return [] }
-        // The nodes and tables of an unavailable group have other groups too.
-        let explained: [Subject?] = code == .groupUnavailable ? identity.subjects : subjects
-        return explained + [nil]
-    }
 }

@@ -69,10 +69,14 @@ public struct ClusterTelemetry: Sendable {
         own.addTraffic(of: report, portion)
         own.addWork(of: report, portion, by: name.kind)
         total.addWork(of: report, portion, by: name.kind)
-        if let bytes = report.residentBytes {
-            total.replace(own.gauges[.memory], with: bytes, in: .memory)
-            own.gauges[.memory] = bytes
+        func set(_ kind: SeriesKind, to value: UInt64?) {
+            guard let value else { return }
+            total.replace(own.gauges[kind], with: value, in: kind)
+            own.gauges[kind] = value
         }
+        set(.memory, to: report.residentBytes)
+        set(.connections, to: report.connections?.used)
+        set(.descriptors, to: report.descriptors?.used)
         switch name.kind {
         case .router: total.addTraffic(of: report, portion)
         case .node:
@@ -150,8 +154,7 @@ public struct ClusterTelemetry: Sendable {
     ) -> TelemetrySeries {
         var series = TelemetrySeries(start: wallClock, points: [])
         guard let history = name.map({ daemons[$0]?.history }) ?? cluster else { return series }
-        // In whole seconds, so that points keep their times from one call to the next.
-        let shift = (Self.millis(wallClock) - time(now)) / 1_000 * 1_000
+        let shift = shift(now: now, wallClock: wallClock)
         let end = (time(now) - Self.settleMillis) / Self.step
         let (since, until) = (since.map(Self.millis) ?? 0, Self.millis(until ?? .never))
         for step in max(0, end - SeriesHistory.stepsMax)..<end {
@@ -166,5 +169,36 @@ public struct ClusterTelemetry: Sendable {
         }
         while series.points.last?.isEmpty == true { series.points.removeLast() }
         return series
+    }
+
+    /// For each kind, the lines of the `limit` daemons with the highest peaks, highest first. Requests and latencies are
+    /// those of nodes, because routers count the same requests again. `series` is the cluster's at the same time.
+    public func lines(
+        beside series: TelemetrySeries, of kinds: [SeriesKind], limit: Int, now: Instant,
+        wallClock: Timestamp
+    ) -> [(kind: SeriesKind, lines: [DaemonLine])] {
+        let first = (Self.millis(series.start) - shift(now: now, wallClock: wallClock)) / Self.step
+        let steps = first..<first + series.points.count
+        let peaks = daemons.map { (name: $0.key, peak: $0.value.history.peak(in: steps)) }
+        return kinds.map { kind in
+            let reporting = peaks.filter {
+                $0.peak[kind] != nil && ($0.name.kind == .node || !kind.isTraffic)
+            }
+            let highest = reporting.sorted {
+                let (left, right) = ($0.peak[kind] ?? 0, $1.peak[kind] ?? 0)
+                return left != right ? left > right : $0.name.precedes($1.name)
+            }
+            let lines = highest.prefix(limit).map { daemon in
+                let history = daemons[daemon.name]?.history
+                return DaemonLine(
+                    daemon: daemon.name, values: steps.map { history?.point(at: $0)[kind] })
+            }
+            return (kind, lines)
+        }
+    }
+
+    /// From the timeline to the wall clock. In whole seconds, so that points keep their times from one call to the next.
+    private func shift(now: Instant, wallClock: Timestamp) -> Int {
+        (Self.millis(wallClock) - time(now)) / 1_000 * 1_000
     }
 }

@@ -13,6 +13,10 @@ public struct DaemonName: Hashable, Sendable {
 
     public static func node(_ name: String) -> Self { Self(kind: .node, name: name) }
     public static func router(_ name: String) -> Self { Self(kind: .router, name: name) }
+
+    func precedes(_ other: Self) -> Bool {
+        name == other.name ? kind == .node && other.kind == .router : name < other.name
+    }
 }
 
 /// A daemon's latest report.

@@ -14,13 +14,17 @@ public enum SeriesKind: Int, CaseIterable, Sendable {
     /// Log entries.
     case lag
     /// Bytes per second.
-    case copy
+    case copy, diskRead, diskWrite
+    /// Open client connections and file descriptors.
+    case connections, descriptors
+
+    var isTraffic: Bool { [.requests, .errors, .p50, .p99, .p999].contains(self) }
 }
 
 /// The values of one step. Nil means unknown.
 public struct SeriesPoint: Sendable {
     /// Each value plus one, or 0 for nil: optionals would double the memory of the history.
-    private var stored = InlineArray<11, UInt64>(repeating: 0)
+    private var stored = InlineArray<15, UInt64>(repeating: 0)
 
     public internal(set) subscript(kind: SeriesKind) -> UInt64? {
         get { stored[kind.rawValue] == 0 ? nil : stored[kind.rawValue] - 1 }
@@ -28,6 +32,10 @@ public struct SeriesPoint: Sendable {
     }
 
     var isEmpty: Bool { SeriesKind.allCases.allSatisfy { self[$0] == nil } }
+
+    mutating func raise(to other: SeriesPoint) {
+        for index in stored.indices { stored[index] = max(stored[index], other.stored[index]) }
+    }
 }
 
 public struct TelemetrySeries: Sendable {
@@ -39,6 +47,12 @@ public struct TelemetrySeries: Sendable {
     public var points: [SeriesPoint]
 }
 
+/// One daemon's values of one kind, for the steps of the cluster's series.
+public struct DaemonLine: Sendable {
+    public var daemon: DaemonName
+    public var values: [UInt64?]
+}
+
 /// A step that can still receive reports.
 struct OpenStep: Sendable {
     /// From the first to the last moment that any report covers. Rates refer to it.
@@ -47,12 +61,16 @@ struct OpenStep: Sendable {
 
         var duration: Nanoseconds? { start < end ? .milliseconds(UInt64(end - start)) : nil }
 
+        func perSecond(_ amount: UInt64) -> UInt64? {
+            duration.map { amount.scaled(by: Nanoseconds.seconds(1).count, over: $0.count) }
+        }
+
         mutating func extend(_ range: Range<Int>) {
             (start, end) = (min(start, range.lowerBound), max(end, range.upperBound))
         }
     }
 
-    /// Memory and lag.
+    /// Memory, lag, connections and descriptors.
     var gauges = SeriesPoint()
     /// As each node last reported them.
     var fileSystems: [DaemonName: [FileSystemUsage]] = [:]
@@ -62,6 +80,8 @@ struct OpenStep: Sendable {
     private var cpuCoverage = Coverage()
     private var copiedBytes: UInt64 = 0
     private var copyCoverage = Coverage()
+    private var diskTraffic = DiskTraffic(readBytes: 0, writtenBytes: 0)
+    private var diskCoverage = Coverage()
 
     mutating func addTraffic(of report: TelemetryReport, _ portion: Portion) {
         traffic.merge(report.traffic.share(portion))
@@ -76,6 +96,10 @@ struct OpenStep: Sendable {
         copiedBytes.addClamping(portion.share(of: report.copiedBytes))
         copyCoverage.extend(portion.range)
         raiseLag(to: 0)
+        guard let moved = report.diskTraffic else { return }
+        diskTraffic.readBytes.addClamping(portion.share(of: moved.readBytes))
+        diskTraffic.writtenBytes.addClamping(portion.share(of: moved.writtenBytes))
+        diskCoverage.extend(portion.range)
     }
 
     mutating func raiseLag(to entries: UInt64) { gauges[.lag] = max(gauges[.lag] ?? 0, entries) }
@@ -102,9 +126,9 @@ struct OpenStep: Sendable {
             point[.p999] = traffic.latency.percentile(perMille: 999)
         }
         point[.cpu] = cpuCoverage.duration.map { cpuTime.scaled(by: 1_000, over: $0.count) }
-        point[.copy] = copyCoverage.duration.map {
-            copiedBytes.scaled(by: Nanoseconds.seconds(1).count, over: $0.count)
-        }
+        point[.copy] = copyCoverage.perSecond(copiedBytes)
+        point[.diskRead] = diskCoverage.perSecond(diskTraffic.readBytes)
+        point[.diskWrite] = diskCoverage.perSecond(diskTraffic.writtenBytes)
         return point
     }
 }
@@ -134,6 +158,11 @@ struct SeriesHistory: Sendable {
         }
         open = open.filter { $0.key >= end }
         closedEnd = end
+    }
+
+    /// The highest value of each kind.
+    func peak(in steps: Range<Int>) -> SeriesPoint {
+        steps.reduce(into: SeriesPoint()) { $0.raise(to: point(at: $1)) }
     }
 
     func point(at step: Int) -> SeriesPoint {

@@ -48,6 +48,8 @@ private enum TelemetryField: UInt8 {
     case copiedBytes = 10
     case followers = 11
     case hidesNames = 12
+    case memory = 13
+    case diskTraffic = 14
 }
 
 extension TelemetryReport {
@@ -78,6 +80,18 @@ extension TelemetryReport {
             }
         }
         if copiedBytes > 0 { field(.copiedBytes) { $0.write(copiedBytes) } }
+        if let memory {
+            field(.memory) {
+                $0.write(memory.usage)
+                $0.write(memory.followsKill)
+            }
+        }
+        if let diskTraffic {
+            field(.diskTraffic) {
+                $0.write(diskTraffic.readBytes)
+                $0.write(diskTraffic.writtenBytes)
+            }
+        }
         field(.followers) {
             $0.write(list: Array(followers.prefix(Self.followersMax))) {
                 $0.write($1.node)
@@ -124,6 +138,11 @@ extension TelemetryReport {
                     bytes: try reader.readUsage())
             }
         case .copiedBytes: copiedBytes = try reader.readAmount()
+        case .memory:
+            memory = MemoryState(usage: try reader.readUsage(), followsKill: try reader.readBool())
+        case .diskTraffic:
+            diskTraffic = DiskTraffic(
+                readBytes: try reader.readAmount(), writtenBytes: try reader.readAmount())
         case .followers:
             followers = try reader.readFirst(Self.followersMax) { (reader) throws(DatabaseError) in
                 FollowerLag(node: try reader.readName(), entries: try reader.readAmount())

@@ -10,6 +10,7 @@ public struct TelemetryTotals: Sendable {
     public var latencies = [UInt64](repeating: 0, count: LatencyHistogram.bucketCount)
     public var cpuTime = Nanoseconds.zero
     public var copiedBytes: UInt64 = 0
+    public var diskTraffic: DiskTraffic?
 
     public init() {}
 }
@@ -50,6 +51,11 @@ public struct TelemetryOutbox: Sendable {
                 maximum: slowest.count / 1_000))
         report.cpuTime = new.cpuTime - totals.cpuTime
         report.copiedBytes = increase(new.copiedBytes, totals.copiedBytes)
+        report.diskTraffic = new.diskTraffic.map {
+            DiskTraffic(
+                readBytes: increase($0.readBytes, totals.diskTraffic?.readBytes ?? 0),
+                writtenBytes: increase($0.writtenBytes, totals.diskTraffic?.writtenBytes ?? 0))
+        }
         totals = new
         reports = reports.suffix(TelemetryMessage.reportsMax - 1) + [report]
     }

@@ -18,6 +18,7 @@ public struct TelemetryReport: Hashable, Sendable {
     /// Of all threads.
     public var cpuTime = Nanoseconds.zero
     public var residentBytes: UInt64?
+    public var memory: MemoryState?
     public var descriptors: ResourceUsage?
     public var certificate: CertificateValidity?
     /// Set in the last report before a clean shutdown.
@@ -36,6 +37,8 @@ public struct TelemetryReport: Hashable, Sendable {
     public var fileSystems: [FileSystemUsage] = []
     /// Copied for repairs and shard moves.
     public var copiedBytes: UInt64 = 0
+    /// Between the process and its storage devices, so without reads from the page cache. Nil from release 0.4.
+    public var diskTraffic: DiskTraffic?
     /// Nodes that are behind in groups that this node leads, worst first.
     public var followers: [FollowerLag] = []
 
@@ -52,6 +55,28 @@ public struct ResourceUsage: Hashable, Sendable {
     public init(used: UInt64, limit: UInt64) {
         self.used = used
         self.limit = limit
+    }
+}
+
+public struct MemoryState: Hashable, Sendable {
+    /// Bytes that the kernel cannot drop, in the fullest control group around the process or in its machine.
+    public var usage: ResourceUsage
+    /// The kernel killed the previous process of this daemon for lack of memory.
+    public var followsKill: Bool
+
+    public init(usage: ResourceUsage, followsKill: Bool) {
+        self.usage = usage
+        self.followsKill = followsKill
+    }
+}
+
+public struct DiskTraffic: Hashable, Sendable {
+    public var readBytes: UInt64
+    public var writtenBytes: UInt64
+
+    public init(readBytes: UInt64, writtenBytes: UInt64) {
+        self.readBytes = readBytes
+        self.writtenBytes = writtenBytes
     }
 }
 

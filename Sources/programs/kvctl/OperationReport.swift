@@ -157,7 +157,10 @@ enum OperationReport {
     static func findings(_ examination: DoctorView, _ palette: Palette) -> [String] {
         let findings = examination.findings
         let notices = findings.count { $0.severity == "notice" }
-        let counts = [(findings.count - notices, "finding"), (notices, "notice")]
+        // A dead host is one finding, with a line for each of its daemons.
+        let hostDown = "RK008"
+        let parts = findings.count { $0.causedBy == hostDown && $0.severity != "notice" }
+        let counts = [(findings.count - notices - parts, "finding"), (notices, "notice")]
             .filter { $0.0 > 0 }.map { Quantity.of($0.0, $0.1) }
         var lines = [
             StatusReport.state(
@@ -173,6 +176,10 @@ enum OperationReport {
                 : severity == "warning" ? palette.warning(severity) : severity
             lines.append(
                 "\(finding.code) \(colored): \(TextTable.plain(finding.text))")
+            guard finding.causedBy != hostDown else {
+                lines[lines.count - 1] += " (see \(hostDown))"
+                continue
+            }
             lines.append("      \(TextTable.plain(finding.advice))")
             var notes = finding.runbook.isEmpty ? [] : ["see \(finding.runbook)"]
             if let since = finding.since, severity != "notice" {

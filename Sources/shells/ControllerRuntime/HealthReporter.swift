@@ -2,6 +2,7 @@
 
 import ClusterReports
 import ControllerCore
+import Daemon
 import EventLoop
 import HealthCore
 import KVBase
@@ -19,6 +20,8 @@ final class HealthReporter {
     private let metrics: HealthMetrics
     private var namePolicy: MetricNamePolicy
     private var monitor = HealthMonitor()
+    /// Of the last report, for views that need not run the checks again.
+    private(set) var latestFindings: [Finding] = []
 
     init(_ registry: MetricsRegistry, exportsNames: Bool) {
         metrics = HealthMetrics(registry)
@@ -38,6 +41,7 @@ final class HealthReporter {
 
     func report(_ server: ControllerServer, _ views: ClusterViews) -> HealthReport {
         let report = monitor.report(inputs(server), views)
+        latestFindings = report.findings
         // Routers of earlier releases never report the setting.
         for router in server.routers where !router.supportsTelemetry {
             record(router, hidesNames: false)
@@ -64,6 +68,7 @@ final class HealthReporter {
 
     func standDown() {
         monitor.standDown()
+        latestFindings = []
         metrics.publish(nil)
     }
 
@@ -112,6 +117,7 @@ final class HealthReporter {
             node.connection.flatMap { server.sessions[$0]?.connection.peer }
         }.filter(\.supportsTelemetry).map(\.name)
         inputs.ownCertificates = ownCertificates(server)
+        inputs.ownMemory = MemoryWatch.process.state.map { ($0, MemoryWatch.process.uptime) }
         return inputs
     }
 

@@ -1,11 +1,14 @@
 // The limits that a service, slice or container puts on this process.
 
-/// The control group of a process, with those around it. Memory limits are read only from the unified hierarchy.
+import TelemetryCore
+
+/// The control group of a process, with those around it.
 struct ControlGroup {
     /// From the inside out.
     private let unified: [String]
-    /// The same in the `cpu` hierarchy of cgroup version 1.
+    /// The same in the `cpu` and `memory` hierarchies of cgroup version 1.
     private let legacyCPU: [String]
+    private let legacyMemory: [String]
 
     static var own: ControlGroup {
         ControlGroup(ProcessFiles.content("/proc/self/cgroup") ?? "", in: "/sys/fs/cgroup")
@@ -17,8 +20,12 @@ struct ControlGroup {
             $0.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
         }.filter { $0.count == 3 }
         unified = Self.directories(of: lines.first { $0[0] == "0" }?[2], in: root)
-        legacyCPU = Self.directories(
-            of: lines.first { $0[1].split(separator: ",").contains("cpu") }?[2], in: root + "/cpu")
+        func legacy(_ controller: Substring) -> [String] {
+            let group = lines.first { $0[1].split(separator: ",").contains(controller) }?[2]
+            return Self.directories(of: group, in: "\(root)/\(controller)")
+        }
+        legacyCPU = legacy("cpu")
+        legacyMemory = legacy("memory")
     }
 
     private static func directories(of group: Substring?, in root: String) -> [String] {
@@ -32,10 +39,34 @@ struct ControlGroup {
     }
 
     /// Nil without a limit, here and below.
-    var memoryBytesMax: UInt64? {
-        unified.flatMap { directory in
-            ["memory.max", "memory.high"].compactMap { Self.numbers(in: directory, $0).first }
-        }.min()
+    var memoryBytesMax: UInt64? { (unified + legacyMemory).compactMap(Self.memoryLimit).min() }
+
+    /// The group that is closest to its limit. The outermost one is the machine, unless a container hides that. The
+    /// page cache does not count, because it always grows to fill the limit.
+    func memoryUsage(machineBytes: UInt64) -> ResourceUsage? {
+        let usages = (unified + legacyMemory).compactMap { directory -> ResourceUsage? in
+            let counts = ProcessFiles.counters("\(directory)/memory.stat")
+            guard let anonymous = counts["anon"] ?? counts["total_rss"] else { return nil }
+            return ResourceUsage(
+                used: anonymous + (counts["total_shmem"] ?? counts["shmem"] ?? 0),
+                limit: max(1, min(Self.memoryLimit(in: directory) ?? .max, machineBytes)))
+        }
+        return usages.max {
+            Double($0.used) / Double($0.limit) < Double($1.used) / Double($1.limit)
+        }
+    }
+
+    /// The files that count kills for lack of memory, from the inside out. In version 1, a group does not count those
+    /// of the groups in it.
+    var killCounters: [String] {
+        unified.map { "\($0)/memory.events" }
+            + legacyMemory.prefix(1).map { "\($0)/memory.oom_control" }
+    }
+
+    private static func memoryLimit(in directory: String) -> UInt64? {
+        // Without a limit, version 1 shows a number near 2^63.
+        ["memory.max", "memory.high", "memory.limit_in_bytes"]
+            .compactMap { numbers(in: directory, $0).first }.filter { $0 < 1 << 62 }.min()
     }
 
     /// In thousandths of a core, rounded up.

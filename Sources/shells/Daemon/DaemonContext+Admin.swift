@@ -138,6 +138,7 @@ extension DaemonContext {
 
     func registerMetrics() {
         ProcessMetrics.register(in: metrics)
+        MemoryWatch.process.register(in: metrics)
         metrics.registerRendering()
         metrics.info(
             "kv_build_info", "Version and build information of the running program.",

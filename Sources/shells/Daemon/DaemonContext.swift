@@ -217,6 +217,9 @@ public final class DaemonContext: Sendable {
     /// starts watching the progress of the stages. `status` gives the line that `systemctl status`
     /// shows; it is called every second, on a thread of its own, until the process ends.
     public func ready(status: @escaping @Sendable () -> String) {
+        let home = StateDirectories(initialSettings, declared: loader.settings).home
+        MemoryWatch.process.start(
+            markerPath: home.map { "\($0)/running" }, log: log.component("daemon"))
         // In this order: nothing is to be heard of the watchdog before.
         reporter.ready(status)
         health.begin()
@@ -270,6 +273,7 @@ public final class DaemonContext: Sendable {
         }
         for handler in handlers.reversed() { handler() }
         server?.stop()
+        MemoryWatch.process.stop()
         if request.restarts { reexecute(daemonLog) }
         daemonLog.notice("stopped", [LogField("exit_code", request.exitCode)], event: .stopped)
         // Threads may still let go of what they had. Libraries that clean up at an exit would do that beneath them.

@@ -79,14 +79,32 @@ enum ProcessFiles {
         return counts
     }
 
-    /// The first page of a file; nil when it cannot be read.
-    static func content(_ path: String) -> String? {
+    /// The lines of a file that consist of a name and a number. Empty when it cannot be read.
+    static func counters(_ path: String) -> [String: UInt64] {
+        var counters: [String: UInt64] = [:]
+        for line in (content(path, bytesMax: 16 << 10) ?? "").split(separator: "\n") {
+            guard let space = line.lastIndex(of: " ") else { continue }
+            counters[String(line[..<space])] = UInt64(line[space...].dropFirst())
+        }
+        return counters
+    }
+
+    /// The beginning of a file; nil when it cannot be read.
+    static func content(_ path: String, bytesMax: Int = 4_096) -> String? {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return nil }
         defer { close(descriptor) }
-        var buffer = Bytes(repeating: 0, count: 4096)
-        let count = Glibc.read(descriptor, &buffer, buffer.count)
-        guard count >= 0 else { return nil }
+        var buffer = Bytes(repeating: 0, count: bytesMax)
+        var count = 0
+        // The kernel returns some files one page at a time.
+        while count < bytesMax {
+            let more = buffer.withUnsafeMutableBytes {
+                Glibc.read(descriptor, $0.baseAddress! + count, bytesMax - count)
+            }
+            guard more >= 0 else { return nil }
+            if more == 0 { break }
+            count += more
+        }
         return String(decoding: buffer[..<count], as: UTF8.self)
     }
 }

@@ -5,9 +5,11 @@ import Glibc
 public enum ProcessLimits {
     /// What is only held for a while must not take it all.
     public static func memoryBytes() -> UInt64 {
-        let pages = UInt64(clamping: sysconf(Int32(_SC_PHYS_PAGES)))
-        return min(
-            pages * UInt64(sysconf(Int32(_SC_PAGESIZE))), ControlGroup.own.memoryBytesMax ?? .max)
+        min(machineMemoryBytes, ControlGroup.own.memoryBytesMax ?? .max)
+    }
+
+    static var machineMemoryBytes: UInt64 {
+        UInt64(clamping: sysconf(Int32(_SC_PHYS_PAGES))) * UInt64(sysconf(Int32(_SC_PAGESIZE)))
     }
 
     /// That its threads can keep busy at once.

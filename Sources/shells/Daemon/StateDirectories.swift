@@ -6,6 +6,8 @@ import SecurityFiles
 
 struct StateDirectories {
     private let directories: [DirectoryOwnership]
+    /// The first data directory, or else the one that the service manager provides.
+    let home: String?
 
     /// Skips an invalid `data` setting, which the daemon's validation reports.
     init(_ settings: Settings, declared: [Setting]) {
@@ -13,12 +15,16 @@ struct StateDirectories {
         if let data = declared.first(where: { $0.name == "data" }) {
             paths = (try? settings.dataDirectories(data)) ?? []
         }
+        // A router has no data directory.
+        let provided = getenv("STATE_DIRECTORY").flatMap {
+            String(cString: $0).split(separator: ":").first.map { String($0) }
+        }
+        home = paths.first ?? provided
         if declared.contains(where: { $0.name == "security.dir" }) {
             if let security = settings.optionalString("security.dir") {
                 paths.append(security)
-            } else if paths.isEmpty, let state = getenv("STATE_DIRECTORY") {
-                // A router has no data directory.
-                paths = String(cString: state).split(separator: ":").prefix(1).map { String($0) }
+            } else if paths.isEmpty, let provided {
+                paths = [provided]
             }
         }
         directories = paths.map { DirectoryOwnership($0) }

@@ -22,6 +22,7 @@ public final class TelemetryReporter {
     private let keyring: Keyring
     private let jobs: BackgroundJobs
     private let initialCPUTime = TelemetryReporter.cpuTime
+    private let initialDiskBytes = ProcessMetrics.diskBytes()
     private var outbox: TelemetryOutbox
     private var descriptors: ResourceUsage?
     private var isCountingDescriptors = false
@@ -41,6 +42,12 @@ public final class TelemetryReporter {
         report.residentBytes = ProcessMetrics.residentBytes().flatMap { UInt64(exactly: $0) }
         report.certificate = certificate
         totals.cpuTime = Self.cpuTime - initialCPUTime
+        report.memory = MemoryWatch.process.state
+        if let initial = initialDiskBytes, let current = ProcessMetrics.diskBytes() {
+            totals.diskTraffic = DiskTraffic(
+                readBytes: current.read - min(current.read, initial.read),
+                writtenBytes: current.written - min(current.written, initial.written))
+        }
         outbox.add(report, totals: totals, slowest: slowest, now: loop.now)
     }
 

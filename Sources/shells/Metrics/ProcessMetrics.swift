@@ -4,7 +4,7 @@ import Glibc
 import KVBase
 import Threads
 
-/// Readings of the running process. Each reads /proc again; nil where it cannot be read, and in a
+/// Readings of the running process. Each asks the kernel again; nil where that fails, and in a
 /// simulated process, whose run must not depend on the real one.
 public enum ProcessMetrics {
     /// Registers the usual `process_*` families.
@@ -29,9 +29,22 @@ public enum ProcessMetrics {
     }
 
     @Sendable public static func cpuSeconds() -> Double? {
-        guard let fields = stat(), let user = Double(fields[11]), let system = Double(fields[12])
-        else { return nil }
-        return (user + system) / Double(sysconf(Int32(_SC_CLK_TCK)))
+        func seconds(_ time: timeval) -> Double { Double(time.tv_sec) + Double(time.tv_usec) / 1e6 }
+        return usage().map { seconds($0.ru_utime) + seconds($0.ru_stime) }
+    }
+
+    /// Bytes that the process has read from and written to storage devices.
+    public static func diskBytes() -> (read: UInt64, written: UInt64)? {
+        usage().map {
+            (UInt64(clamping: $0.ru_inblock) * 512, UInt64(clamping: $0.ru_oublock) * 512)
+        }
+    }
+
+    /// Counters do not come from /proc, which takes a descriptor to read: a gap would show as a spike afterwards.
+    private static func usage() -> rusage? {
+        var usage = rusage()
+        guard Host.virtual == nil, getrusage(RUSAGE_SELF.rawValue, &usage) == 0 else { return nil }
+        return usage
     }
 
     @Sendable public static func residentBytes() -> Double? {

@@ -1,4 +1,5 @@
 import Foundation
+import TelemetryCore
 import TestKit
 import Testing
 
@@ -38,6 +39,45 @@ import Testing
     /// As a container sees its own group.
     @Test func aContainerHasTheLimitAtTheRoot() throws {
         #expect(try limit("/", ["memory.max": "1000\n"]) == 1000)
+    }
+
+    @Test func theFullestGroupCountsWithoutItsPageCache() throws {
+        var files = [
+            "memory.stat": "anon 5000\nshmem 0\n", "a/b/memory.max": "1000\n",
+            "a/b/memory.stat": "anon 300\nfile 700\nshmem 100\n",
+        ]
+        func usage() throws -> ResourceUsage? {
+            try group("/a/b", files).memoryUsage(machineBytes: 10_000)
+        }
+        #expect(try usage() == ResourceUsage(used: 5_000, limit: 10_000))
+        files["a/b/memory.max"] = "500\n"
+        #expect(try usage() == ResourceUsage(used: 400, limit: 500))
+        files["memory/other/memory.stat"] = "rss 1\nshmem 1\ntotal_rss 80\ntotal_shmem 10\n"
+        files["memory/other/memory.limit_in_bytes"] = "100\n"
+        #expect(try usage() == ResourceUsage(used: 90, limit: 100))
+    }
+
+    /// As under systemd: the service gets a new group for each start, and its slice stays.
+    @Test func aKillIsKnownFromTheMarkerAndTheInnermostLastingCounter() throws {
+        func marker(_ service: String, own: Int, slice: Int) throws -> KillMarker {
+            let group = try group(
+                "/slice/\(service)",
+                [
+                    "slice/\(service)/memory.events": "oom 9\noom_kill \(own)\n",
+                    "slice/memory.events": "oom 9\noom_kill \(slice)\n",
+                ])
+            return KillMarker(path: root.path + "/running", counters: group.killCounters)
+        }
+        var running = try marker("first", own: 0, slice: 3)
+        #expect(!running.showsKill(), "the first start")
+        running.update()
+        #expect(try !marker("second", own: 0, slice: 3).showsKill(), "a crash")
+        #expect(try marker("second", own: 0, slice: 4).showsKill())
+        #expect(try !marker("first", own: 0, slice: 4).showsKill(), "a neighbor was killed")
+        running.update()
+        #expect(try !marker("second", own: 0, slice: 4).showsKill(), "it outlived that kill")
+        running.remove()
+        #expect(try !marker("second", own: 0, slice: 5).showsKill(), "a clean stop")
     }
 
     @Test func withoutControlGroupsTheMachineIsTheLimit() {

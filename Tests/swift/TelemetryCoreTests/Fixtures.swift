@@ -40,6 +40,7 @@ struct Sender {
         totals.latencies[latencyBucket] += rate * seconds
         totals.cpuTime = totals.cpuTime + .milliseconds(250 * seconds)
         totals.copiedBytes += 1_000 * seconds
+        totals.diskTraffic = DiskTraffic(readBytes: 0, writtenBytes: 50 * totals.requests)
         outbox.add(
             report, totals: totals, slowest: .microseconds(100 << UInt64(latencyBucket)),
             now: at(second))

@@ -18,6 +18,8 @@ import Testing
         report.connections = ResourceUsage(used: 8, limit: 9)
         report.fileSystems = [disk(used: 10, of: 11)]
         report.copiedBytes = 12
+        report.memory = MemoryState(usage: ResourceUsage(used: 14, limit: 15), followsKill: true)
+        report.diskTraffic = DiskTraffic(readBytes: 16, writtenBytes: 17)
         report.followers = [FollowerLag(node: "b", entries: 13)]
         return TelemetryMessage(incarnation: 1, sentAt: .seconds(5), reports: [report])
     }

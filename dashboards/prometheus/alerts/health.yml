@@ -78,8 +78,8 @@ groups:
           max by (job, cluster, code) (
             kvcontroller_findings{
               severity!="notice",
-              code!~"RK003|RK006|RK010|RK011|RK012|RK013|RK020|RK022|RK023|RK024|RK026|RK035|RK036|RK042|RK045",
-              code!~"RK050|RK057|RK060|RK062|RK063|RK066|RK072|RK076|RK081|RK085|RK086|RK090|RK091|RK092"
+              code!~"RK003|RK006|RK008|RK010|RK011|RK012|RK013|RK020|RK022|RK023|RK024|RK026|RK035|RK036|RK042|RK045",
+              code!~"RK050|RK057|RK060|RK062|RK063|RK066|RK072|RK076|RK081|RK085|RK086|RK087|RK088|RK090|RK091|RK092"
             }
           ) > 0
         for: 15m

@@ -98,6 +98,31 @@ groups:
             open file limit. At the limit it cannot accept connections or open files.
           runbook_url: "{{ $externalLabels.runbooks }}/KVFileDescriptors.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+      - alert: KVMemoryPressure
+        expr: kv_memory_used_bytes{job=~"kvnode|kvrouter|kvcontrollerd"} / kv_memory_limit_bytes >= 0.9
+        for: 5m
+        keep_firing_for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is running out of memory"
+          description: >-
+            {{ $value | humanizePercentage }} of the memory available to {{ $labels.instance }}
+            ({{ $labels.job }}) is in use. At the limit it stalls, or the kernel kills it.
+          runbook_url: "{{ $externalLabels.runbooks }}/KVMemoryPressure.md"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+      - alert: KVOutOfMemory
+        expr: kv_oom_killed{job=~"kvnode|kvrouter|kvcontrollerd"} == 1 and time() - process_start_time_seconds < 3600
+        keep_firing_for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} was killed for lack of memory"
+          description: >-
+            The kernel killed {{ $labels.instance }} ({{ $labels.job }}) for lack of memory. It has
+            restarted within the last hour.
+          runbook_url: "{{ $externalLabels.runbooks }}/KVOutOfMemory.md"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVVersionSkew
         expr: |2
           count by (cluster) (

@@ -161,6 +161,54 @@ tests:
       - expr: 'ALERTS{alertname="KVFileDescriptors", alertstate="firing"}'
         eval_time: 15m
         exp_samples: []
+  - name: KVMemoryPressure fires
+    interval: 1m
+    input_series:
+      - series: 'kv_memory_used_bytes{job="kvnode", instance="node-1"}'
+        values: '900x10'
+      - series: 'kv_memory_limit_bytes{job="kvnode", instance="node-1"}'
+        values: '1000x10'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVMemoryPressure", alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVMemoryPressure", alertstate="firing", severity="warning", instance="node-1", job="kvnode"}'
+            value: 1
+  - name: KVMemoryPressure is quiet
+    interval: 1m
+    input_series:
+      - series: 'kv_memory_used_bytes{job="kvnode", instance="node-1"}'
+        values: '890x10'
+      - series: 'kv_memory_limit_bytes{job="kvnode", instance="node-1"}'
+        values: '1000x10'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVMemoryPressure", alertstate="firing"}'
+        eval_time: 10m
+        exp_samples: []
+  - name: KVOutOfMemory fires
+    interval: 1m
+    input_series:
+      - series: 'kv_oom_killed{job="kvnode", instance="node-1"}'
+        values: '1x70'
+      - series: 'process_start_time_seconds{job="kvnode", instance="node-1"}'
+        values: '0x70'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVOutOfMemory", alertstate="firing"}'
+        eval_time: 1m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVOutOfMemory", alertstate="firing", severity="warning", instance="node-1", job="kvnode"}'
+            value: 1
+  - name: KVOutOfMemory is quiet
+    interval: 1m
+    input_series:
+      - series: 'kv_oom_killed{job="kvnode", instance="node-1"}'
+        values: '1x70'
+      - series: 'process_start_time_seconds{job="kvnode", instance="node-1"}'
+        values: '0x70'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVOutOfMemory", alertstate="firing"}'
+        eval_time: 70m
+        exp_samples: []
   - name: KVVersionSkew fires
     interval: 1m
     input_series:

@@ -44,6 +44,7 @@ public struct LimitCheck: Sendable {
                 + (isConnections ? "client connections" : "file descriptors"),
             advice: isConnections
                 ? "look for leaked connections with CLIENT LIST; raise clients.max and the open file limit, or add a router"
-                : "raise its open file limit (LimitNOFILE) and restart it")
+                : "raise its open file limit (LimitNOFILE) and restart it",
+            isKnownError: !isConnections && usage.used >= usage.limit)
     }
 }

@@ -14,8 +14,12 @@ struct SustainedCondition: Sendable {
 
     mutating func observe(_ candidate: Finding?, sustain: Nanoseconds, now: Instant) {
         if let candidate {
-            period = (period?.start ?? now, now)
-            if finding != nil || duration >= sustain { finding = candidate }
+            let start = period?.start ?? now
+            period = (start, now)
+            if finding != nil || duration >= sustain {
+                finding = candidate
+                finding?.age = now - start
+            }
         } else if let period, finding == nil || now - period.last >= Self.clearAfter {
             self = Self()
         }

@@ -98,6 +98,10 @@ public struct OverviewView: Codable, Sendable {
         public var replicas: Int?
         public var leaders: Int?
         public var spare: Bool?
+        /// The state of its worst disk, if that is `slow`, `full` or `failed`.
+        public var diskState: String?
+        /// The code of the first warning or critical finding of `doctor` about it.
+        public var finding: String?
 
         public init(name: String, kind: String, state: String) {
             self.name = name

@@ -15,6 +15,8 @@ extension API {
         /// Milliseconds since 1970; `until` is exclusive.
         public var since: UInt64?
         public var until: UInt64?
+        /// Adds `daemons` to the series of the cluster.
+        public var byDaemon: Bool?
 
         public init(
             node: String? = nil, kind: String? = nil, since: UInt64? = nil, until: UInt64? = nil
@@ -28,12 +30,27 @@ extension API {
 }
 
 public struct SeriesView: Codable, Sendable {
+    public struct Line: Codable, Sendable {
+        public var name: String
+        /// `node` or `router`.
+        public var kind: String
+        public var values: [Double?]
+
+        public init(name: String, kind: String, values: [Double?]) {
+            self.name = name
+            self.kind = kind
+            self.values = values
+        }
+    }
+
     /// The beginning of the first step, in milliseconds since 1970.
     public var start: UInt64
     public var stepMillis: Int
     public var now: UInt64
     /// Arrays of equal length, with one value per step, or null where it is unknown.
     public var series: [String: [Double?]]
+    /// By series, the eight daemons with the highest peaks, for the same steps.
+    public var daemons: [String: [Line]]?
 
     public init(start: UInt64, stepMillis: Int, now: UInt64, series: [String: [Double?]]) {
         self.start = start

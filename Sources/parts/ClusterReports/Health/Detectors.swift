@@ -97,6 +97,11 @@ public struct Detectors {
         var certificates = inputs.ownCertificates.map {
             (holder: Subject.controller(views.controller.settings.name), validity: $0)
         }
+        var shortages: [Finding] = []
+        if let own = inputs.ownMemory {
+            shortages = MemoryCheck.findings(
+                of: .controller(views.controller.settings.name), own.state, uptime: own.uptime)
+        }
         for daemon in daemons {
             let subject = Subject(daemon.kind == .node ? .node : .router, daemon.name)
             let sample = inputs.telemetry.latest(of: daemon, now: views.now)
@@ -106,6 +111,9 @@ public struct Detectors {
             found.append(
                 limits.resources(
                     of: subject, connections: report.connections, descriptors: report.descriptors))
+            if let memory = report.memory {
+                shortages += MemoryCheck.findings(of: subject, memory, uptime: report.uptime)
+            }
             if let validity = report.certificate { certificates.append((subject, validity)) }
         }
         found.append(missing.observe(ages, now: views.now))
@@ -113,7 +121,6 @@ public struct Detectors {
             CertificateCheck.finding(
                 certificates, before: thresholds.certificateBefore,
                 now: Timestamp(milliseconds: views.wallClock)))
-        return found.compactMap { $0 }
+        return found.compactMap { $0 } + shortages
     }
-
 }

@@ -19,7 +19,7 @@ extension ClusterViews {
                     Finding(
                         .diskFault, .warning, about: [.node(node.record.name), .disk(disk.path)],
                         text: "disk \(disk.path) of \(node.record.name) has failed",
-                        advice: replace))
+                        advice: replace, isKnownError: true))
             }
             for disk in node.slowDisks(patience: controller.settings.illAfter) {
                 findings.append(
@@ -48,7 +48,8 @@ extension ClusterViews {
                             ? "free space there: it holds no replicas"
                             : node.groups.contains(where: controller.canReplace)
                                 ? "free space there, or: " + Shell.kvctl("drain", node.record.name)
-                                : "free space there, or add a node: no other node can take its replicas"
+                                : "free space there, or add a node: no other node can take its replicas",
+                        isKnownError: disk.state == .full
                     ))
             }
         }

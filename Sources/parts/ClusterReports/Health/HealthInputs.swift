@@ -43,6 +43,7 @@ public struct TelemetryInputs {
     public var routers: Set<String> = []
     /// Of the active controller, which sends no telemetry.
     public var ownCertificates: [CertificateValidity] = []
+    public var ownMemory: (state: MemoryState, uptime: Nanoseconds)?
 
     public init(_ telemetry: ClusterTelemetry, checksTraffic: Bool) {
         (self.telemetry, self.checksTraffic) = (telemetry, checksTraffic)

@@ -19,6 +19,7 @@ extension Finding {
                 + "\(DecisionCheck.ratio(overload.node.imbalance)) times its share of the load and "
                 + "\((overload.utilization + 5) / 10) % of its CPU: \(cause)",
             advice: advice)
+        age = now - overload.since
     }
 
     init(_ hot: HotGroup) {

@@ -21,8 +21,11 @@ extension ClusterViews {
             $0.health == .down && !$0.isInMaintenance && isHeardByPeers($0)
         }
         return PartitionCheck.findings(links)
-            + cutOff.map {
-                PartitionCheck.finding(node: $0.record.name, cutOffFrom: controller.settings.name)
+            + cutOff.map { node in
+                var finding = PartitionCheck.finding(
+                    node: node.record.name, cutOffFrom: controller.settings.name)
+                finding.age = now - node.lastHeard
+                return finding
             }
     }
 

@@ -2,6 +2,7 @@
 
 import AdminAPI
 import ControllerCore
+import HealthCore
 import KVBase
 import ShardCore
 import TelemetryCore
@@ -14,11 +15,14 @@ public struct ClusterOverview {
     let metadataBackup: MetadataBackupState?
     /// Whether the last inspection of the data backup found a gap that has not closed.
     let hasBackupHoles: Bool
+    /// In the order of the health report.
+    let findings: [Finding]
 
     public init(
         views: ClusterViews, telemetry: ClusterTelemetry, controllers: [ControllerView],
-        metadataBackup: MetadataBackupState?, dataBackup: DataBackupSummary?
+        metadataBackup: MetadataBackupState?, dataBackup: DataBackupSummary?, findings: [Finding]
     ) {
+        self.findings = findings
         self.views = views
         self.telemetry = telemetry
         self.controllers = controllers
@@ -38,7 +42,7 @@ public struct ClusterOverview {
             nodes: .init(live: nodes.count(where: \.isLive), total: expected.count),
             routers: .init(live: controller.routers.count(.up), total: routers.count),
             shards: shards, capacity: capacity(of: expected), backup: backup,
-            members: nodes.map(row) + rows(routers) + controllerRows)
+            members: withFindings(nodes.map(row) + rows(routers) + controllerRows))
         view.clients = clients
         return view
     }
@@ -103,8 +107,34 @@ public struct ClusterOverview {
         (row.replicas, row.leaders, row.spare) = (node.replicas, node.leaders, node.record.isSpare)
         let space = node.fileSystems.total
         (row.diskUsed, row.diskTotal) = (space?.used, space?.limit)
-        if node.isLive { addTelemetry(of: .node(row.name), to: &row) }
+        if node.isLive {
+            addTelemetry(of: .node(row.name), to: &row)
+            row.diskState = diskState(of: node)
+        }
         return row
+    }
+
+    private func diskState(of node: NodeStatus) -> String? {
+        if node.disks.contains(where: { $0.state == .failed }) { return "failed" }
+        if node.disks.contains(where: { $0.state == .full }) { return "full" }
+        return node.slowDisks(patience: controller.settings.illAfter).isEmpty ? nil : "slow"
+    }
+
+    private func withFindings(_ members: [OverviewView.Member]) -> [OverviewView.Member] {
+        // For look-up only.
+        var codes: [Subject: String] = [:]
+        for finding in findings.reversed() where !finding.severity.isNotice {
+            if let subject = finding.identity.subjects.first {
+                codes[subject] = finding.code.rawValue
+            }
+        }
+        return members.map { member in
+            var member = member
+            member.finding = Subject.Kind(rawValue: member.kind).flatMap {
+                codes[Subject($0, member.name)]
+            }
+            return member
+        }
     }
 
     private func rows(_ routers: [RouterMember]) -> [OverviewView.Member] {

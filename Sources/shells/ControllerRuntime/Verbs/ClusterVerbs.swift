@@ -67,7 +67,7 @@ extension ControllerServer {
         let overview = ClusterOverview(
             views: try views(), telemetry: telemetry, controllers: controllerViews(),
             metadataBackup: backup.map { MetadataBackupState($0.service, now: loop.now) },
-            dataBackup: dataBackup?.summary)
+            dataBackup: dataBackup?.summary, findings: health.latestFindings)
         call.succeed(overview.view)
     }
 

@@ -10,25 +10,51 @@ import TelemetryCore
 import WireProtocol
 
 extension ControllerServer {
+    /// More lines cannot be told apart in one graph.
+    private static let linesMax = 8
+
     func showSeries(_ call: APICall<API.MetricSeries>) throws(DatabaseError) {
         let request = call.request
         guard request.since ?? 0 <= request.until ?? .max else {
             throw DatabaseError(.invalidRequest, "since must not be later than until")
         }
-        let wallClock = EventLoop.wallClockNanoseconds() / 1_000_000
+        guard request.byDaemon != true || request.node == nil else {
+            throw DatabaseError(.invalidRequest, "byDaemon cannot be combined with node")
+        }
+        let now = loop.now
+        let wallClock = Timestamp(milliseconds: EventLoop.wallClockNanoseconds() / 1_000_000)
         let history = telemetry.series(
             of: try daemon(of: request), since: request.since.map { Timestamp(milliseconds: $0) },
-            until: request.until.map { Timestamp(milliseconds: $0) }, now: loop.now,
-            wallClock: Timestamp(milliseconds: wallClock))
-        var series: [String: [Double?]] = [:]
+            until: request.until.map { Timestamp(milliseconds: $0) }, now: now,
+            wallClock: wallClock)
+        var view = SeriesView(
+            start: history.start.milliseconds, stepMillis: TelemetrySeries.stepMillis,
+            now: wallClock.milliseconds, series: [:])
         for kind in SeriesKind.allCases {
-            let divisor: Double = kind == .requests || kind == .errors ? 1_000 : 1
-            series["\(kind)"] = history.points.map { $0[kind].map { Double($0) / divisor } }
+            view.series["\(kind)"] = Self.numbers(history.points.map { $0[kind] }, of: kind)
         }
-        call.succeed(
-            SeriesView(
-                start: history.start.milliseconds, stepMillis: TelemetrySeries.stepMillis,
-                now: wallClock, series: series))
+        if request.byDaemon == true {
+            let kinds = SeriesKind.allCases.filter {
+                ![.errors, .p50, .p999, .diskTotal].contains($0)
+            }
+            var daemons: [String: [SeriesView.Line]] = [:]
+            for (kind, lines) in telemetry.lines(
+                beside: history, of: kinds, limit: Self.linesMax, now: now, wallClock: wallClock)
+            {
+                daemons["\(kind)"] = lines.map {
+                    SeriesView.Line(
+                        name: $0.daemon.name, kind: $0.daemon.kind == .node ? "node" : "router",
+                        values: Self.numbers($0.values, of: kind))
+                }
+            }
+            view.daemons = daemons
+        }
+        call.succeed(view)
+    }
+
+    private static func numbers(_ values: [UInt64?], of kind: SeriesKind) -> [Double?] {
+        let divisor: Double = kind == .requests || kind == .errors ? 1_000 : 1
+        return values.map { $0.map { Double($0) / divisor } }
     }
 
     /// Nil for the whole cluster.

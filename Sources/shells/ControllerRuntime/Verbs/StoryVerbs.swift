@@ -106,7 +106,9 @@ extension ControllerServer {
 
     private func findings() -> [ObservedFinding] {
         guard let controller else { return [] }
-        return health.report(self, views(of: controller)).findings
+        let report = health.report(self, views(of: controller))
+        // The log must not call a finding resolved because something worse has taken its place.
+        return (report.findings + report.masked)
             .filter { !$0.severity.isNotice }.map {
                 ObservedFinding(code: $0.code.rawValue, text: $0.text, links: EventLinks($0))
             }

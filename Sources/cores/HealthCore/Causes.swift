@@ -1,0 +1,94 @@
+// Which kinds of findings can explain which. `Ranking` needs evidence before it links two of them.
+
+import KVBase
+
+extension FindingCode {
+    /// What can explain a finding with this code, the most direct cause first.
+    var causes: [FindingCode] {
+        switch self {
+        case .nodeUnreachable, .diskFault, .nodeDegraded: Self.shortages
+        case .nodeDown: [.hostDown, .nodeDown, .nodeUnreachable]
+        case .routerDown, .controllerMissing: [.hostDown]
+        case .nodeOnProbation: Self.faults
+        case .certificateNotRenewed: [.cannotIssueCertificates]
+        case .certificateExpiring: [.certificateNotRenewed]
+        case .nodeOverloaded, .groupHot:
+            [.hotKey, .noisyTenant, .sequentialWrites, .sequentialScan]
+        case .noisyTenant: [.hotKey]
+        case .noSpaceForSnapshot: [.diskFull]
+        case .groupUnavailable, .tombstonesKept: Self.faults
+        case .followersLagging: Self.faults + [.nodeOverloaded]
+        case .replicaLagging, .underReplicated: Self.faults + [.noSpaceForSnapshot]
+        case .repairSuspended: [.nodeDown, .nodeUnreachable]
+        case .operationStuck: [.groupUnavailable, .noSpaceForSnapshot] + Self.faults
+        case .operationBlocked: [.operationStuck] + Self.operationStuck.causes
+        case .dataBackupLagging: [.groupUnavailable, .dataBackupNotConfigured]
+        case .clientErrors: [.noGroups, .groupUnavailable] + Self.faults + [.nodeOverloaded]
+        case .highLatency:
+            [.groupUnavailable] + Self.faults + Self.loads + [.followersLagging, .nodeOnProbation]
+        case .telemetryMissing: [.nodeDown, .routerDown]
+        case .timestampsAhead: [.clockSkew]
+        default: []
+        }
+    }
+
+    /// Whether a cause explains it without having a subject in common.
+    var isClusterWide: Bool {
+        switch self {
+        case .clientErrors, .highLatency, .repairSuspended, .certificateNotRenewed,
+            .timestampsAhead:
+            true
+        default: false
+        }
+    }
+
+    /// How much earlier than its finding says the problem may have begun. Reports are periodic, and some signals are
+    /// smoothed or must last for a while, so an effect is often detected before its cause.
+    var detectionDelay: Nanoseconds {
+        switch self {
+        case .hotKey, .sequentialWrites, .sequentialScan: .seconds(15)
+        case .nodeUnreachable, .diskFault, .nodeDegraded, .nodeOverloaded: .seconds(30)
+        // A killed daemon reports only after its restart, and probation takes several faults.
+        case .outOfMemory, .nodeOnProbation, .followersLagging: .seconds(120)
+        default: .seconds(10)
+        }
+    }
+
+    /// Worse findings about the same daemon or group, during which this one cannot be detected.
+    var maskedBy: [FindingCode] {
+        switch self {
+        case .underReplicated, .replicaLagging, .followersLagging: [.groupUnavailable]
+        case .nodeDegraded, .connectionLimit, .memoryPressure: [.nodeDown, .routerDown]
+        default: []
+        }
+    }
+
+    static let loads: [FindingCode] = [
+        .hotKey, .noisyTenant, .sequentialWrites, .sequentialScan, .nodeOverloaded,
+    ]
+    private static let shortages: [FindingCode] = [.connectionLimit, .memoryPressure]
+    private static let faults: [FindingCode] =
+        [.nodeDown, .diskFault, .diskFull, .nodeUnreachable, .nodeDegraded, .outOfMemory]
+        + shortages
+}
+
+extension Finding {
+    /// A limit that is only near explains nothing, and neither does a node that was meant to stop.
+    var canExplain: Bool { severity != .caution && (code != .nodeDown || severity != .notice) }
+
+    /// The subjects whose problems it can explain. Nil stands for the whole cluster.
+    var explainedSubjects: [Subject?] {
+        guard canExplain else { return [] }
+        // A router that refuses clients keeps its connections to other daemons.
+        if code == .connectionLimit, !isKnownError { return [nil] }
+        // The nodes and tables of an unavailable group have other groups too.
+        let explained: [Subject?] = code == .groupUnavailable ? identity.subjects : subjects
+        return explained + [nil]
+    }
+
+    /// Whether the remedy for `effect` would be wrong, such as replacing a disk whose node lacks file descriptors.
+    func overridesAdvice(of effect: Finding) -> Bool {
+        code == .hostDown
+            || isKnownError && [.nodeUnreachable, .diskFault, .nodeDegraded].contains(effect.code)
+    }
+}

@@ -1,0 +1,71 @@
+// When problems began, as evidence of cause and effect.
+
+import KVBase
+
+/// Times are relative to the first report of a controller's term. What began earlier counts as beginning then, because
+/// most checks know nothing about that time.
+struct Onset: Sendable {
+    /// An effect that begins this soon after a cause coincides with it.
+    private static let coincidence = Nanoseconds.seconds(60)
+
+    /// The beginning of a series of episodes with short interruptions.
+    var first = Nanoseconds.zero
+    /// The beginning of the current episode.
+    var latest = Nanoseconds.zero
+
+    /// Whether this problem may have begun before `effect`, if it is detected up to `delay` late.
+    func mayPrecede(_ effect: Onset, delay: Nanoseconds) -> Bool { first <= effect.latest + delay }
+
+    func isSoonFollowed(by effect: Onset) -> Bool { effect.latest - latest <= Self.coincidence }
+}
+
+/// Dates the findings of successive reports by the monotonic clock.
+struct Onsets: Sendable {
+    /// A cause that comes and goes keeps its onset across gaps up to this long, since its effects outlast them.
+    private static let gapMax = Nanoseconds.seconds(60)
+
+    private struct Record {
+        var onset: Onset
+        var seenAt: Nanoseconds
+        var canExplain: Bool
+        var nodes: [Subject]
+    }
+
+    /// For look-up only.
+    private var records: [Finding.Identity: Record] = [:]
+    private var recordedAt = Nanoseconds.zero
+
+    subscript(finding: Finding) -> Onset { records[finding.identity]?.onset ?? Onset() }
+
+    /// `time` is that since the first report, and `wallClock` is in Unix milliseconds.
+    mutating func record(_ findings: [Finding], at time: Nanoseconds, wallClock: UInt64) {
+        var current = records.filter { time - $0.value.seenAt <= Self.gapMax }
+        for finding in findings {
+            let age = finding.since.map { Self.age(since: $0, wallClock) } ?? finding.age
+            var onset = Onset(first: time - age, latest: time - age)
+            let isAboutReplicas = [.underReplicated, .groupUnavailable].contains(finding.code)
+            let nodes = isAboutReplicas ? finding.subjects.filter { $0.kind == .node } : []
+            // A limit that has been near for days becomes a problem only when it is reached.
+            if let old = records[finding.identity], old.canExplain || !finding.canExplain {
+                if old.seenAt == recordedAt {
+                    onset = old.onset
+                    // A group that loses another replica has a new problem, with a cause of its own.
+                    if !nodes.allSatisfy(old.nodes.contains) { onset.latest = time }
+                } else if time - old.seenAt <= Self.gapMax {
+                    onset.first = min(onset.first, old.onset.first)
+                }
+                // A cause that falls just below its limit is interrupted, like one that disappears.
+                if old.canExplain, !finding.canExplain, time - old.seenAt <= Self.gapMax {
+                    continue
+                }
+            }
+            current[finding.identity] = Record(
+                onset: onset, seenAt: time, canExplain: finding.canExplain, nodes: nodes)
+        }
+        (records, recordedAt) = (current, time)
+    }
+
+    private static func age(since: UInt64, _ wallClock: UInt64) -> Nanoseconds {
+        .milliseconds(min(wallClock - min(since, wallClock), 1 << 40))
+    }
+}

@@ -1,0 +1,55 @@
+// Finds out whether the kernel killed the previous process of a daemon for lack of memory.
+
+import Glibc
+
+/// A killed process can record nothing, so a running one keeps a file with the kernel's counts of such kills, and
+/// deletes it when it stops. If the next one finds the file and a higher count, that kill ended its predecessor.
+/// The file is not synced, because it need not survive a crash of the machine.
+struct KillMarker: Sendable {
+    private let path: String
+    /// Files with a line `oom_kill COUNT`. Those that cover the fewest other processes come first.
+    private let counters: [String]
+    /// As last written.
+    private var recorded: [String: UInt64]?
+
+    init(path: String, counters: [String]) {
+        self.path = path
+        self.counters = counters
+    }
+
+    /// Call before the first `update`.
+    func showsKill() -> Bool {
+        let before = ProcessFiles.counters(path)
+        for (name, count) in counts() {
+            if let earlier = before[name] { return count > earlier }
+        }
+        return false
+    }
+
+    /// Call regularly, so that kills of other processes are not mistaken for this one's.
+    mutating func update() {
+        let counts = counts()
+        let current = Dictionary(counts.map { ($0.name, $0.count) }) { first, _ in first }
+        // A counter cannot be read while the process has no descriptor left.
+        guard current != recorded, current.count >= recorded?.count ?? 1 else { return }
+        let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard descriptor >= 0 else { return }
+        defer { close(descriptor) }
+        let text = counts.map { "\($0.name) \($0.count)\n" }.joined()
+        if write(descriptor, text, text.utf8.count) == text.utf8.count { recorded = current }
+    }
+
+    func remove() { unlink(path) }
+
+    /// A restart usually gets a new control group with the same path and a count of 0, so names include the inode of
+    /// the group. An enclosing group, or the machine, then decides.
+    private func counts() -> [(name: String, count: UInt64)] {
+        counters.compactMap { file in
+            var status = stat()
+            let directory = String(file[..<(file.lastIndex(of: "/") ?? file.endIndex)])
+            guard let count = ProcessFiles.counters(file)["oom_kill"], stat(directory, &status) == 0
+            else { return nil }
+            return ("\(file) \(status.st_ino)", count)
+        }
+    }
+}

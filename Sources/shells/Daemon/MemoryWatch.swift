@@ -1,0 +1,80 @@
+// Measures how close the process is to running out of memory, for telemetry and metrics.
+
+import EventLoop
+import KVBase
+import Metrics
+import Synchronization
+import TelemetryCore
+import Threads
+
+/// Reads on a thread of its own, because the kernel's statistics are slow to read exactly when memory is short.
+public final class MemoryWatch: Sendable {
+    /// Only `DaemonContext` starts it, so a simulated daemon has no readings.
+    public static let process = MemoryWatch()
+
+    private let latest = Mutex<(state: MemoryState?, startedAt: Instant)>((nil, .origin))
+    /// Nil without a state directory, and after the stop.
+    private let marker = Mutex<KillMarker?>(nil)
+    private let stopped = Latch<Void>()
+
+    public var state: MemoryState? { latest.withLock { $0.state } }
+
+    /// Since the daemon became ready.
+    public var uptime: Nanoseconds { EventLoop.monotonicNow() - latest.withLock { $0.startedAt } }
+
+    func register(in metrics: MetricsRegistry) {
+        metrics.gauge(
+            "kv_memory_used_bytes",
+            "Memory other than the page cache in the fullest control group around the process, or in its machine."
+        ) { [self] in state.map { Double($0.usage.used) } }
+        metrics.gauge("kv_memory_limit_bytes", "The memory limit of that control group or machine.")
+        {
+            [self] in state.map { Double($0.usage.limit) }
+        }
+        metrics.gauge(
+            "kv_oom_killed", "1 if the kernel killed the previous process for lack of memory."
+        ) { [self] in state.map { $0.followsKill ? 1 : 0 } }
+    }
+
+    /// Call once the daemon owns the directory of `markerPath`. An earlier marker stays until then, so that a kill is
+    /// also reported after starts that failed.
+    func start(markerPath: String?, log: ComponentLog) {
+        let group = ControlGroup.own
+        var own = markerPath.map {
+            KillMarker(path: $0, counters: group.killCounters + ["/proc/vmstat"])
+        }
+        let followsKill = own?.showsKill() ?? false
+        if followsKill { log.warning("the previous process was killed for lack of memory") }
+        own?.update()
+        marker.withLock { $0 = own }
+        latest.withLock { $0.startedAt = EventLoop.monotonicNow() }
+        measure(group, followsKill: followsKill)
+        do throws(DatabaseError) {
+            _ = try NamedThread(name: "memory") { [self] in
+                while stopped.wait(TelemetryReport.interval) == nil {
+                    measure(group, followsKill: followsKill)
+                    marker.withLock { $0?.update() }
+                }
+            }
+        } catch {
+            log.error("cannot start the memory thread: \(error.message)")
+        }
+    }
+
+    func stop() {
+        stopped.open(())
+        marker.withLock { $0.take()?.remove() }
+    }
+
+    private func measure(_ group: ControlGroup, followsKill: Bool) {
+        let machineBytes = ProcessLimits.machineMemoryBytes
+        // Without control groups, only the process's own share is known.
+        let usage =
+            group.memoryUsage(machineBytes: machineBytes)
+            ?? ProcessMetrics.residentBytes().map {
+                ResourceUsage(used: UInt64($0), limit: machineBytes)
+            }
+        guard let usage else { return }
+        latest.withLock { $0.state = MemoryState(usage: usage, followsKill: followsKill) }
+    }
+}
