@@ -4,6 +4,7 @@ import EventLoop
 import KVBase
 import Metrics
 import Synchronization
+import SystemdSupport
 import TelemetryCore
 import Threads
 
