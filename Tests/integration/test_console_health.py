@@ -18,21 +18,22 @@ def finding(code, **fields):
 def test_tiles_and_tables_follow_the_findings(page, canned):
     node = {"kind": "node", "state": "up", "diskUsed": 1, "diskTotal": 10}
     canned["overview"] = call(page, "overview") | {
-        "members": [node | {"name": "a"}, node | {"name": "b", "finding": "RK087"}, node | {"name": "c", "diskState": "failed"}],
+        "members": [node | {"name": "a"}, node | {"name": "b", "finding": "RK087"}, node | {"name": "c", "diskState": "failed"},
+                    node | {"name": "d", "state": "ill", "diskState": "slow", "finding": "RK086"}],
         "backup": {"dataConfigured": True, "metadataConfigured": True, "dataAgeMillis": 20_000}}
     canned["doctor"] = {"health": "degraded", "summary": "", "findings": [
         finding("RK008"), finding("RK020", causedBy="RK008"), finding("RK006", causedBy="RK008"), finding("RK062")]}
     page.reload()
     rows = page.locator("section[data-key=nodes] tbody tr")
-    expect(rows.locator(".badge")).to_have_text(["Disk failed", "Up, low on memory", "Up"])
-    expect(rows.locator(".badge")).to_have_class([re.compile(tone) for tone in ("bad", "warn", "good")])
+    expect(rows.locator(".badge")).to_have_text(["Disk failed", "Slow, at a limit", "Up, low on memory", "Up"])
+    expect(rows.locator(".badge")).to_have_class([re.compile(tone) for tone in ("bad", "bad", "warn", "good")])
     expect(rows.first.locator(".meter")).to_have_count(0)
     expect(tile(page, "Data backup age")).to_have_class(re.compile("warn"))
     assert [row.get_attribute("data-code") for row in page.locator("[data-code]:visible").all()] == ["RK008", "RK062"]
 
 
 def test_a_spike_does_not_flatten_the_latency_graph(page, canned):
-    canned["metrics.series"] = series(requests=[7] * 4, p99=[300, 0, 5_000_000, 300])
+    canned["metrics.series"] = series(requests=[7] * 4, p50=[200] * 4, p99=[300, 0, 5_000_000, 300])
     go(page, "metrics")
     expect(page.locator("[data-graph=Latency] .dygraph-axis-label-y")).to_contain_text(["100 µs", "1 ms", "10 ms", "100 ms", "1 s"])
 

@@ -69,7 +69,7 @@ export const badge = (text, tone) => h('span', {class: `badge ${tone ?? ''}`}, t
 const STATE_TONES = {up: 'good', active: 'good', spare: 'info', standby: 'info', down: 'bad', ill: 'bad', unreachable: 'bad', stopped: undefined, unknown: undefined};
 
 /** What a finding says about a daemon that runs. Other findings are shown by their code. */
-const PROBLEMS = {RK023: 'clock skew', RK024: 'degraded', RK026: 'unreachable', RK035: 'on probation', RK086: 'at a limit', RK087: 'low on memory', RK088: 'was out of memory'};
+const PROBLEMS = {RK023: 'clock skew', RK026: 'unreachable', RK035: 'on probation', RK086: 'at a limit', RK087: 'low on memory', RK088: 'was out of memory'};
 
 /**
  * The state of a node, router or controller. One that runs is not shown as well while the health report says otherwise.
@@ -78,9 +78,12 @@ const PROBLEMS = {RK023: 'clock skew', RK024: 'degraded', RK026: 'unreachable', 
  */
 export function memberState({state, diskState, finding}) {
     const tone = state in STATE_TONES ? STATE_TONES[state] : 'warn';
-    if (diskState) return {label: `disk ${diskState}`, tone: diskState === 'slow' && tone !== 'bad' ? 'warn' : 'bad'};
-    if (finding && (tone === 'good' || tone === 'info')) return {label: `${state}, ${PROBLEMS[finding] ?? finding}`, tone: 'warn'};
-    return {label: state === 'ill' ? 'slow' : state, tone};
+    const label = state === 'ill' ? 'slow' : state;
+    const isServing = tone === 'good' || tone === 'info';
+    if (diskState && diskState !== 'slow') return {label: `disk ${diskState}`, tone: 'bad'};
+    // A disk may only appear slow, in which case the finding names the cause.
+    const problem = PROBLEMS[finding] ?? (diskState ? 'slow disk' : isServing && finding);
+    return problem ? {label: `${label}, ${problem}`, tone: isServing ? 'warn' : tone} : {label, tone};
 }
 
 /** @param {{state: string, diskState?: string, finding?: string}} member */
