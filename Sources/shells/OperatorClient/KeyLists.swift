@@ -7,6 +7,8 @@ import ShardCore
 struct KeyLists {
     /// Nodes report no smaller keys.
     private static let tableBytesMin = 64 << 10
+    /// Nodes cut names to this length.
+    private static let keyBytesMax = 128
 
     let largest: [WhoView.Key]
     let growing: [WhoView.Key]
@@ -27,14 +29,14 @@ struct KeyLists {
         var names: Set<String> = []
         func name(_ key: WhoView.Key) -> String { "\(key.database) \(key.key)" }
         for page in nodes {
-            // For a few seconds after a change of leader, two nodes report the same key. On one node, equal names are
-            // those of different keys that were cut short.
+            // For a few seconds after a change of leader, two nodes report the same key. Names that were cut short
+            // may be those of different keys.
             let new = page["keys"].elements.map { line in
                 WhoView.Key(
                     database: line["database"].int ?? 0, key: line["key"].text,
                     type: line["type"].text, bytes: line["bytes"].int ?? 0,
                     growthBytes: line["growth"].int)
-            }.filter { !names.contains(name($0)) }
+            }.filter { $0.key.utf8.count >= keyBytesMax || !names.contains(name($0)) }
             names.formUnion(new.map(name))
             keys += new
         }
@@ -46,11 +48,14 @@ struct KeyLists {
         for line in nodes.flatMap({ $0["table_growth"].elements }) {
             growth[line["table"].int ?? 0, default: 0] &+= line["growth"].int ?? 0
         }
-        return tables.filter { $0.bytes >= tableBytesMin && DatabaseID(tableName: $0.name) == nil }
-            .map {
-                WhoView.Key(
-                    database: 0, key: $0.name, type: "table", bytes: Int(clamping: $0.bytes),
-                    growthBytes: growth[Int($0.id)])
-            }
+        return tables.filter {
+            $0.bytes >= tableBytesMin && $0.state == "active"
+                && DatabaseID(tableName: $0.name) == nil
+        }
+        .map {
+            WhoView.Key(
+                database: 0, key: $0.name, type: "table", bytes: Int(clamping: $0.bytes),
+                growthBytes: growth[Int($0.id)])
+        }
     }
 }

@@ -59,7 +59,7 @@ private final class Surveyed {
     /// The sizes of the large values of all shards, the largest first.
     var largeValues: [Int] {
         var values = LargeValues(countMax: 100)
-        for owned in shards {
+        for owned in store.sizes.largeShards {
             store.sizes.addLargeValues(of: owned.shard, in: store.id, to: &values)
         }
         return values.largest.map(\.bytes)
@@ -174,6 +174,21 @@ struct StoreSizesTests {
         try world.write([7], bytes: nil)
         for _ in 0..<2 { world.survey() }
         #expect(world.largeValues == [300_000, 200_000])
+    }
+
+    @Test func aReturningLeaderReportsLargeValuesOnlyOnceTheyAreCurrent() throws {
+        let world = try Surveyed(segmentBytes: 50_000)
+        try world.write(pages: 0..<100, of: 1, bytes: 1_000)
+        world.survey()
+        world.store.sizes.tickAsFollower()
+        try world.write(pages: 100..<300, of: 1, bytes: 1_000)
+        world.tick()
+        #expect(world.largeValues.isEmpty)
+        world.survey()
+        #expect(world.largeValues == [300_000])
+        world.store.sizes.tickAsFollower()
+        for _ in 0..<2 { world.survey() }
+        #expect(world.largeValues == [300_000])
     }
 
     @Test func thePartThatASplitMovesIsCountedOnce() throws {

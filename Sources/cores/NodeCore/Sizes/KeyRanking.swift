@@ -49,7 +49,10 @@ public struct KeyRanking: Sendable {
             .sorted { (rates[$1]!, $0) < (rates[$0]!, $1) }.prefix(Self.linesMax)
         let others = largest.indices.prefix(Self.linesMax).filter { !growing.contains($0) }
         let former = exchange(&lookups, with: [:])
-        return (growing + others).compactMap { index in
+        // The caller may run out of time, so collections without a known name come first.
+        let chosen = growing + others
+        func isNamed(_ index: Int) -> Bool { former[ID(largest[index])] != nil }
+        return (chosen.filter { !isNamed($0) } + chosen.filter(isNamed)).compactMap { index in
             var line = Line(value: largest[index], growth: rates[index])
             guard case .pages = line.value.source else { return line }
             var lookup = lookUp(line.value)

@@ -47,6 +47,8 @@ public struct StoreSizes: Sendable {
         var hasInheritedCount = false
         /// Since the last tick.
         var wasWritten = false
+        /// The figures predate this replica's leadership, until a pass has ended or none is needed.
+        var isOutdated = false
 
         /// Overwrites make segments stale as fast as they are read, so their pass pauses until the next tick. Expiry
         /// and moves depend on a pass, and do not wait.
@@ -152,7 +154,9 @@ public struct StoreSizes: Sendable {
             } else {
                 let segments = ShardSegments(
                     range, owned.partitioning, former: former.map(\.segments), version: version)
-                var entry = Entry(owned: owned, segments: segments, isNewPart: !former.isEmpty)
+                var entry = Entry(
+                    owned: owned, segments: segments, isNewPart: !former.isEmpty,
+                    isOutdated: former.isEmpty || former.contains(where: \.isOutdated))
                 entry.hasInheritedCount =
                     former.count == 1 && former.flatMap(\.segments.all).allSatisfy(\.isCounted)
                 tracked.append(entry)
@@ -216,6 +220,8 @@ public struct StoreSizes: Sendable {
             } else if entries[index].needsPass || entries[index].deadline < time {
                 entries[index].needsPass = false
                 entries[index].pass = Pass(cursor: entries[index].segments.range.start)
+            } else {
+                entries[index].isOutdated = false
             }
         }
         guard entries.contains(where: { $0.pass != nil || $0.owned.isImporting }) else { return }
@@ -226,6 +232,9 @@ public struct StoreSizes: Sendable {
     public mutating func tickAsFollower() {
         guard !isEmpty else { return }
         followerTicks += 1
+        if followerTicks == 1 {
+            for index in entries.indices { entries[index].isOutdated = true }
+        }
         expiringWrites = SweepWork()
         guard followerTicks >= Self.followerTicksMax else { return }
         (entries, findings, tracksCurrentShards, followerTicks) = ([], [], false, 0)
@@ -309,6 +318,7 @@ public struct StoreSizes: Sendable {
         entries[index].needsPass = segments.all.contains(where: \.isStale)
         entries[index].pass = nil
         entries[index].isNewPart = false
+        entries[index].isOutdated = false
     }
 
     private mutating func report(_ index: Int, needsSweep: Bool) {
@@ -365,12 +375,22 @@ public struct StoreSizes: Sendable {
 
     // MARK: Large values
 
-    /// Adds what the last scans of a shard have found. Adds nothing until all of it is counted, since a collection would
-    /// seem to grow as the first count proceeds.
+    /// The owned shards that can hold a large value, and whose figures are complete and current. Others would seem
+    /// to grow as their count proceeds.
+    public var largeShards: [OwnedShard] {
+        entries.compactMap { entry in
+            let segments = entry.segments.all
+            guard segments.reduce(0, { $0 + $1.bytes }) >= LargeValues.bytesMin,
+                entry.owned.phase == .owned, !entry.isOutdated, segments.allSatisfy(\.isCounted)
+            else { return nil }
+            return entry.owned
+        }
+    }
+
+    /// Adds what the last scans of one of the `largeShards` have found.
     public func addLargeValues(of shard: Shard, in store: StoreID, to values: inout LargeValues) {
         let range = StorageLayout.range(store, shard.table, shard.range)
-        for entry in entries[indices(overlapping: range)]
-        where entry.segments.range == range && entry.segments.all.allSatisfy(\.isCounted) {
+        for entry in entries[indices(overlapping: range)] where entry.segments.range == range {
             for segment in entry.segments.all { values.append(segment.large, of: shard.id) }
         }
     }

@@ -5,6 +5,7 @@ import ClusterReports
 import ControllerCore
 import EventLoop
 import FleetCore
+import HealthCore
 import KVBase
 import OperatorClient
 import ShardCore
@@ -52,7 +53,11 @@ extension ControllerServer {
         let nodes = views.nodes().filter { $0.state != "down" }
             .map { (name: $0.name, admin: $0.admin) }
         let (routers, identity) = (routerPlaces, identityForPages)
-        let tables = views.tables()
+        let tables = desk.tables.value(
+            items: views.controller.shards.elements.count, now: views.now
+        ) {
+            views.tables()
+        }
         let limit = max(1, min(call.request.limit ?? 10, 50))
         try desk.inquiries.run("who") { () throws(DatabaseError) -> WhoView in
             let routers = try Self.read("/debug/who", of: routers, identity)

@@ -1,8 +1,10 @@
 // The event loop side of the web console. Pages use the same admin calls as kvctl.
 
+import AdminAPI
 import AdminHTTP
 import ControllerCore
 import EventLoop
+import HealthCore
 import KVBase
 import RPC
 import SecurityCore
@@ -16,6 +18,8 @@ final class ConsoleState {
 
     var tickets = ConsoleTickets()
     var calls: [ConnectionID: HTTPCall] = [:]
+    /// For `who`, which each open page calls every few seconds. The sizes take a walk over all shards.
+    var tables = CachedCheck<[TableView]>()
     /// When this controller acted last, or knew one that does; nil: not since its start.
     var actingKnownAt: Instant?
     /// Asks other daemons. None of these is ever closed: whoever stops waits for nobody.

@@ -38,7 +38,7 @@ final class KeySizeReporter {
         var ofTables: [Shard] = []
         for replica in node.replicas.elements
         where replica.isLeader && !replica.isFailed && !replica.isInstallingSnapshot {
-            for owned in replica.store.state.shards.elements where owned.phase == .owned {
+            for owned in replica.store.sizes.largeShards {
                 guard let database = node.cluster.map.tables[owned.shard.table]?.database else {
                     ofTables.append(owned.shard)
                     continue
