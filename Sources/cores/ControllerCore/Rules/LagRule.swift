@@ -1,9 +1,10 @@
 // Followers that stay behind their leader although node and disk are well: a broken link between the
 // two, a disk that is only slow enough, a snapshot that never ends.
 //
-// The leader's report tells how far each follower is. One that is behind and gets no closer for
-// `lag.after` is declared lagging, shown, and replaced by the rule `repair`. When most followers of a
-// leader are behind, it is the leader that has too much to do; another replica would be behind too.
+// The leader's report tells how far each follower is. One that is far behind, in time or in entries, and
+// gets no closer for `lag.after` is declared lagging, shown, and replaced by the rule `repair`. When most
+// followers of a leader are behind, it is the leader that has too much to do; another replica would be
+// behind too.
 
 import KVBase
 import ShardCore
@@ -41,7 +42,12 @@ public struct Lag: Hashable, Sendable {
     fileprivate var goalAt: Instant
     /// It was at most `closeMax` behind at the latest report.
     fileprivate var isClose: Bool
+    /// It was within `delayMax` and `lag.entries` when it last received entries.
+    fileprivate var isTolerated: Bool
+    fileprivate var trend = LagTrend()
 
+    /// A follower that receives entries may stay this far behind, at any write rate.
+    fileprivate static let delayMax = Nanoseconds.seconds(10)
     /// Entries this recent may be in flight. A group that comes to depend on the follower stalls for about as long.
     fileprivate static let closeMax = Nanoseconds.seconds(2)
     /// This many snapshots count as progress. Further ones show that snapshots do not help.
@@ -64,6 +70,12 @@ struct LagRule: Rule {
 
     func isUpToDate(_ replica: ReplicaID) -> Bool {
         lags[replica].map { $0.declaredAt == nil && $0.isClose } ?? true
+    }
+
+    /// Whether a follower that is not up to date falls further behind, or receives nothing.
+    func isLosingGround(_ replica: ReplicaID, now: Instant) -> Bool {
+        guard let lag = lags[replica], !lag.isClose, lag.snapshotBytes == nil else { return false }
+        return lag.trend.isGrowing || now - max(lag.movedAt, lag.since) > Lag.delayMax
     }
 
     /// Takes in how far a leader's followers are, and returns the nodes of those that no longer lag.
@@ -96,16 +108,18 @@ struct LagRule: Rule {
                     movedAt: now, lowest: entries, snapshotBytes: member.snapshotBytes,
                     snapshots: member.snapshotBytes == nil ? 0 : 1, since: now,
                     levelAt: levelAt, goal: report.lastIndex, goalAt: now,
-                    isClose: Lag.isClose(levelAt, now: now))
+                    isClose: Lag.isClose(levelAt, now: now), isTolerated: entries <= entriesMax)
                 lags.set(lag, for: member.replica)
                 continue
             }
             lag.take(member, entries, bound: entriesMax, now: now)
             // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
-            if lag.isMoving, entries > entriesMax, isCopying() {
+            if lag.isMoving, !lag.isTolerated, isCopying() {
                 lag.restart(now: now)
             }
-            if lag.declaredAt != nil, lag.isMoving, entries <= entriesMax / 2 {
+            if lag.declaredAt != nil, lag.isMoving, entries <= entriesMax / 2,
+                lag.isWithin(Nanoseconds(Lag.delayMax.count / 2), now: now)
+            {
                 recovered.append(lag.node)
                 lag.declaredAt = nil
                 lag.reason = ""
@@ -130,7 +144,10 @@ struct LagRule: Rule {
                 guard let lag = lags[place.replica] else { continue }
                 guard isJudged(group, index, in: cluster) else {
                     // The node has another problem, or the group has no leader.
-                    lags.update(place.replica) { $0.restart(now: cluster.now) }
+                    lags.update(place.replica) { lag in
+                        lag.restart(now: cluster.now)
+                        lag.trend = LagTrend()
+                    }
                     continue
                 }
                 // Others may have fallen behind a little later.
@@ -219,12 +236,15 @@ extension Lag {
             if isNew || bytes > before ?? 0, snapshots <= Self.snapshotsMax { restart(now: now) }
         }
         guard isMoving else { return }
-        if entries <= bound {
+        trend.add(entries, now: now)
+        let wasTolerated = isTolerated
+        isTolerated = entries <= bound && isWithin(Self.delayMax, now: now)
+        if isTolerated {
             restart(now: now)
             snapshots = 0
         } else if entries + max(1, lowest / 500) <= lowest {
             restart(now: now)
-        } else if lowest <= bound || wasStalled {
+        } else if wasTolerated || wasStalled {
             // Back after an interruption: it has to come closer than it is now, not than it was before.
             lowest = entries
         }
@@ -234,6 +254,11 @@ extension Lag {
     fileprivate mutating func restart(now: Instant) {
         since = now
         lowest = entries
+    }
+
+    /// Whether it is known to have everything that its leader had `delay` ago.
+    fileprivate func isWithin(_ delay: Nanoseconds, now: Instant) -> Bool {
+        levelAt.map { now - $0 <= delay } ?? false
     }
 
     fileprivate static func isClose(_ levelAt: Instant?, now: Instant) -> Bool {
@@ -247,6 +272,7 @@ extension Lag {
         if snapshots > Self.snapshotsMax {
             return count + " after \(snapshots) snapshots, none of which helped"
         }
+        if trend.isGrowing { return count + " and has been losing ground for \(seconds) s" }
         return count + " and has not reduced its lag for \(seconds) s"
     }
 }

@@ -17,6 +17,11 @@ extension Controller {
     /// Whether a follower has what its leader has, but for what is on its way.
     public func isUpToDate(_ replica: ReplicaID) -> Bool { rules.lag.isUpToDate(replica) }
 
+    /// Whether a follower that is not up to date falls further behind, or receives nothing.
+    public func isLosingGround(_ replica: ReplicaID) -> Bool {
+        rules.lag.isLosingGround(replica, now: now)
+    }
+
     mutating func observeLags(
         _ report: ReplicaReport, isFirst: Bool, now: Instant, into effects: inout ControllerEffects
     ) {

@@ -272,7 +272,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .lagAfter:
             "how long a follower may stay behind without catching up before it counts as lagging"
         case .lagEntries:
-            "how many log entries a replicating follower may be behind before it counts as lagging"
+            "how many log entries a replicating follower may stay behind; more than 10 s of "
+                + "writes is too much in any case"
         case .groupsEmptyAfter:
             "how long a group may be empty before it is dissolved; at least groups.initial groups "
                 + "are kept"

@@ -190,9 +190,6 @@ extension ClusterViews {
         guard !parts.isEmpty else { return nil }
         parts += group.reports.compactMap { $0?.failure }.filter { !$0.isEmpty }
         let canReplace = controller.canReplace(in: id)
-        let catchingUp =
-            group.reports.contains { $0?.shortage != nil }
-            ? "it lacks the disk space to catch up (RK015)" : "it is catching up: kvctl wait"
         let remedy =
             group.lacking > 0
             ? "start another node" + (canReplace ? ", or: kvctl replica add \(id)" : "")
@@ -205,12 +202,23 @@ extension ClusterViews {
                 return canReplace
                     ? "\(start), or: kvctl replace --group \(id) --replica \(Shell.quote(node))"
                     : "\(start): no other node can take its replica, see: kvctl why group \(id)"
-            } ?? catchingUp
+            } ?? advice(toCatchUp: group)
         return Finding(
             .underReplicated, .warning, about: [.group(id)],
             related: (inactive + behind).map(Subject.node) + tables,
             text: "group \(id) lacks a replica: " + parts.joined(separator: "; "),
             advice: repairAdvice(for: lost, of: id, busy: busy) ?? remedy)
+    }
+
+    /// For a group whose replicas are all active, but not all up to date.
+    private func advice(toCatchUp group: GroupStatus) -> String {
+        if group.reports.contains(where: { $0?.shortage != nil }) {
+            return "it lacks the disk space to catch up (RK015)"
+        }
+        let losing = group.record.placements.first { controller.isLosingGround($0.replica) }
+        guard let losing else { return "it is catching up: kvctl wait" }
+        return "it is losing ground: check the disk and network of \(nodeName(losing.node)); "
+            + "it counts as lagging (RK012) if that continues for lag.after"
     }
 
     /// The advice where an operation that repairs it is under way, or only waits to be applied.
