@@ -35,7 +35,10 @@ public struct ControllerSettings: Hashable, Sendable {
     /// Whether replicas of nodes that stay down are replaced without being asked for.
     public var repairs = true
     /// How long a node is down before its replicas are replaced.
-    public var repairAfter: Nanoseconds = .seconds(5)
+    public var repairAfter = Self.defaultRepairAfter
+    static let defaultRepairAfter = Nanoseconds.seconds(5)
+    /// How long repair waits for a node that is expected back: enough for a server to reboot.
+    public var repairGrace: Nanoseconds = .seconds(300)
     /// Replacements that repair has under way at a time.
     public var replacementsMax = 4
     /// Groups for which one look of repair, once a second, seeks a node. Each costs a walk over the

@@ -62,7 +62,8 @@ public struct SettingStatus: Hashable, Sendable {
 
 /// In the order in which operators see them.
 enum RuntimeSetting: Int, CaseIterable, Sendable {
-    case repair, splitHot, splitLarge, mergeCold, rebalance, repairAfter, repairLostMax,
+    case repair, splitHot, splitLarge, mergeCold, rebalance, repairAfter, repairGrace,
+        repairLostMax, repairPauseMax,
         replacementsMax, replicasMin, lagAfter, lagEntries, groupsEmptyAfter,
         splitRate, splitSustain, splitBytes, splitQuiet, splitKeys, mergeBytes, mergeQuiet,
         mergeSustain, movesMax, movesPerNodeMax, movesPerDiskMax, releaseAfter, sparesReserved,
@@ -99,7 +100,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .mergeCold: "merge.cold"
         case .rebalance: "rebalance"
         case .repairAfter: "repair.after"
+        case .repairGrace: "repair.grace"
         case .repairLostMax: "repair.lost.max"
+        case .repairPauseMax: "repair.pause.max"
         case .replacementsMax: "replacements.max"
         case .replicasMin: "replicas.min"
         case .lagAfter: "lag.after"
@@ -166,7 +169,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitBytes, .mergeBytes: return .bytes((1 << 20)...(16 << 40))
         case .balanceBudget: return .bytes((1 << 20)...(1 << 50))
         case .balanceCPUPercent: return .count(0...100)
-        case .repairAfter: return .duration(.zero...day)
+        case .repairAfter, .repairGrace, .repairPauseMax: return .duration(.zero...day)
         case .splitSustain: return .duration(.seconds(1)...day)
         case .splitQuiet, .mergeQuiet, .releaseAfter, .rebalanceQuiet, .rebalanceSustain,
             .holdAfterCancel,
@@ -199,7 +202,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .repairAfter: settings.repairAfter.count
         case .clusterName, .routersRemoveAfter: 0
         case .copyRate: 16 << 30
+        case .repairGrace: settings.repairGrace.count
         case .repairLostMax: 35
+        case .repairPauseMax: Nanoseconds.seconds(300).count
         case .replacementsMax: UInt64(settings.replacementsMax)
         case .replicasMin: 5
         case .lagAfter: Nanoseconds.seconds(60).count
@@ -261,6 +266,13 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             "if set, the maximum bytes per second per disk for copies on every node, from format "
                 + "version 7; a node's own copy.rate applies if it is lower"
         case .repairAfter: "how long a node is down before repair begins"
+        case .repairGrace:
+            "how long repair waits for a node that was stopped cleanly, or whose replacement "
+                + "would give one zone a majority; unless set, it has no effect once repair.after "
+                + "is set"
+        case .repairPauseMax:
+            "how long repair pauses because of repair.lost.max; it then replaces one replica at a "
+                + "time"
         case .repairLostMax:
             "repair pauses when more than this percentage of nodes, zones or disks is lost or "
                 + "degraded; above half of it, repair replaces one replica at a time"
@@ -405,7 +417,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
     }
 
     /// Whether setting it to its default value changes what the controller does.
-    var dependsOnBeingSet: Bool { unsetText != nil || self == .splitSustain }
+    var dependsOnBeingSet: Bool {
+        unsetText != nil || [.splitSustain, .repairAfter, .repairGrace].contains(self)
+    }
 
     /// Whether `text` removes the setting's record.
     func isReset(by text: String) -> Bool { text == "default" || text == unsetText }
