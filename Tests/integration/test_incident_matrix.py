@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 from conftest import REPOSITORY, wait_for
-from incidents import clients, clusters, faults
+from incidents import clients, clusters, faults, repairs
 from incidents.clusters import playground, succeed
 from incidents.monitoring import HEARTBEAT, MINUTE, PAGER, TICKETS, Monitoring, compress
 from incidents.observer import Observer, poll
@@ -77,6 +77,10 @@ INCIDENTS = [
         prepare=faults.mount_small_disk),
     Row("Packets from a leader to one follower are lost", faults.one_way_partition, "RK026", "node", 8, "degraded",
         ticket="KVPeersUnreachable", cluster=clusters.PartitionableCluster),
+    Row("A follower's link carries a quarter of the writes", repairs.slow_link, "RK012", "node", 20, "degraded",
+        ticket="KVReplicationLag", prepare=repairs.route_through_proxy),
+    Row("Two of five nodes die, and repair resumes after its pause", repairs.loss_of_two_nodes, "RK020", "", 0,
+        "degraded", ticket="KVNodeDown", cluster=repairs.five_nodes, prepare=repairs.enable_repair),
     Row("A node's clock jumps by 2 s", faults.clock_skew, "RK023", "node", 0, "degraded", ticket="KVClockOffset",
         cluster=clusters.SteppedClockCluster),
     Row("One key gets 500 reads/s", faults.hot_key, "RK050", "table", 4, ticket="KVHotspot", markers=TRAFFIC),
@@ -92,6 +96,7 @@ INCIDENTS = [
 ROUTINE = [
     Row("Routine: split a table", faults.split),
     Row("Routine: replace a node", faults.replace),
+    Row("Routine: reboot a node, with repair on", repairs.reboot, prepare=repairs.enable_repair),
     Row("Routine: restart every daemon in turn", faults.rolling_restart,
         cluster=playground("--controllers", "3", "--routers", "2")),
 ]

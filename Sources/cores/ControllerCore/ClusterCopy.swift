@@ -32,6 +32,7 @@ public struct ClusterCopy: Hashable, Sendable {
         StoreKey.formerPrefix, StoreKey.heldPrefix, StoreKey.decisionPrefix,
         StoreKey.settingPrefix, StoreKey.historyPrefix, StoreKey.coldPrefix,
         StoreKey.weightPrefix, StoreKey.maintenancePrefix, StoreKey.probationPrefix,
+        StoreKey.stopPrefix,
     ]
     private static let keys = [
         StoreKey.cluster, StoreKey.term, StoreKey.ids, StoreKey.restored, StoreKey.nextOperation,

@@ -51,7 +51,7 @@ extension Controller: ClusterView {
         case .note(let nodes, let group):
             decide(
                 reason, event: .plain(.ruleNotice), nodes: nodes, group: group,
-                check: proposal.check, now: now, into: &effects)
+                groups: proposal.groups, check: proposal.check, now: now, into: &effects)
         case _ where mode == .off: break
         case .shards(let plan):
             start(

@@ -72,6 +72,7 @@ public struct Controller: Sendable {
     var refusals = Refusals()
     var leaderTransfers = LeaderTransfers()
     var maintenances: StoredMaintenances
+    var cleanStops: CleanStops
     /// When the work that is done once a second is next due.
     private var upkeepAt = Instant.origin
     /// The time of the step under way.
@@ -121,6 +122,7 @@ public struct Controller: Sendable {
         log = DecisionLog(durable.decisions, durable.auditHead)
         chronicle = EventDebouncer(durable.decisions)
         maintenances = StoredMaintenances(durable)
+        cleanStops = CleanStops(durable.stops, now: now)
         for node in durable.nodes { nodes.add(node, now: now) }
         for record in durable.groups { groups.insert(record, on: &nodes) }
         for record in durable.owners {
@@ -180,7 +182,7 @@ public struct Controller: Sendable {
         case .unreachable(let connection, let node):
             observeUnreachable(node, by: connection, now: now, into: &effects)
         case .clientHeat(let clients): observe(clients)
-        case .nodeStops(let connection): noteShutdown(on: connection, now: now)
+        case .nodeStops(let connection): noteShutdown(on: connection, now: now, into: &effects)
         case .connectionClosed(let connection): closed(connection, now: now, into: &effects)
         case .tableRequest(let request, let body):
             handle(request, body, now: now, into: &effects)

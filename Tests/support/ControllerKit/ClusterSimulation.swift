@@ -213,6 +213,12 @@ final class ClusterSimulation {
         disconnect(index)
     }
 
+    /// The node announces its shutdown, as on SIGTERM.
+    func stop(node index: Int) {
+        if let connection = shells[index].connection { send(.nodeStops(connection)) }
+        crash(node: index)
+    }
+
     func start(node index: Int) {
         guard !nodes[index].isRunning, canOpenDisks(index) else { return }
         fleet.start(index, incarnation: random.next() | 1)

@@ -20,7 +20,7 @@ struct SimulatedStore {
     /// Records that may come back after they were deleted.
     private static let recurring = [
         Bytes("controller/".utf8), StoreKey.heldPrefix, StoreKey.settingPrefix,
-        StoreKey.quotaPrefix, StoreKey.probationPrefix,
+        StoreKey.quotaPrefix, StoreKey.probationPrefix, StoreKey.stopPrefix,
         StoreKey.weightPrefix, StoreKey.maintenancePrefix, StoreKey.coldPrefix,
     ]
     private var replicaOwners: [ReplicaID: GroupID] = [:]

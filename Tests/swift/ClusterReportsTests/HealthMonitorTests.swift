@@ -38,6 +38,14 @@ import Testing
         #expect(try counts() == [0, 0, 0])
     }
 
+    @Test func aGracePeriodIsReportedWithItsEnd() throws {
+        cluster.stop(node: 0)
+        cluster.run(for: .seconds(20))
+        let finding = try #require(try cluster.findings(.repairSuspended).first)
+        #expect(finding.identity.subjects == [.node("node-1")] && finding.severity == .notice)
+        #expect(finding.text.contains("stopped cleanly") && finding.text.contains("within 28"))
+    }
+
     @Test func onlyTablesWithoutRedundancyAreNamed() throws {
         cluster.create("cache", replicas: 1)
         let subjects = try cluster.findings(.tooFewReplicas).flatMap(\.subjects)

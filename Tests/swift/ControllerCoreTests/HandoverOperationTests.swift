@@ -135,6 +135,38 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    /// Nodes 4 and 5 hold only a group that the handover does not concern.
+    @Test(arguments: [RuleName.rebalance, .coldShards, .hotShard])
+    func anOptionalMoveDoesNotFallBackToACopyWhileRepairPauses(rule: RuleName) throws {
+        let simulation = try cluster(spares: 2)
+        simulation.operate(1, .configure(name: "rebalance", value: "off"))
+        for number: UInt64 in 4...5 {
+            simulation.operate(number, .setSpare(node: "node-\(number)", false))
+        }
+        simulation.run(for: .seconds(1))
+        simulation.request(
+            9,
+            .create(
+                name: "wide", partitioning: .range, engine: .lsm, replicas: 5, splitPoints: [],
+                ifMissing: false))
+        simulation.run(for: .seconds(3))
+        for index in 3...4 { simulation.crash(node: index) }
+        simulation.run(for: .seconds(15))
+        try #require(simulation.controller?.rules.repair.brake != nil)
+        for index in 0..<2 { simulation.faults[index].refusesHandovers = true }
+        let controller = try #require(simulation.controller)
+        let plan = try controller.plan(
+            moveOf: ShardID(1), to: .group(GroupID(2)), now: simulation.now)
+        var effects = ControllerEffects()
+        simulation.controller?.execute(
+            Proposal(action: .shards(plan), origin: rule, mode: .auto), into: &effects)
+        simulation.take(effects)
+        simulation.run(for: .seconds(5))
+        #expect(methods(simulation) == [.fallbackCopy])
+        #expect(Base.steps(simulation) == [rule == .hotShard ? .done : .failed])
+        #expect(simulation.violations == [])
+    }
+
     @Test func aReplacementWaitsForAHandoverThatHasBegun() throws {
         let simulation = try cluster(spares: 1)
         simulation.latePerMille = 1_000

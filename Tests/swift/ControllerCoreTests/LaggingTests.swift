@@ -141,6 +141,38 @@ import Testing
         #expect(bench.store.durable.operations.isEmpty)
     }
 
+    /// Each of these stays far below `lag.entries`.
+    @Test(arguments: [1, 20, 100] as [UInt64], [25, 75] as [UInt64])
+    func aFollowerThatLosesGroundIsReplacedAtAnyWriteRate(rate: UInt64, percent: UInt64) throws {
+        let bench = try cluster(("lag.after", "20s"))
+        func step(_ count: Int) -> (last: UInt64, match: [UInt32: UInt64], snapshot: UInt64?) {
+            let written = UInt64(count) * rate / 10
+            return (1_000 + written, [3: 1_000 + written * percent / 100], nil)
+        }
+        pass(bench, seconds: 19, step)
+        #expect(lagging(bench).isEmpty)
+        // By then it is 10 s behind, and `lag.after` has passed again.
+        pass(bench, seconds: Int(1_000 / (100 - percent)) + 4, from: 190, step)
+        #expect(lagging(bench) == [NodeID(3)])
+        #expect(bench.controller.isLosingGround(ReplicaID(3)))
+        let operation = try #require(bench.store.durable.operations.first)
+        #expect(operation.old.node == NodeID(3) && operation.new.node == NodeID(4))
+        // Being within half of `lag.entries` is no recovery.
+        #expect(!bench.store.notices().contains { $0.hasSuffix("has caught up") })
+    }
+
+    @Test func aFollowerThatMakesUpForALongPauseIsLeftAlone() throws {
+        let bench = try cluster(("lag.after", "20s"))
+        pass(bench, seconds: 15) { count in (1_000 + UInt64(count) * 4, [3: 1_000], nil) }
+        #expect(bench.controller.isLosingGround(ReplicaID(3)))
+        pass(bench, seconds: 45, from: 150) { count in
+            (1_000 + UInt64(count) * 4, [3: 1_000 + UInt64(count - 149) * 5], nil)
+        }
+        #expect(!bench.controller.isUpToDate(ReplicaID(3)))
+        #expect(!bench.controller.isLosingGround(ReplicaID(3)))
+        #expect(bench.store.notices(group: GroupID(1)).isEmpty)
+    }
+
     @Test func aSnapshotThatFlowsIsProgressOneThatRestsOrRepeatsIsNot() throws {
         let flowing = try cluster(("lag.after", "20s"))
         pass(flowing, seconds: 100) { count in

@@ -41,6 +41,8 @@ import Testing
         options.settings.leaderlessGrace = .seconds(2)
         options.settings.nominationTimeout = .seconds(2)
         options.settings.repairs = repairs
+        // Otherwise most repairs would wait for longer than the outage lasts.
+        options.settings.repairGrace = .zero
         let simulation = ClusterSimulation(seed: seed, options)
         // About 1 GiB in each group.
         simulation.traffic = .even(60, bytes: gigabyte / 10)

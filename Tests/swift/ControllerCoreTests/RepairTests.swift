@@ -167,8 +167,9 @@ import Testing
 
     @Test func zonesAreApartAgainOnceThatIsPossible() {
         let simulation = cluster(seed: 2, nodes: 3, spares: 1, zones: ["a", "b", "c", "a"])
+        simulation.operate(1, .configure(name: "repair.grace", value: "20s"))
         simulation.crash(node: 1)
-        simulation.run(for: .seconds(30))
+        simulation.run(for: .seconds(40))
         // Better two replicas in one zone than two replicas.
         #expect(zones(simulation) == [["a", "a", "c"], ["a", "a", "c"]])
         simulation.start(node: 1)
@@ -472,6 +473,8 @@ import Testing
     private func cutOffFollowers(tellsSilence: Bool) -> ClusterSimulation {
         let simulation = cluster(seed: 5, nodes: 6, spares: 2, zones: ["a", "b", "c"]) {
             $0.tellsSilence = tellsSilence
+            // Otherwise the loss of a zone would wait in any case.
+            $0.settings.repairGrace = .zero
         }
         let leading = Set(simulation.nodes.filter { !$0.leads.isEmpty }.map(\.zone))
         let quiet = ["a", "b", "c"].first { !leading.contains($0) }

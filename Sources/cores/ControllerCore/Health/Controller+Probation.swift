@@ -22,12 +22,7 @@ extension Controller {
         }
     }
 
-    /// The node on this connection shuts down cleanly.
-    mutating func noteShutdown(on connection: ConnectionID, now: Instant) {
-        if let id = nodes.id(on: connection) { excuse([id], now: now) }
-    }
-
-    private mutating func excuse(_ ids: [NodeID], now: Instant) {
+    mutating func excuse(_ ids: [NodeID], now: Instant) {
         for id in ids { nodes.update(id) { $0.probation.excuse(now: now) } }
     }
 

@@ -291,16 +291,27 @@ extension Controller {
             return save(OperationChange(record: copy), now: now, into: &effects)
         }
         if step != .merging, let method = work.method, method.kind == .fallbackCopy,
-            let lack = lackOfRoom(
-                toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now)
+            let objection = objection(toFallbackCopy: record, work, now: now)
         {
             return finish(
                 OperationChange(record: record), as: .failed,
-                "\(method.reason), and there is no room for a copy: \(lack)"
+                "\(method.reason), and \(objection)"
                     + ShardMoveRollback(record, work).remainingSplit(in: self), now: now,
                 into: &effects)
         }
         advance(record, to: step, now: now, into: &effects)
+    }
+
+    /// A handover was admitted because it copies nothing, so its fallback must pass the checks of a planned copy.
+    private func objection(toFallbackCopy record: OperationRecord, _ work: ShardWork, now: Instant)
+        -> String?
+    {
+        let isOptional = record.rule == .rebalance || record.rule == .coldShards
+        if isOptional, !record.isCancelled, let brake = rules.repair.brake {
+            return "optional copies wait while \(brake)"
+        }
+        return lackOfRoom(toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now)
+            .map { "there is no room for a copy: \($0)" }
     }
 
     /// Why a planned handover cannot begin now, or nil.

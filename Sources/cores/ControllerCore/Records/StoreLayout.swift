@@ -29,6 +29,7 @@
 // `setting/clock.shown`, a
 //                      `ClockCheckpoint`
 // probation/ID         of node ID: a `Probation.Record`
+// stop/ID              of node ID: the wall clock at its clean shutdown, 8 bytes; see `CleanStops`
 // nomination/ID        of group ID: term 8, nominee 4
 // controller/audit     an `AuditHead`
 // audit/NUMBER         an `AuditEntry`; NUMBER is 8 bytes, big-endian
@@ -80,6 +81,7 @@ enum StoreKey {
     static let idempotencyPrefix = Bytes("idempotency/".utf8)
     static let quotaPrefix = Bytes("quota/".utf8)
     static let probationPrefix = Bytes("probation/".utf8)
+    static let stopPrefix = Bytes("stop/".utf8)
     static let routerPrefix = Bytes("router/".utf8)
 
     static func node(_ id: NodeID) -> Bytes { key(nodePrefix, id.rawValue) }
@@ -99,6 +101,7 @@ enum StoreKey {
     static func weight(_ id: NodeID) -> Bytes { key(weightPrefix, id.rawValue) }
     static func maintenance(_ id: NodeID) -> Bytes { key(maintenancePrefix, id.rawValue) }
     static func probation(_ id: NodeID) -> Bytes { key(probationPrefix, id.rawValue) }
+    static func stop(_ id: NodeID) -> Bytes { key(stopPrefix, id.rawValue) }
     static func router(_ slot: UInt32) -> Bytes { key(routerPrefix, slot) }
     static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
     static func audit(_ number: UInt64) -> Bytes { key(auditPrefix, number) }
@@ -290,6 +293,8 @@ struct DurableState {
     /// Wall clock in milliseconds since 1970 at which each ends.
     var maintenances: [(NodeID, UInt64)] = []
     var probations: [(NodeID, Probation.Record)] = []
+    /// The wall clock of each clean shutdown, in milliseconds since 1970.
+    var stops: [(node: NodeID, at: UInt64)] = []
     var clockMark: ClockCheckpoint?
     var admissions: [PendingAdmission] = []
     var auditHead = AuditHead()
@@ -461,6 +466,11 @@ struct DurableState {
                 try reader.readUInt64()
             }
             maintenances.append((NodeID(StoreKey.number(of: key)), until))
+        } else if key.starts(with: StoreKey.stopPrefix) {
+            let at = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
+                try reader.readUInt64()
+            }
+            stops.append((NodeID(StoreKey.number(of: key)), at))
         } else if key.starts(with: StoreKey.probationPrefix) {
             let probation = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                 try Probation.Record(from: &reader)

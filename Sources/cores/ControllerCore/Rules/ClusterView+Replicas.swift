@@ -1,6 +1,7 @@
 // The condition of single replicas, as repair judges it.
 
 import KVBase
+import QuorumCore
 import ShardCore
 
 extension ClusterView {
@@ -32,6 +33,15 @@ extension ClusterView {
             runtime.time(.repairAfter), isCreated ? .zero : settings.stallTimeout)
         guard now - max(status.reportedAt[index], actingSince) >= patience else { return nil }
         return node.record.name + (isCreated ? " has lost its replica" : " created no replica")
+    }
+
+    /// How many replicas the group needs to serve: a majority, and as many as its quorum tables ask for.
+    func replicasNeeded(by group: GroupStatus) -> Int {
+        let count = group.record.placements.count
+        return owners.of(group.record.id).reduce(count / 2 + 1) { needed, status in
+            let terms = shards[status.shard].flatMap { tables[$0.table]?.quorum?.among(count) }
+            return max(needed, terms?.writes ?? 0, terms?.reads ?? 0)
+        }
     }
 
     /// The group's healthy replicas, not counting the one at `place`.

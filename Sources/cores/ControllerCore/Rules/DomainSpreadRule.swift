@@ -16,7 +16,7 @@ struct DomainSpreadRule: Rule {
         let (now, mode) = (cluster.now, cluster.mode(of: .repair))
         // Lost replicas come first, and the brakes of repair apply here too.
         guard mode != .off, now - cluster.actingSince >= cluster.settings.takeOverGrace,
-            cluster.rules.repair.claims.isEmpty, cluster.rules.repair.wait == nil,
+            !cluster.rules.repair.hasWork, cluster.rules.repair.brake == nil,
             var search = SpreadSearch(cluster)
         else { return [] }
         let running = cluster.operations.open.filter {

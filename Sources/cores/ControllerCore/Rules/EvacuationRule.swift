@@ -52,7 +52,11 @@ struct EvacuationRule: Rule {
             var action: Proposal.Action?
             if let illness = node.illness(onDisk: group.record.placements[own].disk) {
                 // A full disk takes no writes while it leads, and a transfer costs nothing.
-                if illness.isFull || !isBraked { action = force(group, attempt: number, cluster) }
+                if illness.isFull || !isBraked
+                    || illness.lasted >= cluster.runtime.time(.repairPauseMax)
+                {
+                    action = force(group, attempt: number, cluster)
+                }
             } else if node.probation.isActive, !pinned.contains(id) {
                 action = ask(group, attempt: number, cluster)
             }

@@ -90,7 +90,10 @@ struct LagRule: Rule {
                 member.match < report.lastIndex,
                 let index = group.placementIndex(replica: member.replica)
             else {
-                if let lag = lags.remove(member.replica), lag.declaredAt != nil {
+                // One that is being swapped out has not caught up.
+                if let lag = lags.remove(member.replica), lag.declaredAt != nil,
+                    member.role == .voter
+                {
                     recovered.append(lag.node)
                 }
                 continue

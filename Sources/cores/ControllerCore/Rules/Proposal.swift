@@ -43,6 +43,8 @@ struct Proposal: Sendable {
     var reason = ""
     /// Only of a `note`: stored with its decision.
     var check: DecisionCheck?
+    /// Only of a `note` that concerns several groups.
+    var groups: [GroupID] = []
 }
 
 extension OperationRecord {

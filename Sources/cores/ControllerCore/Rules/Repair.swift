@@ -22,6 +22,8 @@ struct Repair: Sendable {
         var good = 0
         /// When a search last found no node for the group; `.origin` for never.
         var triedAt = Instant.origin
+        /// How much longer the group can wait for the replica's node; nil if it cannot.
+        var graceLeft: Nanoseconds?
 
         /// Groups for which no node was found come last, so that they do not starve the others.
         static func isUrgent(_ left: Damage, _ right: Damage) -> Bool {
@@ -35,7 +37,24 @@ struct Repair: Sendable {
         /// Rolls back an operation that blocks the repair of its group.
         case rollBack(OperationRecord, reason: String)
         case refuse(Damage, String)
+        /// The search found only a node that would give one zone a majority.
+        case postpone(GroupID)
     }
+
+    /// What earlier passes found. The dictionaries are for look-up only.
+    struct History: Sendable {
+        /// When a search last found no node for each group.
+        var triedAt: [GroupID: Instant] = [:]
+        /// When the repair of each group was last postponed.
+        var postponedAt: [GroupID: Instant] = [:]
+        /// When leaders last heard replicas whose nodes are down for the controller.
+        var heardByLeaderAt: [ReplicaID: Instant] = [:]
+        /// Since when `repair.lost.max` has been exceeded without interruption.
+        var massFailureSince: Instant?
+    }
+
+    /// The search for a postponed group is repeated after this, because a node may have joined its zone.
+    private static let postponement = Nanoseconds.seconds(10)
 
     /// Why repair does not act.
     struct Wait: Hashable, Sendable {
@@ -51,15 +70,20 @@ struct Repair: Sendable {
     private(set) var claims: [(group: GroupID, node: NodeID)] = []
     /// The disks on which repairs start as soon as another copy has ended. A drain must not take them first.
     private(set) var awaitedDisks: [Placement] = []
-    /// Why the brakes stop all replacements; nil if they do not.
-    private(set) var brake: String?
+    private(set) var delays = SortedRecords<NodeID, RepairDelay>()
+    /// In what way `repair.lost.max` is exceeded; nil if it is not.
+    private(set) var massFailure: String?
+    /// The mass failure has outlasted `repair.pause.max`, so repair proceeds one replica at a time.
+    private(set) var isPauseOver = false
+    /// Some repair is running or due. Groups for which no node was found do not count: that may last for ever.
+    private(set) var hasWork = false
 
-    init(
-        of cluster: any ClusterView, triedAt: [GroupID: Instant],
-        heardByLeaderAt: [ReplicaID: Instant]
-    ) {
+    /// Why optional copies must wait; nil if they need not. After the pause, they only yield to the repairs.
+    var brake: String? { isPauseOver && !hasWork ? nil : massFailure }
+
+    init(of cluster: any ClusterView, _ history: History) {
         let now = cluster.now
-        let (lost, heard) = Self.lost(in: cluster, heardByLeaderAt, now: now)
+        let (lost, heard) = Self.lost(in: cluster, history.heardByLeaderAt, now: now)
         if !heard.isEmpty {
             let (whose, whom) = heard.count == 1 ? ("its", "it") : ("their", "them")
             wait = Wait(
@@ -68,31 +92,40 @@ struct Repair: Sendable {
                     + "the controllers and \(whom)",
                 advice: "to replace one anyway: kvctl replace NODE")
         }
-        var damages = lost + Self.lacking(in: cluster)
+        var damages = grantGrace(to: lost, cluster) + Self.lacking(in: cluster)
         for index in damages.indices {
-            damages[index].triedAt = triedAt[damages[index].group] ?? .origin
+            let id = damages[index].group
+            damages[index].triedAt = max(
+                history.triedAt[id] ?? .origin, history.postponedAt[id] ?? .origin)
         }
         guard !damages.isEmpty else { return }
-        // A dead node does not count if it is empty, or all its groups are given up.
+        // A dead node does not count if it is empty, or all its groups are given up. Nor does a planned absence.
         let nodes = cluster.nodes.elements.lazy.filter { node in
-            node.isLive || !node.groups.allSatisfy(cluster.isGivenUp)
+            if node.isLive { return true }
+            let isPlanned =
+                cluster.hasStoppedCleanly(node.record.id) && cluster.graceLeft(for: node) != nil
+            return !isPlanned && !node.groups.allSatisfy(cluster.isGivenUp)
         }
         let brakes = RepairLimits(nodes, lostMax: cluster.runtime[.repairLostMax])
-        if brakes.pace == .stopped {
-            brake = brakes.reason
+        let pauseEnd = (history.massFailureSince ?? now) + cluster.runtime.time(.repairPauseMax)
+        if brakes.pace == .stopped { (massFailure, isPauseOver) = (brakes.reason, now >= pauseEnd) }
+        if massFailure != nil, !isPauseOver {
             // No returning node brings a replica that never existed, and a revived group may have only one.
             let lacking = damages.filter { $0.need == .lacking }
             if lacking.count < damages.count {
                 wait = Wait(
                     reason: brakes.reason
-                        + "; bring them back, or replace one that is permanently lost: kvctl "
-                        + "replace NODE",
+                        + "; it resumes in \((pauseEnd - now).count / 1_000_000_000) s "
+                        + "(repair.pause.max); bring them back, or replace one that is permanently "
+                        + "lost: kvctl replace NODE",
                     advice: "to repair anyway: kvctl config set repair.lost.max 100")
             }
             damages = lacking
         }
         plan(
-            damages.sorted(by: Damage.isUrgent), isSlow: brakes.pace != .full, cluster, now: now)
+            damages.sorted(by: Damage.isUrgent), isSlow: brakes.pace != .full,
+            postponedAt: history.postponedAt, cluster, now: now)
+        hasWork = claims.contains { history.triedAt[$0.group] == nil }
     }
 
     // MARK: Finding damage
@@ -166,6 +199,45 @@ struct Repair: Sendable {
         }
     }
 
+    // MARK: Grace periods
+
+    /// Returns the damages without those that wait for a cleanly stopped node.
+    private mutating func grantGrace(to lost: [Damage], _ cluster: any ClusterView) -> [Damage] {
+        guard !lost.isEmpty else { return [] }
+        // Both for look-up only.
+        let byGroup = Dictionary(grouping: lost, by: \.group)
+        let beingReplaced = Set(
+            cluster.operations.open.filter { !$0.isProposed }.map(\.record.old.replica))
+        lazy var strict = cluster.groupsThatNeedEveryReplica()
+        var due: [Damage] = []
+        for var damage in lost {
+            if byGroup[damage.group]?.count == 1, !beingReplaced.contains(damage.old.replica),
+                let node = cluster.nodes[damage.old.node], let left = cluster.graceLeft(for: node),
+                let group = cluster.groups[damage.group],
+                cluster.canWait(for: damage.old, in: group), !strict.contains(damage.group)
+            {
+                damage.graceLeft = left
+            }
+            if let left = damage.graceLeft, cluster.hasStoppedCleanly(damage.old.node) {
+                delay(damage, .cleanStop, left: left, cluster)
+            } else {
+                due.append(damage)
+            }
+        }
+        return due
+    }
+
+    private mutating func delay(
+        _ damage: Damage, _ cause: RepairDelay.Cause, left: Nanoseconds, _ cluster: any ClusterView
+    ) {
+        let node = damage.old.node
+        if delays[node] == nil {
+            delays.set(
+                RepairDelay(for: node, named: cluster.name(node), cause, left: left), for: node)
+        }
+        delays.update(node) { $0.groups.append(damage.group) }
+    }
+
     // MARK: Planning
 
     /// The slots of `replacements.max` in use. The parts of one drain count once, or they could delay repairs for
@@ -175,7 +247,8 @@ struct Repair: Sendable {
     }
 
     private mutating func plan(
-        _ damages: [Damage], isSlow: Bool, _ cluster: any ClusterView, now: Instant
+        _ damages: [Damage], isSlow: Bool, postponedAt: [GroupID: Instant],
+        _ cluster: any ClusterView, now: Instant
     ) {
         let mode = cluster.mode(of: .repair)
         let operations = cluster.operations.open
@@ -199,6 +272,7 @@ struct Repair: Sendable {
         }
         var searches = cluster.settings.repairLooksMax
         lazy var places = cluster.places(now: now)
+        lazy var domains = FailureDomains(cluster.nodes)
         for var damage in damages {
             let id = damage.group
             guard let group = cluster.groups[id], group.record.state == .active,
@@ -214,6 +288,10 @@ struct Repair: Sendable {
                     ", and operation \(emptying.record.id) (\(emptying.record.kind.words)) "
                     + (cluster.operations.isHeldBack(emptying.record)
                         ? "is paused" : "is stalled")
+            }
+            if let left = damage.graceLeft, let at = postponedAt[id], now - at < Self.postponement {
+                delay(damage, .zoneMajority, left: left, cluster)
+                continue
             }
             let running = working[id]
             if damage.need == .lost, mode == .auto { claims.append((id, damage.old.node)) }
@@ -254,6 +332,14 @@ struct Repair: Sendable {
                 if !isFreeSoon { claims.removeAll { $0.group == id } }
                 acts.append(.refuse(damage, error.message))
             case .success(let plan):
+                if let left = damage.graceLeft,
+                    domains.createsZoneMajority(plan, in: cluster.groups)
+                {
+                    claims.removeAll { $0.group == id }
+                    delay(damage, .zoneMajority, left: left, cluster)
+                    acts.append(.postpone(id))
+                    continue
+                }
                 let isTaken = taken.contains(where: plan.new.sharesDisk)
                 if damage.need == .lost, mode == .auto, isTaken || running != nil {
                     awaitedDisks.append(plan.new)

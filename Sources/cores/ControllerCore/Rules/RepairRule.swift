@@ -9,16 +9,18 @@ struct RepairRule: Rule {
 
     /// Nil before the first pass, and while the rule is off.
     private var last: Repair?
-    /// When a search last found no node for each group. For look-up only.
-    private var triedAt: [GroupID: Instant] = [:]
-    /// When leaders last heard replicas whose nodes are down for the controller. For look-up only.
-    private var heardByLeaderAt: [ReplicaID: Instant] = [:]
+    private var history = Repair.History()
+    /// The nodes whose present absence has been logged with its grace period. For look-up only.
+    private var announced: Set<NodeID> = []
 
+    var hasWork: Bool { last?.hasWork ?? false }
+    var brake: String? { last?.brake }
+    var delays: [RepairDelay] { last.map { Array($0.delays.elements) } ?? [] }
     var wait: Repair.Wait? { last?.wait }
     var claims: [(group: GroupID, node: NodeID)] { last?.claims ?? [] }
     var awaitedDisks: [Placement] { last?.awaitedDisks ?? [] }
 
-    func foundNoNode(for group: GroupID) -> Bool { triedAt[group] != nil }
+    func foundNoNode(for group: GroupID) -> Bool { history.triedAt[group] != nil }
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let now = cluster.now
@@ -26,27 +28,36 @@ struct RepairRule: Rule {
         guard now - cluster.actingSince >= cluster.settings.takeOverGrace,
             cluster.mode(of: .repair) != .off
         else {
-            last = nil
+            (last, history.massFailureSince) = (nil, nil)
             return []
         }
         recordLeaderContacts(in: cluster, now: now)
-        let repair = Repair(of: cluster, triedAt: triedAt, heardByLeaderAt: heardByLeaderAt)
+        let repair = Repair(of: cluster, history)
         last = repair
-        triedAt = triedAt.filter { now - $0.value < Self.memory }
-        var proposals: [Proposal] = []
+        history.triedAt = history.triedAt.filter { now - $0.value < Self.memory }
+        history.postponedAt = history.postponedAt.filter { now - $0.value < Self.memory }
+        history.massFailureSince = repair.massFailure == nil ? nil : history.massFailureSince ?? now
+        var proposals = announceDelays(in: cluster)
         func propose(_ action: Proposal.Action, _ reason: String) {
             proposals.append(Proposal(action: action, origin: .repair, reason: reason))
         }
         if let wait { propose(.noteOnce(.cluster), "repair waits: \(wait.reason)") }
+        if repair.isPauseOver, let failure = repair.brake {
+            propose(
+                .noteOnce(.cluster),
+                "repair resumes after repair.pause.max, one replica at a time: \(failure)")
+        }
         for act in repair.acts {
             switch act {
             case .begin(let plan, let reason):
-                if cluster.mode(of: .repair) == .auto { triedAt[plan.group] = nil }
+                if cluster.mode(of: .repair) == .auto { history.triedAt[plan.group] = nil }
                 propose(.replica(plan), reason)
             case .rollBack(let record, let reason):
                 propose(.abandon(record), "repair takes priority: \(reason)")
+            case .postpone(let group):
+                (history.postponedAt[group], history.triedAt[group]) = (now, nil)
             case .refuse(let damage, let reason):
-                triedAt[damage.group] = now
+                history.triedAt[damage.group] = now
                 propose(
                     .noteOnce(
                         .group(damage.group), nodes: [damage.old.node].filter { $0 != .none }),
@@ -66,7 +77,7 @@ struct RepairRule: Rule {
     /// An outage that is too large for repairs is no time for optional copies either.
     func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? {
         switch change {
-        case .replica, .shard: last?.brake
+        case .replica, .shard: brake
         default: nil
         }
     }
@@ -74,8 +85,20 @@ struct RepairRule: Rule {
     mutating func observe(_ event: RuleEvent, now: Instant) {
         switch event {
         // The deleted replica may have been the only obstacle, so the group regains its priority.
-        case .groupDissolved(let group), .replicaDeleted(let group): triedAt[group] = nil
+        case .groupDissolved(let group), .replicaDeleted(let group): history.triedAt[group] = nil
         case .leaderChanged, .operationEnded: break
+        }
+    }
+
+    /// Logs each absence once. `noteOnce` would take the next reboot of a node for a repetition.
+    private mutating func announceDelays(in cluster: any ClusterView) -> [Proposal] {
+        announced = announced.filter { cluster.nodes[$0]?.health == .down }
+        let new = delays.filter { !announced.contains($0.node) }
+        announced.formUnion(new.map(\.node))
+        return new.map {
+            Proposal(
+                action: .note(nodes: [$0.node]), reason: "repair waits: \($0.reason)",
+                groups: $0.groups)
         }
     }
 
@@ -83,10 +106,10 @@ struct RepairRule: Rule {
     /// last contact with any leader.
     private mutating func recordLeaderContacts(in cluster: any ClusterView, now: Instant) {
         let grace = cluster.runtime.time(.repairAfter)
-        heardByLeaderAt = heardByLeaderAt.filter { now - $0.value < grace }
+        history.heardByLeaderAt = history.heardByLeaderAt.filter { now - $0.value < grace }
         for pulse in cluster.nodes.pulses.elements where pulse.isDown {
             for place in cluster.placesHeardByLeaders(on: pulse.node) {
-                heardByLeaderAt[place.replica] = now
+                history.heardByLeaderAt[place.replica] = now
             }
         }
     }

@@ -21,7 +21,8 @@ extension Controller {
     /// For so long at most a rule waits before it answers a failure or a load.
     public var longestWait: Nanoseconds {
         max(
-            runtime.time(.repairAfter), runtime.time(.lagAfter),
+            runtime.time(.repairAfter), runtime.time(.lagAfter), repairGrace,
+            runtime.time(.repairPauseMax),
             runtime.time(.splitSustain) + runtime.time(.splitQuiet),
             runtime.time(.rebalanceSustain) + runtime.time(.rebalanceQuiet))
     }

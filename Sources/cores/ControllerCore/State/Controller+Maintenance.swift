@@ -2,7 +2,6 @@
 // none comes, no replica is placed there, and repair leaves its replicas alone meanwhile.
 
 import KVBase
-import QuorumCore
 import ShardCore
 
 /// Carries the remaining time of maintenances from one controller to the next.
@@ -146,13 +145,7 @@ extension Controller {
         let places = group.record.placements
         let others = places.indices.filter { places[$0].node != node }
         let ways = others.compactMap { remedy(for: $0, in: group, unreached: unreached) }
-        let needed = owners.of(id).reduce(places.count / 2 + 1) { needed, status in
-            let terms = shards[status.shard].flatMap {
-                tables[$0.table]?.quorum?.among(places.count)
-            }
-            return max(needed, terms?.writes ?? 0, terms?.reads ?? 0)
-        }
-        guard others.count - ways.count < needed else { return }
+        guard others.count - ways.count < replicasNeeded(by: group) else { return }
         throw DatabaseError(
             .refused,
             "group \(id) would have \(others.count - ways.count) of \(places.count) replicas left; "

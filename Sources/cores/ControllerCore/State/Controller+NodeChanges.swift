@@ -134,6 +134,7 @@ extension Controller {
             .delete(key: StoreKey.weight(id)), .delete(key: StoreKey.maintenance(id)),
         ]
         if let change = pendingAdmissions.remove(id) { transaction.changes.append(change) }
+        if let change = cleanStops.remove(id) { transaction.changes.append(change) }
         let left = leftovers.retired(on: id)
         for replica in left {
             transaction.changes.append(.delete(key: StoreKey.retired(replica.replica)))

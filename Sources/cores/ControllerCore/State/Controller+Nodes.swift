@@ -70,6 +70,19 @@ extension Controller {
         outbox.answer(heartbeatOf: id)
     }
 
+    /// The node on this connection shuts down cleanly. That is no failure, and repair waits for its return.
+    mutating func noteShutdown(
+        on connection: ConnectionID, now: Instant, into effects: inout ControllerEffects
+    ) {
+        guard isActing, let id = nodes.id(on: connection) else { return }
+        excuse([id], now: now)
+        let storedAt = level >= .seventh && clock != nil ? wallClock(now) : nil
+        guard let change = cleanStops.add(id, now: now, wallClock: storedAt) else { return }
+        var transaction = MetadataTransaction()
+        transaction.changes = [change]
+        store(transaction, then: .nothing, into: &effects)
+    }
+
     mutating func closed(
         _ connection: ConnectionID, now: Instant, into effects: inout ControllerEffects
     ) {

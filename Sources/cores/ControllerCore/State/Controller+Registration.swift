@@ -95,6 +95,11 @@ extension Controller {
         let isRestart = before.incarnation != admission.incarnation
         if isRestart { forget(reportsOf: id, now: now, into: &effects) }
         nodes.connect(admission, now: now)
+        if let change = cleanStops.remove(id) {
+            var transaction = MetadataTransaction()
+            transaction.changes = [change]
+            store(transaction, then: .nothing, into: &effects)
+        }
         effects.append(
             .admit(
                 admission.connection,

@@ -46,6 +46,9 @@ extension Controller {
         rules.repair.wait.map { ($0.reason, $0.advice) }
     }
 
+    /// The nodes that repair waits for, in order of ids.
+    public var repairDelays: [RepairDelay] { rules.repair.delays }
+
     /// Whether the leader of any of its groups hears a node.
     public func isHeardByLeaders(_ id: NodeID) -> Bool { !placesHeardByLeaders(on: id).isEmpty }
 

@@ -33,6 +33,14 @@ extension ClusterViews {
                     text: "repair waits: \(reason)",
                     advice: advice))
         }
+        for delay in controller.repairDelays {
+            findings.append(
+                Finding(
+                    .repairSuspended, .notice, about: [subject(delay.node)],
+                    related: delay.groups.map(Subject.group), text: "repair waits: \(delay.reason)",
+                    advice: "if it will not return: " + Shell.kvctl("replace", nodeName(delay.node))
+                ))
+        }
         if controller.mode(of: .repair) == .off {
             findings.append(
                 Finding(

@@ -1,0 +1,80 @@
+// When repair waits for a node that is down, because its return is cheaper than copying its replicas away and back.
+
+import KVBase
+import ShardCore
+
+/// A node whose replicas repair does not replace yet.
+public struct RepairDelay: Hashable, Sendable {
+    enum Cause: Sendable { case cleanStop, zoneMajority }
+
+    public let node: NodeID
+    public internal(set) var groups: [GroupID] = []
+    /// What repair waits for, and for how long.
+    public let reason: String
+
+    init(for node: NodeID, named name: String, _ cause: Cause, left: Nanoseconds) {
+        self.node = node
+        let why =
+            switch cause {
+            case .cleanStop: "\(name) was stopped cleanly"
+            case .zoneMajority: "replacing \(name) would give one zone a majority"
+            }
+        reason =
+            "\(why); it is replaced unless it returns within \(left.count / 1_000_000_000) s "
+            + "(repair.grace)"
+    }
+}
+
+extension ClusterView {
+    /// An operator who has set only `repair.after` has already chosen when repair begins.
+    var repairGrace: Nanoseconds {
+        let isStartChosen =
+            runtime.explicit(.repairAfter) != nil
+            || settings.repairAfter != ControllerSettings.defaultRepairAfter
+        return isStartChosen && runtime.explicit(.repairGrace) == nil
+            ? .zero : runtime.time(.repairGrace)
+    }
+
+    func hasStoppedCleanly(_ node: NodeID) -> Bool { timeSinceCleanStop(of: node) != nil }
+
+    /// What remains of the grace period of a node that is not live. Nil if it is over, or if the node would not keep
+    /// its replicas anyway.
+    func graceLeft(for node: NodeStatus) -> Nanoseconds? {
+        guard !node.isLive, !node.wasWiped, !node.isHeld, node.weight > 0,
+            !node.probation.isReplacementDue
+        else { return nil }
+        let absence = timeSinceCleanStop(of: node.record.id) ?? now - node.lastHeard
+        return absence < repairGrace ? repairGrace - absence : nil
+    }
+
+    /// Whether the replica at `place` is worth waiting for, and the rest of its group is safe without it.
+    func canWait(for place: Placement, in group: GroupStatus) -> Bool {
+        let places = group.record.placements
+        guard group.lacking == 0, places.count > replicasNeeded(by: group) else { return false }
+        return zip(places, group.reports).allSatisfy { other, report in
+            guard report?.state != .failed, !isLagging(other.replica), let node = nodes[other.node]
+            else { return false }
+            return other == place || node.health != .down && !node.probation.isActive
+        }
+    }
+
+    /// Groups with a table whose writes fail while any replica is missing. For look-up only.
+    func groupsThatNeedEveryReplica() -> Set<GroupID> {
+        let strict = Set(tables.select { $0.acks == .all }.map(\.id))
+        guard !strict.isEmpty else { return [] }
+        return Set(shards.select { strict.contains($0.table) }.map(\.group))
+    }
+
+    private func timeSinceCleanStop(of node: NodeID) -> Nanoseconds? {
+        cleanStops.age(of: node, now: now, wallClock: wallClock(now))
+    }
+}
+
+extension FailureDomains {
+    /// Whether the plan lets one zone stop a group that survives the loss of any zone today.
+    func createsZoneMajority(_ plan: Replacement, in groups: Groups) -> Bool {
+        let nodes = groups[plan.group]?.record.placements.map(\.node) ?? []
+        return !risks(of: [(plan.group, nodes)]).contains { $0.domain.kind == .zone }
+            && risks(after: [plan], in: groups).contains { $0.domain.kind == .zone }
+    }
+}
