@@ -17,6 +17,11 @@ extension Controller {
     /// Whether a follower has what its leader has, but for what is on its way.
     public func isUpToDate(_ replica: ReplicaID) -> Bool { rules.lag.isUpToDate(replica) }
 
+    /// Whether a follower that is not up to date falls further behind, or receives nothing.
+    public func isLosingGround(_ replica: ReplicaID) -> Bool {
+        rules.lag.isLosingGround(replica, now: now)
+    }
+
     mutating func observeLags(
         _ report: ReplicaReport, isFirst: Bool, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -40,6 +45,9 @@ extension Controller {
     public var repairWait: (reason: String, advice: String)? {
         rules.repair.wait.map { ($0.reason, $0.advice) }
     }
+
+    /// The nodes that repair waits for, in order of ids.
+    public var repairDelays: [RepairDelay] { rules.repair.delays }
 
     /// Whether the leader of any of its groups hears a node.
     public func isHeardByLeaders(_ id: NodeID) -> Bool { !placesHeardByLeaders(on: id).isEmpty }
