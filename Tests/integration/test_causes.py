@@ -10,6 +10,7 @@ import redis
 import test_machines
 from admin_client import AdminClient
 from conftest import is_alive, wait_for
+from harness.skips import ExpectedSkip, require_privileges
 from test_health_checks import cleared, findings, reported
 from test_metrics import value
 
@@ -47,8 +48,9 @@ def test_exhausted_descriptors_explain_a_slow_disk(fresh_cluster):
 def memory_group():
     """A new cgroup v1 memory group inside that of the test."""
     own = [line.split(":", 2)[2] for line in Path("/proc/self/cgroup").read_text().splitlines() if ":memory:" in line]
-    if not own or os.geteuid():
-        pytest.skip("needs root and the memory controller of cgroup v1")
+    require_privileges()
+    if not own:
+        raise ExpectedSkip("needs the memory controller of cgroup v1")
     group = Path(f"/sys/fs/cgroup/memory{own[0]}/rangekeeper-test-{os.getpid()}")
     group.mkdir()
     yield group

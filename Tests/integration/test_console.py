@@ -335,7 +335,8 @@ def test_times_are_those_of_the_controller(page):
     page.clock.install(time=time.time() + 3 * 86_400)
     go(page, "events?span=1h&table=orders")
     page.reload()
-    expect(page.locator(".log details").first).to_contain_text("orders")
+    # A later change of the table's leader does not name it.
+    expect(page.locator(".log details").filter(has_text="orders").first).to_be_visible()
 
 
 def test_a_router_that_is_not_heard_is_named(page, cluster):

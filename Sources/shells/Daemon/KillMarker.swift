@@ -6,6 +6,11 @@ import Glibc
 /// deletes it when it stops. If the next one finds the file and a higher count, that kill ended its predecessor.
 /// The file is not synced, because it need not survive a crash of the machine.
 struct KillMarker: Sendable {
+    /// In seconds. The counts cover other processes too, so they prove nothing after a longer downtime.
+    private static let ageMax = 120
+    /// In seconds. A running process keeps the file's modification time this recent.
+    private static let touchInterval = 20
+
     private let path: String
     /// Files with a line `oom_kill COUNT`. Those that cover the fewest other processes come first.
     private let counters: [String]
@@ -19,6 +24,7 @@ struct KillMarker: Sendable {
 
     /// Call before the first `update`.
     func showsKill() -> Bool {
+        guard age <= Self.ageMax else { return false }
         let before = ProcessFiles.counters(path)
         for (name, count) in counts() {
             if let earlier = before[name] { return count > earlier }
@@ -28,6 +34,7 @@ struct KillMarker: Sendable {
 
     /// Call regularly, so that kills of other processes are not mistaken for this one's.
     mutating func update() {
+        if age >= Self.touchInterval { utimes(path, nil) }
         let counts = counts()
         let current = Dictionary(counts.map { ($0.name, $0.count) }) { first, _ in first }
         // A counter cannot be read while the process has no descriptor left.
@@ -40,6 +47,12 @@ struct KillMarker: Sendable {
     }
 
     func remove() { unlink(path) }
+
+    /// Seconds since the file was last modified; 0 without one.
+    private var age: Int {
+        var status = stat()
+        return stat(path, &status) == 0 ? time(nil) - status.st_mtim.tv_sec : 0
+    }
 
     /// A restart usually gets a new control group with the same path and a count of 0, so names include the inode of
     /// the group. An enclosing group, or the machine, then decides.

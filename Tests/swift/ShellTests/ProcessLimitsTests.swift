@@ -76,6 +76,13 @@ import Testing
         #expect(try !marker("first", own: 0, slice: 4).showsKill(), "a neighbor was killed")
         running.update()
         #expect(try !marker("second", own: 0, slice: 4).showsKill(), "it outlived that kill")
+        try FileManager.default.setAttributes(
+            [.modificationDate: Date(timeIntervalSinceNow: -600)],
+            ofItemAtPath: root.path + "/running")
+        #expect(try !marker("second", own: 0, slice: 5).showsKill(), "a kill during its downtime")
+        running = try marker("first", own: 0, slice: 4)
+        running.update()
+        #expect(try marker("second", own: 0, slice: 5).showsKill(), "it ran until a moment ago")
         running.remove()
         #expect(try !marker("second", own: 0, slice: 5).showsKill(), "a clean stop")
     }

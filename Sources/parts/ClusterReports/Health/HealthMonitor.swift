@@ -52,7 +52,7 @@ public struct HealthMonitor {
         findings += views.hotspotFindings()
         findings += controller.keyspaceExcesses(now: now).map(Finding.outgrownKeyspace)
         if let split = layout.splitKeyspace { findings.append(split) }
-        return findings + views.hostFindings(controllers: inputs.controllers, given: findings)
+        return findings + views.hostFindings(inputs, given: findings)
     }
 
     /// From the active controller's own connections, settings and backups.
