@@ -19,7 +19,8 @@ from conftest import BINARIES, Cluster, fill_up, run, wait_for
 
 RATE = 300
 #: Some rules wait for minutes. Forecasts go by the same settings.
-SETTINGS = {"split.rate": 450, "split.sustain": "5s", "split.quiet": "10s", "rebalance.quiet": "5s", "rebalance.sustain": "10s"}
+SETTINGS = {"split.rate": 450, "split.sustain": "5s", "split.quiet": "10s", "rebalance.quiet": "5s", "rebalance.sustain": "10s",
+            "repair.grace": "0s"}
 #: For which the fact is watched.
 SECONDS = 30
 

@@ -122,7 +122,8 @@ public struct Forecaster {
             advice: advice(since: start))
         forecast.add(
             controllers.leaderless,
-            isRepaired: fleet.isControlled && fleet.controller.repairWait == nil)
+            isRepaired: fleet.isControlled && fleet.controller.repairWait == nil
+                && fleet.controller.repairDelays.isEmpty)
         return forecast
     }
 
@@ -132,6 +133,7 @@ public struct Forecaster {
         }
         var notes: [String] = []
         if let wait = fleet.controller.repairWait { notes.append("repair waits: \(wait.reason)") }
+        notes += fleet.controller.repairDelays.map { "repair waits: \($0.reason)" }
         if hasCopied, isPaceUnknown {
             notes.append(
                 "copies are assumed to run at 24 MiB/s where no rate has been measured yet")

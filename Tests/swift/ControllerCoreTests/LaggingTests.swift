@@ -173,6 +173,15 @@ import Testing
         #expect(bench.store.notices(group: GroupID(1)).isEmpty)
     }
 
+    @Test func aFollowerThatCatchesUpAfterABurstIsLeftAlone() throws {
+        let bench = try cluster(("lag.after", "30s"))
+        // The leader writes 200 entries per second for 20 s, and the follower takes 50.
+        pass(bench, seconds: 79) { count in
+            (1_000 + UInt64(min(count, 200)) * 20, [3: 1_000 + UInt64(count) * 5], nil)
+        }
+        #expect(lagging(bench).isEmpty && bench.store.durable.operations.isEmpty)
+    }
+
     @Test func aSnapshotThatFlowsIsProgressOneThatRestsOrRepeatsIsNot() throws {
         let flowing = try cluster(("lag.after", "20s"))
         pass(flowing, seconds: 100) { count in

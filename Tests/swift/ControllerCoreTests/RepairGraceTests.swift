@@ -234,6 +234,23 @@ import Testing
         #expect(simulation.controller?.repairWait == nil)
     }
 
+    @Test func thePauseRunsDuringTheGracePeriod() throws {
+        let (simulation, pair) = try twoGroups()
+        for index in pair { simulation.stop(node: index) }
+        simulation.run(for: .seconds(55))
+        #expect(replaced(simulation) == [])
+        simulation.run(for: .seconds(30))
+        #expect(replaced(simulation) == pair)
+    }
+
+    @Test func cleanStopsWithoutGraceCountTowardsThePause() throws {
+        let simulation = try cluster(nodes: 5, spares: 2) { $0.settings.replicasDefault = 5 }
+        simulation.operate(1, .configure(name: "repair.lost.max", value: "20"))
+        for index in 1...2 { simulation.stop(node: index) }
+        simulation.run(for: .seconds(30))
+        #expect(replaced(simulation) == [] && simulation.controller?.repairWait != nil)
+    }
+
     @Test func thePauseBeginsAnewWithEachOutage() throws {
         let (simulation, pair) = try twoGroups()
         for _ in 0..<2 {

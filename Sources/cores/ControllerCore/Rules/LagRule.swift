@@ -157,7 +157,9 @@ struct LagRule: Rule {
                 if lag.declaredAt != nil || (cluster.now - lag.since) * 2 >= patience {
                     behind[group.record.id, default: 0] += 1
                 }
-                if lag.declaredAt == nil,
+                // After a burst, a follower may take long to get below the lag at which the timer started.
+                let isGaining = lag.trend.isShrinking && cluster.now - lag.movedAt <= Lag.closeMax
+                if lag.declaredAt == nil, !isGaining,
                     cluster.now - lag.since >= patience + Lag.grace(lag.snapshotBytes)
                 {
                     due.append(place.replica)

@@ -1,4 +1,4 @@
-// Whether a follower's lag is growing.
+// Whether a follower's lag is growing or shrinking.
 
 import KVBase
 
@@ -8,6 +8,8 @@ struct LagTrend: Hashable, Sendable {
     private static let interval = Nanoseconds.seconds(3)
 
     private(set) var isGrowing = false
+    /// At a pace that would end the lag within five minutes.
+    private(set) var isShrinking = false
     private var sampledEntries: UInt64 = 0
     private var sampledAt: Instant?
 
@@ -15,6 +17,7 @@ struct LagTrend: Hashable, Sendable {
         if let sampledAt {
             guard now - sampledAt >= Self.interval else { return }
             isGrowing = entries > sampledEntries
+            isShrinking = entries + max(1, sampledEntries / 100) <= sampledEntries
         }
         (sampledEntries, sampledAt) = (entries, now)
     }

@@ -73,6 +73,9 @@ struct Repair: Sendable {
     private(set) var delays = SortedRecords<NodeID, RepairDelay>()
     /// In what way `repair.lost.max` is exceeded; nil if it is not.
     private(set) var massFailure: String?
+    /// `repair.lost.max` is exceeded if planned absences count too. The pause runs during their grace period, so that
+    /// the two waits do not add up.
+    private(set) var isMassAbsence = false
     /// The mass failure has outlasted `repair.pause.max`, so repair proceeds one replica at a time.
     private(set) var isPauseOver = false
     /// Some repair is running or due. Groups for which no node was found do not count: that may last for ever.
@@ -95,18 +98,24 @@ struct Repair: Sendable {
         var damages = grantGrace(to: lost, cluster) + Self.lacking(in: cluster)
         for index in damages.indices {
             let id = damages[index].group
-            damages[index].triedAt = max(
-                history.triedAt[id] ?? .origin, history.postponedAt[id] ?? .origin)
+            let postponedAt = damages[index].graceLeft == nil ? nil : history.postponedAt[id]
+            damages[index].triedAt = max(history.triedAt[id] ?? .origin, postponedAt ?? .origin)
         }
+        guard !damages.isEmpty || !lost.isEmpty else { return }
+        // A dead node does not count if it is empty, or all its groups are given up.
+        let nodes = cluster.nodes.elements.filter {
+            $0.isLive || !$0.groups.allSatisfy(cluster.isGivenUp)
+        }
+        let lostMax = cluster.runtime[.repairLostMax]
+        isMassAbsence = RepairLimits(nodes, lostMax: lostMax).pace == .stopped
         guard !damages.isEmpty else { return }
-        // A dead node does not count if it is empty, or all its groups are given up. Nor does a planned absence.
-        let nodes = cluster.nodes.elements.lazy.filter { node in
-            if node.isLive { return true }
-            let isPlanned =
-                cluster.hasStoppedCleanly(node.record.id) && cluster.graceLeft(for: node) != nil
-            return !isPlanned && !node.groups.allSatisfy(cluster.isGivenUp)
+        // A planned absence brakes nothing while all of the node's groups wait for it. For look-up only.
+        let due = Set(damages.map(\.old.node))
+        let unplanned = nodes.lazy.filter { node in
+            node.isLive || due.contains(node.record.id)
+                || !cluster.hasStoppedCleanly(node.record.id) || cluster.graceLeft(for: node) == nil
         }
-        let brakes = RepairLimits(nodes, lostMax: cluster.runtime[.repairLostMax])
+        let brakes = RepairLimits(unplanned, lostMax: lostMax)
         let pauseEnd = (history.massFailureSince ?? now) + cluster.runtime.time(.repairPauseMax)
         if brakes.pace == .stopped { (massFailure, isPauseOver) = (brakes.reason, now >= pauseEnd) }
         if massFailure != nil, !isPauseOver {

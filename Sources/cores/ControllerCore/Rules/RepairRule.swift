@@ -36,7 +36,8 @@ struct RepairRule: Rule {
         last = repair
         history.triedAt = history.triedAt.filter { now - $0.value < Self.memory }
         history.postponedAt = history.postponedAt.filter { now - $0.value < Self.memory }
-        history.massFailureSince = repair.massFailure == nil ? nil : history.massFailureSince ?? now
+        let isExceeded = repair.isMassAbsence || repair.massFailure != nil
+        history.massFailureSince = isExceeded ? history.massFailureSince ?? now : nil
         var proposals = announceDelays(in: cluster)
         func propose(_ action: Proposal.Action, _ reason: String) {
             proposals.append(Proposal(action: action, origin: .repair, reason: reason))
