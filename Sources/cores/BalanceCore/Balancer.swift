@@ -1,4 +1,4 @@
-// Balances nodes by cost: smooths the reports, starts rounds, and checks what they achieve.
+// Keeps the planner's layout and goals current. For the cost goal, it also runs rounds and checks what they achieve.
 
 import KVBase
 
@@ -14,6 +14,7 @@ public struct Balancer: Sendable {
     private var budget = CopyBudget()
     private var backoff = Backoff()
     private var round: Round?
+    private var groupRate = GroupRateGoal()
     /// As last evaluated.
     private var layout = Layout()
     private var nextCheckID: UInt64
@@ -33,6 +34,11 @@ public struct Balancer: Sendable {
     public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
     /// Whether a round has steps that have not finished.
     public var isActive: Bool { round?.phase == .acting }
+    public var isTakingSteps: Bool { isActive && !layout.policy.hasPausedStep }
+    /// Empty unless `split.rate` is set.
+    public var hotGroups: [HotGroup] { groupRate.hotGroups(in: layout) }
+    /// Also those that have not been above it for long enough to be hot.
+    public var groupsAboveRate: [GroupID] { groupRate.groupsAboveLimit }
 
     /// `firstCheckID` must exceed the ids of earlier controllers: the wall clock in milliseconds does.
     public init(firstCheckID: UInt64) { nextCheckID = firstCheckID }
@@ -43,12 +49,16 @@ public struct Balancer: Sendable {
     }
 
     /// Call once a second, and also when a step has ended, so that the next starts without a pause.
-    public mutating func evaluate(
+    public mutating func observe(_ snapshot: LoadSnapshot, shards: any ShardSource, now: Instant) {
+        collectOutcomes(snapshot, shards, now: now)
+        estimate(snapshot, shards, now: now)
+    }
+
+    /// Pursues the cost goal. Call after `observe`, with the same arguments.
+    public mutating func advance(
         _ snapshot: LoadSnapshot, shards: any ShardSource, now: Instant
     ) -> BalanceOutput {
         var output = BalanceOutput()
-        collectOutcomes(snapshot, shards, now: now)
-        observe(snapshot, shards, now: now)
         measure(snapshot, shards, now: now, into: &output)
         startRound(snapshot, shards, now: now, into: &output)
         act(snapshot, shards, now: now, into: &output)
@@ -62,23 +72,12 @@ public struct Balancer: Sendable {
         refusals.add(step, reason: reason, now: now)
     }
 
-    /// The steps of a round that an operator asks for, in order, regardless of modes, waiting times,
-    /// backoff and budget. Equal `newGroup` destinations mean the same group.
-    public func preview(
-        _ snapshot: LoadSnapshot, shards: any ShardSource, now: Instant
-    ) -> [BalanceStep] {
-        let situation = situation(Layout(snapshot, estimates), snapshot.policy, shards, now: now)
-        let uneven = situation.layout.nodes(above: Thresholds.start, errors: 2)
-        let urgency: Urgency =
-            uneven.contains {
-                situation.layout.level($0) >= Thresholds.requestedCost
-                    || triggers.mayCopy(for: situation.layout.id($0))
-            } ? .moderate : .light
-        let permits = urgency.permits(
-            .script, snapshot.policy, modes: [.auto, .propose, .off], bytes: .max)
-        let forecast = Forecast(situation.layout, situation.catalog, permits)
-        return uneven.contains(where: forecast.relieves)
-            ? forecast.script(checkID: nextCheckID) : []
+    /// The group was left above `split.rate`.
+    public mutating func noteHotGroup(_ impasse: Impasse) { groupRate.note(impasse) }
+
+    /// An operation has split a shard of the group, or taken one from it.
+    public mutating func noteChangedShards(in group: GroupID, now: Instant) {
+        groupRate.noteChangedShards(in: group, now: now)
     }
 
     /// The smoothed load of a group.
@@ -87,27 +86,27 @@ public struct Balancer: Sendable {
     /// Whether the node is above its share, and short enough of CPU that data is copied for it.
     public func mayCopy(for node: NodeID) -> Bool { triggers.mayCopy(for: node) }
 
-    // MARK: Vetoes for rules that count leaders, replicas or bytes
+    // MARK: Planners
 
-    public func allowsTransfer(of group: GroupID, to node: NodeID) -> Bool {
-        !isReserved(group) && veto.allowsTransfer(of: group, to: node)
+    /// Over the smoothed loads.
+    public var planner: Planner { planner(over: layout, groupRate) }
+
+    /// For an operator's request, over the loads as last reported. Moving averages would lag behind its earlier steps.
+    public func planner(onRequest snapshot: LoadSnapshot) -> Planner {
+        var reported = LoadEstimates()
+        reported.observe(snapshot.nodes)
+        reported.observe(snapshot.groups, except: [], now: nextSample)
+        return planner(over: Layout(snapshot, reported), GroupRateGoal())
     }
 
-    public func allowsReplicaMove(of group: GroupID, from: NodeID, to: NodeID) -> Bool {
-        !isReserved(group) && veto.allowsReplicaMove(of: group, from: from, to: to)
-    }
-
-    /// Also for merges, with `from == to` if nothing moves.
-    public func allowsShardMove(of load: Load, from: GroupID, to: GroupID) -> Bool {
-        !isReserved(from) && !isReserved(to) && veto.allowsShardMove(of: load, from: from, to: to)
-    }
-
-    private var veto: Veto {
-        Veto(layout: layout, isRoundOpen: round?.isStalled(now: nextSample) == false)
-    }
-
-    private func isReserved(_ group: GroupID) -> Bool {
-        running.steps.contains { $0.groups.contains(group) }
+    private func planner(over layout: Layout, _ groupRate: GroupRateGoal) -> Planner {
+        let cost = CostGoal(
+            now: nextSample, isRoundOpen: round?.isStalled(now: nextSample) == false,
+            isTakingSteps: isTakingSteps, reserved: running.steps.flatMap(\.groups),
+            overloaded: overloads.map(\.node.id))
+        return Planner(
+            layout,
+            goals: [groupRate, cost, ReplicaCountGoal(), GroupBytesGoal(), LeaderCountGoal()])
     }
 
     // MARK: Observing
@@ -132,8 +131,9 @@ public struct Balancer: Sendable {
         }
     }
 
-    private mutating func observe(_ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant)
-    {
+    private mutating func estimate(
+        _ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant
+    ) {
         let isSampleDue = now >= nextSample
         if isSampleDue {
             estimates.observe(snapshot.nodes)
@@ -146,19 +146,18 @@ public struct Balancer: Sendable {
         guard isSampleDue else { return }
         nextSample = now + Self.sampleInterval
         detector.observe(layout, now: now)
+        groupRate.observe(layout, now: now)
         let isCopying = (round?.urgency ?? .light) != .light
         let watched = layout.nodes(above: Thresholds.start, errors: 0)
             .filter { isCopying || triggers.mayCopy(for: layout.id($0)) }
-            .flatMap { node in layout.nodes[node].groups.filter { layout.groups[$0].leader == node }
-            }
-            .filter { layout.groups[$0].load.leader > layout.target / 4 }
-        watch.observe(watched.map { layout.groups[$0].id }, in: shards, now: now)
+        watch.observe(layout.busyGroups(ledBy: watched), in: shards, now: now)
     }
 
     private func situation(
         _ layout: Layout, _ policy: BalancePolicy, _ shards: any ShardSource, now: Instant
     ) -> Situation {
-        var (layout, catalog) = (layout, ShardCatalog(shards, watch: watch, now: now))
+        var layout = planner(over: layout, groupRate).layout(for: .cost)
+        var catalog = ShardCatalog(shards, watch: watch, now: now)
         layout.anticipate(running.steps)
         refusals.restrict(&layout, &catalog)
         if isActive { round?.restrict(&layout, &catalog, now: now) }

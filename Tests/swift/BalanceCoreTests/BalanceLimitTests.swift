@@ -1,8 +1,9 @@
-// Settings, refusals and vetoes.
+// Settings, refusals and objections.
 
-import BalanceCore
 import KVBase
 import Testing
+
+@testable import BalanceCore
 
 @Suite struct BalanceLimitTests {
     private let cluster = ModelCluster(nodes: 6)
@@ -161,31 +162,33 @@ import Testing
     @Test func aPreviewCutsOneShardFromTheTop() {
         cluster.snapshot.policy.relief = .off
         cluster.run(15, busy)
-        let steps = cluster.balancer.preview(cluster.snapshot, shards: cluster, now: cluster.now)
+        let steps = cluster.preview()
         let cuts = steps.compactMap { step -> Bytes? in
             if case .splitAndMove(ShardID(1), let key, .upper, _) = step.action { key } else { nil }
         }
         #expect(cuts.count >= 5 && cuts == cuts.sorted { compareBytes($0, $1) > 0 })
+        var planner = cluster.balancer.planner(onRequest: cluster.snapshot)
+        for step in steps { planner.assume(step) }
+        let after = planner.layout(for: .cost)
         #expect(
-            steps.allSatisfy { $0.check.expected < 1_400 },
-            "\(steps.map { ($0.action, $0.load.leader, $0.check.expected) })")
+            after.imbalance(of: after.eligible) < 1_400,
+            "\(steps.map { ($0.action, $0.load.leader) })")
     }
 
-    @Test func countingRulesMayNotUndoTheBalance() {
+    @Test func laterGoalsMayNotUndoTheBalance() {
         let cluster = ModelCluster(
             nodes: 3, groups: [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 2, 3]], shards: 3, loaded: 3)
+        func allows(_ change: LayoutChange) -> Bool {
+            cluster.balancer.planner.objection(to: change) == nil
+        }
         cluster.run(5)
-        #expect(cluster.balancer.allowsTransfer(of: GroupID(1), to: NodeID(2)))
+        #expect(allows(.leader(GroupID(1), to: NodeID(2))))
         cluster.run(20, busy)
-        let balancer = cluster.balancer
-        #expect(!balancer.allowsTransfer(of: GroupID(1), to: NodeID(2)))
-        #expect(balancer.allowsTransfer(of: GroupID(4), to: NodeID(2)))
-        #expect(
-            !balancer.allowsShardMove(
-                of: balancer.load(of: GroupID(1)), from: GroupID(1), to: GroupID(2)))
-        #expect(
-            balancer.allowsShardMove(
-                of: balancer.load(of: GroupID(1)), from: GroupID(1), to: GroupID(4)))
+        let load = cluster.balancer.load(of: GroupID(1))
+        #expect(!allows(.leader(GroupID(1), to: NodeID(2))))
+        #expect(allows(.leader(GroupID(4), to: NodeID(2))))
+        #expect(!allows(.shard(load, from: GroupID(1), to: GroupID(2))))
+        #expect(allows(.shard(load, from: GroupID(1), to: GroupID(4))))
     }
 
     @Test(arguments: DecisionCheck.Verdict.allCases) func aCheckSurvivesEncoding(

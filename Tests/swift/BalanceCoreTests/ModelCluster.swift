@@ -18,7 +18,7 @@ struct Traffic {
     }
 }
 
-final class ModelCluster: ShardSource {
+final class ModelCluster: GoalSource {
     static let keys = 1_000_000
     static let bytes = keys * 100
 
@@ -121,7 +121,8 @@ final class ModelCluster: ShardSource {
             }
             running.removeAll { $0.end <= second - copySeconds }
             report()
-            let output = balancer.evaluate(snapshot, shards: self, now: now)
+            balancer.observe(snapshot, shards: self, now: now)
+            let output = balancer.advance(snapshot, shards: self, now: now)
             checks += output.results.map { (second, $0.check) }
             for step in output.steps { start(step) }
         }
@@ -136,6 +137,26 @@ final class ModelCluster: ShardSource {
 
     /// Only while no step runs.
     func skip(_ seconds: Int) { second += seconds }
+
+    /// What an operator's rebalance would do for the cost goal.
+    func preview() -> [GoalStep] {
+        var steps: [GoalStep] = []
+        balancer.planner(onRequest: snapshot).search(.cost, in: self) {
+            steps.append($0)
+            return .skip
+        }
+        return steps
+    }
+
+    // MARK: Questions of the other goals, which are not pursued here
+
+    func obstacle(in group: GroupID, to goal: GoalName) -> String? { nil }
+    func mayMove(_ shard: ShardID, for goal: GoalName) -> Bool { false }
+    func sizedShards(in group: GroupID) -> [LoadedShard] { [] }
+    func division(of shard: ShardID) -> ShardDivision { ShardDivision() }
+    func takesRelief(_ group: GroupID) -> Bool { false }
+    func spare() -> NodeID? { nil }
+    func describe(_ subject: TextSubject) -> String { "" }
 
     // MARK: Reports
 

@@ -63,7 +63,7 @@ import Testing
         cluster.measureCPU()
         cluster.run(20, Traffic(rate: 6_000, readCost: 3))
         #expect(
-            !cluster.balancer.preview(cluster.snapshot, shards: cluster, now: cluster.now).isEmpty)
+            !cluster.preview().isEmpty)
         #expect(cluster.steps.isEmpty)
         cluster.snapshot.policy.busyRate = 2_000
         cluster.run(60)

@@ -1,5 +1,6 @@
 // The rules for hot groups and large shards, against load that follows the shards.
 
+import BalanceCore
 import FleetCore
 import KVBase
 import ShardCore
@@ -151,14 +152,22 @@ import Testing
         let load = ShardLoad(
             shard: shard.id, epoch: shard.epoch, reads: reads, writes: 7_000,
             spread: KeySpread([KeySpread.Mark(key: newest, below: 990)]))
-        controller.observe(LoadReport(groups: [], shards: [load]), of: leader, now: controller.now)
         // The group's figure lags behind its shard's.
-        let hot = HotGroup(group: shard.group, rate: 5_000, limit: 2_000, since: controller.now)
-        var relief = GroupRelief(hot, isBursty: false, in: controller)
-        let plan = relief.plan()
-        #expect(plan?.work.cut == (reads > 0 ? newest : nil), "\(relief.obstacles)")
+        let group = GroupLoad(group: shard.group, reads: 0, writes: 5_000)
+        controller.observe(
+            LoadReport(groups: [group], shards: [load]), of: leader, now: controller.now)
+        let input = BalanceInput(controller, scope: .everything)
+        var balancer = Balancer(firstCheckID: 0)
+        for second in 0...30 as ClosedRange<UInt64> {
+            balancer.observe(input.snapshot, shards: input, now: controller.now + .seconds(second))
+        }
+        let turn = GoalTurn(.groupRate, of: balancer.planner, input)
+        var plan: ShardPlan?
+        if case .shard(let found, _) = turn.step?.planned { plan = found }
+        #expect(plan?.work.cut == (reads > 0 ? newest : nil), "\(turn.impasses)")
         #expect(plan?.movesUpper != false)
-        #expect(relief.reason.contains("serves \(Controller.counted(load.operations)) requests/s"))
+        let reason = try #require(turn.step?.wanted.reason ?? turn.impasses.first?.problem)
+        #expect(reason.contains("serves \(Controller.counted(load.operations)) requests/s"))
     }
 
     @Test func aSpareIsTakenOnlyWhenEveryNodeIsBusy() {

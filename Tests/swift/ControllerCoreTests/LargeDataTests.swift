@@ -99,10 +99,11 @@ import Testing
         #expect(Golden.mismatch(simulation.refusal(3), "group size limit") == nil)
     }
 
-    @Test(arguments: ["propose", "off"]) func aLargeGroupVetoesMerges(mode: String) {
-        let simulation = largeGroup(mode: mode)
-        let veto = simulation.controller?.veto(.merge(lower: ShardID(1), upper: ShardID(2)))
-        #expect((veto != nil) == (mode == "propose"))
+    @Test(arguments: ["propose", "off"]) func aLargeGroupPreventsMerges(mode: String) throws {
+        let controller = try #require(largeGroup(mode: mode).controller)
+        let group = try #require(controller.shards[ShardID(1)]).group
+        let obstacle = controller.rules.largeGroups.obstacle(toMergeIn: group, in: controller)
+        #expect((obstacle != nil) == (mode == "propose"))
     }
 
     @Test func aLargeGroupGetsNoNewTableAndAProposalWhileItIsLarge() {

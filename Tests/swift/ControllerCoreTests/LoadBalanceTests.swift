@@ -1,11 +1,11 @@
 // Balancing by cost inside the controller: modes, holds and `kvctl rebalance`. The scoreboard rates its results.
 
-import BalanceCore
 import FleetCore
 import KVBase
 import ShardCore
 import Testing
 
+@testable import BalanceCore
 @testable import ControllerCore
 @testable import ControllerKit
 
@@ -237,6 +237,39 @@ import Testing
         #expect(throws: DatabaseError.self) {
             try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller)
         }
+    }
+
+    @Test(arguments: [(0, ""), (1_200, ", in 1,200 requests/s")])
+    func aStepSaysHowMuchCostItShifts(requests: Int, suffix: String) throws {
+        let simulation = HotShardTests.cluster(seed: 85, .even(2), rate: nil)
+        simulation.run(for: .seconds(2))
+        let controller = try #require(simulation.controller)
+        let step = GoalStep(
+            goal: .cost, action: .moveShard(ShardID(1), to: .group(GroupID(2))), group: GroupID(1),
+            load: Load(leader: 200_000, follower: 0, requests: requests),
+            relieved: NodeLoad(id: NodeID(1), cost: 500_000, imbalance: 3_000))
+        var grounds: String?
+        if case .shard(let plan, _) = try controller.plan(step) { grounds = plan.grounds }
+        #expect(grounds == "this shifts about 40 % of the node's load" + suffix)
+    }
+
+    @Test(arguments: [false, true]) func bytesAreEvenedOut(isRequested: Bool) throws {
+        let simulation = HotShardTests.cluster(
+            seed: 89, .even(6), splits: (1..<6).map { "k0000\($0)" }, rate: nil)
+        for (index, shard) in simulation.store.durable.shards.enumerated() {
+            simulation.traffic?.keys[index].bytes = shard.group == GroupID(1) ? 20 << 30 : 1 << 30
+        }
+        simulation.run(for: .seconds(15))
+        if isRequested {
+            let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+            #expect(plan.after.groups.map(\.bytes) == [40 << 30, 23 << 30])
+            ask(simulation, .rebalance)
+        }
+        simulation.run(for: .seconds(isRequested ? 20 : 70))
+        let moves = HotShardTests.operations(simulation).filter { $0.kind == .move }
+        #expect(moves.map(\.step) == [.done], why(simulation))
+        #expect(
+            moves.first?.reason.contains("group 1 holds 60.0 GiB, group 2 3.0 GiB; shard") == true)
     }
 
     @Test func aSingleKeyIsNotTakenForHalfOfItsShard() throws {

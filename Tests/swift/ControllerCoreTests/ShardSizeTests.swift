@@ -1,5 +1,6 @@
 // Sizes of shards and groups over cuts, joins and moves, and what plans say of a chosen key.
 
+import BalanceCore
 import KVBase
 import ShardCore
 import TestKit
@@ -95,10 +96,14 @@ import Testing
                 shard: ShardID(id), epoch: Epoch(1), bytes: bytes, records: 1)
             simulation.run(for: .seconds(1))
         }
+        func counted() throws -> [Int?] {
+            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot.groups
+                .map(\.shardBytes)
+        }
         size(1, 60 << 30)
-        #expect(simulation.controller?.bytesGap() == nil)
+        #expect(try counted() == [60 << 30, nil])
         size(2, 1 << 30)
-        #expect(simulation.controller?.bytesGap()?.emptiest.amount == 1 << 30)
+        #expect(try counted() == [60 << 30, 1 << 30])
     }
 
     @Test func aChosenKeyIsEstimatedByTheKeysThatAreKnown() throws {

@@ -21,6 +21,12 @@ public struct BalancePolicy: Hashable, Sendable {
     public var rebalanceSustain = Nanoseconds.seconds(300)
     /// Requests per second above which no step may push a group.
     public var groupRateMax: Int?
+    /// The size above which shards are split. Groups may differ by half of it.
+    public var splitBytes = Int.max
+    /// An operator's rebalance is running, whatever the modes are.
+    public var isRebalancing = false
+    /// An operator has paused a step. It may stay so for days, so nothing waits for it.
+    public var hasPausedStep = false
     /// How many more splits and shard moves may start now.
     public var shardSlots = Int.max
     /// How many more replica moves may start now.

@@ -5,7 +5,7 @@ import KVBase
 public struct BalanceStep: Hashable, Sendable {
     public enum Destination: Hashable, Sendable {
         case group(GroupID)
-        /// `members` includes `leader`.
+        /// The controller chooses the members that are not named, and the leader if that is `.none`.
         case newGroup(members: [NodeID], leader: NodeID)
     }
 
@@ -17,6 +17,7 @@ public struct BalanceStep: Hashable, Sendable {
         case moveShard(ShardID, to: Destination)
         /// Both parts stay in the group.
         case split(ShardID, at: Bytes)
+        /// An empty key leaves the cut to the controller, which takes the median.
         case splitAndMove(ShardID, at: Bytes, side: Side, to: Destination)
     }
 

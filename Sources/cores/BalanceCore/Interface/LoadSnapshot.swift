@@ -21,10 +21,21 @@ public struct LoadSnapshot: Sendable {
         public var cpu: Int?
         /// The CPU that it may use for requests, in thousandths of one core.
         public var cpuLimit = 1_000
+        /// Its weight for the count of replicas, where 0 asks for it to be emptied. Nil while its count is left alone.
+        public var replicaWeight: Int?
+        /// Like `mayReceive`, but without the waiting times and limits of balancing by cost.
+        public var takesReplicas = true
+        /// The groups that it leads once the transfers under way are done.
+        public var leaders = 0
+        /// Shards on their way to groups that it leads.
+        public var incomingMoves = 0
+        /// It may have more busy shards than its report names.
+        public var isReportFull = false
 
         public init(id: NodeID, weight: Int, zone: Int, host: Int) {
             self.id = id
             self.weight = weight
+            replicaWeight = weight
             self.zone = zone
             self.host = host
         }
@@ -53,6 +64,13 @@ public struct LoadSnapshot: Sendable {
         /// Groups with the same number share their disks, so shards move between them without copying.
         /// Nil if every move of this group copies.
         public var diskSet: Int?
+        public var shardCount = 0
+        /// Unlike `bytes`, without former shards and guesses. Nil unless it has a leader that has counted them.
+        public var shardBytes: Int?
+        /// It has all its replicas.
+        public var isComplete = true
+        /// Set by an earlier goal that keeps the group's shards for itself.
+        var shardObstacle: Obstacle?
 
         public init(
             id: GroupID, kind: Int, members: [NodeID], leader: NodeID?, bytes: Int, load: Load?

@@ -8,10 +8,10 @@ struct Forecast: Sendable {
     let after: Layout
 
     init(_ layout: Layout, _ catalog: ShardCatalog, _ permits: Permits) {
-        var planner = Planner(layout, catalog, permits)
-        moves = planner.plan()
+        var search = CostSearch(layout, catalog, permits)
+        moves = search.plan()
         before = layout
-        after = planner.layout
+        after = search.layout
     }
 
     var bytes: Int { moves.flatMap(\.steps).reduce(0) { $0 + $1.bytes } }
@@ -34,15 +34,14 @@ struct Forecast: Sendable {
     }
 
     /// The steps in order, with groups that the plan forms named by their members.
-    func script(checkID: UInt64) -> [BalanceStep] {
-        let check = check(id: checkID)
-        return moves.flatMap { move in
+    var script: [GoalStep] {
+        moves.flatMap { move in
             move.steps.map { step in
-                var step = step
-                if let to = step.destination {
-                    step.action = step.action.redirected(to: spelled(to))
-                }
-                return BalanceStep(step, relieving: move.node, urgency: .moderate, check: check)
+                GoalStep(
+                    goal: .cost,
+                    action: step.destination.map { step.action.redirected(to: spelled($0)) }
+                        ?? step.action,
+                    group: step.group, load: step.load, bytes: step.bytes, relieved: move.node)
             }
         }
     }

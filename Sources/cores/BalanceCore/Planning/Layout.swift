@@ -35,9 +35,12 @@ struct Layout: Sendable {
         var isBursty = false
 
         var id: GroupID { facts.id }
+        /// Requests per second, not smoothed; nil without a recent report of a leader.
+        var reportedRate: Int? { leader == nil ? nil : facts.load?.requests }
         func cost(on node: Int) -> Int { node == leader ? load.leader : load.follower }
     }
 
+    private(set) var policy = BalancePolicy(busyCPU: 0, budget: 0)
     private(set) var nodes: [Node] = []
     private(set) var groups: [Group] = []
     /// The nodes that take part in balancing.
@@ -56,6 +59,7 @@ struct Layout: Sendable {
     init() {}
 
     init(_ snapshot: LoadSnapshot, _ estimates: LoadEstimates, floor: Int = 0) {
+        policy = snapshot.policy
         eligible = snapshot.nodes.indices.filter {
             snapshot.nodes[$0].mayLead && snapshot.nodes[$0].weight > 0
         }
@@ -112,6 +116,7 @@ struct Layout: Sendable {
 
     func index(of node: NodeID) -> Int? { nodeIndices[node] }
     func index(of group: GroupID) -> Int? { groupIndices[group] }
+    subscript(group: GroupID) -> Group? { index(of: group).map { groups[$0] } }
     func id(_ node: Int) -> NodeID { nodes[node].facts.id }
 
     func level(_ node: Int, adding cost: Int = 0) -> Int {
@@ -148,7 +153,13 @@ struct Layout: Sendable {
             .sorted { (level($1), $0) < (level($0), $1) }
     }
 
-    /// Other rules may shift this much cost freely, so the balancer transfers only clearly more.
+    /// The groups with which these nodes lead a large part of the target.
+    func busyGroups(ledBy leaders: [Int]) -> [GroupID] {
+        leaders.flatMap { node in nodes[node].groups.filter { groups[$0].leader == node } }
+            .filter { groups[$0].load.leader > target / 4 }.map { groups[$0].id }
+    }
+
+    /// Later goals may shift this much cost freely, so the cost goal transfers only clearly more.
     var negligible: Int { target / 600 }
 
     var isBursty: Bool { eligible.contains { nodes[$0].isBursty && level($0) > target / 2 } }
@@ -225,6 +236,8 @@ struct Layout: Sendable {
         case .split: break
         case .transferLeader(_, let to):
             guard let to = index(of: to) else { return }
+            if let from = groups[source].leader { nodes[from].facts.leaders -= 1 }
+            nodes[to].facts.leaders += 1
             change(source) {
                 $0.leader = to
                 $0.facts.mayTransferLeader = false
@@ -249,10 +262,12 @@ struct Layout: Sendable {
             change(source) {
                 $0.load = $0.load - load
                 $0.facts.bytes = max(0, $0.facts.bytes - step.bytes)
+                $0.facts.shardBytes? -= step.bytes
             }
             change(target) {
                 $0.load = $0.load + load
                 $0.facts.bytes += step.bytes
+                $0.facts.shardBytes? += step.bytes
                 $0.facts.room? -= step.bytes
                 $0.facts.isBusy = $0.facts.isBusy || occupies
             }

@@ -1,4 +1,4 @@
-// The planner's unit of choice.
+// The cost search's unit of choice.
 
 import KVBase
 

@@ -225,7 +225,7 @@ struct ReceiverSearch {
     }
 
     /// The nodes that will have their share of the replicas once every node leads a group. Given more, they would
-    /// have a whole replica copied away by the rule that counts replicas.
+    /// have a whole replica copied away for `ReplicaCountGoal`.
     private func nodesWithEnoughReplicas() -> Set<Int> {
         let toLead = Set(layout.eligible).subtracting(layout.groups.lazy.compactMap(\.leader))
         let replicas =

@@ -59,6 +59,9 @@ struct ShardCatalog {
         var models = shards.enumerated().map { rank, shard in
             var shard = shard
             shard.load = shard.load.scaled(group.load.leader, of: reported)
+            if let obstacle = group.facts.shardObstacle {
+                (shard.moveObstacle, shard.splitObstacle) = (obstacle, obstacle)
+            }
             return model(of: shard, in: group.id, mayDivide: rank < Self.dividedMax)
         }
         if shards.count >= Self.crowd, named < reported.scaled(900) {

@@ -23,16 +23,16 @@ struct Situation {
     ) {
         var permits = urgency.permits(.next, policy, modes: modes, bytes: bytesLeft)
         (permits.shardSlots, permits.replicaSlots) = (policy.shardSlots, policy.replicaSlots)
-        var planner = Planner(layout, catalog, permits)
-        let moves = planner.plan()
-        return (moves, planner.isBlocked || planner.catalog.awaitsReports)
+        var search = CostSearch(layout, catalog, permits)
+        let moves = search.plan()
+        return (moves, search.isBlocked || search.catalog.awaitsReports)
     }
 
     /// A lower bound on the imbalance of any layout, from what the busiest node leads.
     var leastImbalance: Int {
-        var planner = Planner(layout, catalog, Permits(horizon: .forecast))
+        var search = CostSearch(layout, catalog, Permits(horizon: .forecast))
         return layout.nodes(above: Thresholds.stop, errors: 0).first.map {
-            planner.leastImbalance(on: $0)
+            search.leastImbalance(on: $0)
         } ?? 1_000
     }
 
@@ -50,13 +50,13 @@ struct Situation {
                 (unlimited, .modeOff),
             ]
         }
-        var planner = Planner(layout, catalog, Permits(horizon: .forecast))
+        var search = CostSearch(layout, catalog, Permits(horizon: .forecast))
         return nodes.map { node in
             if let limit = limits.first(where: { $0.without.relieves(node) }) {
                 return limit.obstacle ?? backoff(layout.id(node)).map { .backoff(until: $0) }
             }
             return layout.level(node) > layout.target.scaled(Thresholds.start)
-                ? planner.obstacle(on: node) : .allNodesBusy
+                ? search.obstacle(on: node) : .allNodesBusy
         }
     }
 }

@@ -158,7 +158,7 @@ extension Controller {
                 excesses.append((database, excess))
             }
         }
-        for overload in rules.loadBalance.overloads {
+        for overload in overloads {
             guard case .keyspace(let shard) = overload.obstacle else { continue }
             add(
                 shards[shard]?.table,

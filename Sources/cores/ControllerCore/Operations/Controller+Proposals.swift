@@ -57,7 +57,7 @@ extension Controller {
             guard shard.epoch == work.epoch else { return "shard \(work.shard) has changed" }
             let enforcesRate =
                 rule == .hotShard && runtime.explicit(.splitRate) != nil
-                && !rules.loadBalance.hasProposed(record)
+                && !rules.balancing.hasProposedForCost(record)
             let policy = enforcesRate || rule == .largeShard ? keyspace : balancingKeyspace
             // Repair moves shards only to bring them together.
             let isHarmless =
@@ -75,7 +75,6 @@ extension Controller {
         if rule == .rebalance, wallClock(now) >= record.startedAt + 3_600_000 {
             return "the proposal expired after an hour and will be re-evaluated"
         }
-        let view: any ClusterView = self
-        return rules.firstAnswer { $0.objection(to: record, in: view) }
+        return rules.objection(to: record, in: self)
     }
 }

@@ -1,5 +1,4 @@
-// Evening out the cluster because an operator asks for it: the steps of the rule, without its waiting
-// times, one after the other until none is a gain any more.
+// `kvctl rebalance`: the planner's steps without their waiting times, one after the other until none is left.
 //
 // It ends: a replica moves only to a node that stays the less filled one, one operation moves no leader
 // or shard twice, and its steps for load are limited in number.
@@ -15,6 +14,10 @@ extension Controller {
     /// A new leader needs this long to count its load in full.
     private static let countingTime = Nanoseconds.seconds(12)
     private static let plannedStepsMax = 100
+    /// The order of work, not of priority. Replicas go first, because a node can lead only the groups that it holds.
+    private static let requestedGoals: [GoalName] = [
+        .replicaCount, .cost, .groupBytes, .leaderCount,
+    ]
 
     // MARK: Planning
 
@@ -65,61 +68,52 @@ extension Controller {
             }
             return true
         }
-        while let step = trial.replicaStep(limits, now: now), add(step) {}
-        // The groups that earlier steps form. For look-up only.
-        var formed: [MoveTarget?: MoveTarget] = [:]
-        for wanted in trial.requestedBalanceSteps(limits) {
-            // The parts of a split shard must be measured before steps on them can be named.
-            guard let step = try? trial.plan(wanted, to: formed[wanted.target]), add(step) else {
-                plan.isCut = true
+        while let step = trial.spreadStep(limits), add(step) {}
+        for goal in Self.requestedGoals {
+            var planner = trial.requestedPlanner(limits)
+            guard goal == .cost else {
+                while let (wanted, step) = GoalTurn(goal, of: planner, trial.requestedInput(limits))
+                    .step, add(step)
+                {
+                    planner.assume(wanted)
+                }
                 continue
             }
-            limits.leaders.append(wanted.group)
-            if case .shard(let move, _) = step, !move.formsOn.isEmpty,
-                let id = trial.groups.records.last?.record.id
-            {
-                formed[wanted.target] = .found(id)
+            // The groups that earlier steps form. For look-up only.
+            var formed: [MoveTarget?: MoveTarget] = [:]
+            planner.search(goal, in: trial.requestedInput(limits)) { wanted in
+                // The parts of a split shard must be measured before steps on them can be named.
+                guard let step = try? trial.plan(wanted, to: formed[wanted.target]), add(step)
+                else {
+                    plan.isCut = true
+                    return .skip
+                }
+                limits.leaders.append(wanted.group)
+                if case .shard(let move, _) = step, !move.formsOn.isEmpty,
+                    let id = trial.groups.records.last?.record.id
+                {
+                    formed[wanted.target] = .found(id)
+                }
+                return .skip
             }
         }
-        while let step = trial.bytesOrLeaderStep(limits, now: now), add(step) {}
         plan.after = trial.balance
         return plan
     }
 
-    private func replicaStep(_ limits: RebalanceLimits, now: Instant) -> RebalanceStep? {
-        let found = replicaToMove(now: now) { group in
-            !limits.groups.contains(group) && operations.working(on: group) == nil
-        }
-        return found.map { .replica($0.plan, reason: $0.reason) }
+    private func spreadStep(_ limits: RebalanceLimits) -> RebalanceStep? {
+        replicaToSpread { !limits.groups.contains($0) && operations.working(on: $0) == nil }
+            .map { .replica($0.plan, reason: $0.reason) }
     }
 
-    private func loadStep(_ limits: RebalanceLimits) -> RebalanceStep? {
-        for wanted in requestedBalanceSteps(limits) where !operations.isBusy(wanted.group) {
-            if let step = try? plan(wanted) { return step }
-        }
-        return nil
+    private func requestedInput(_ limits: RebalanceLimits) -> BalanceInput {
+        // An operator who turns `split.hot` off wants neither splits nor new groups.
+        let scope = min(CopyScope(self), mode(of: .hotShard) == .off ? .wholeShards : .everything)
+        return BalanceInput(self, scope: scope, requested: limits)
     }
 
-    private func bytesOrLeaderStep(_ limits: RebalanceLimits, now: Instant) -> RebalanceStep? {
-        let view: any ClusterView = self
-        func isAllowed(_ shard: Shard) -> Bool { limits.allows(shard.id, in: view) }
-        if let gap = bytesGap(), !operations.isBusy(gap.fullest.group),
-            !operations.isBusy(gap.emptiest.group),
-            let (shard, reason) = shardToMove(forBytes: gap, isAllowed: isAllowed),
-            let plan = try? plan(moveOf: shard.id, to: .found(gap.emptiest.group), now: now)
-        {
-            return .shard(plan, reason: reason)
-        }
-        let leader = leaderToMove { leader in
-            !limits.leaders.contains(leader.group) && operations.working(on: leader.group) == nil
-        }
-        guard let leader, let group = groups[leader.group],
-            let from = group.record.placements.first(where: { $0.node == group.leader.node })
-        else { return nil }
-        return .leader(
-            leader.group, from: from, to: leader.placement,
-            reason: "\(name(from.node)) leads \(leader.gain) groups more than "
-                + name(leader.placement.node))
+    private func requestedPlanner(_ limits: RebalanceLimits) -> Planner {
+        balancer.planner(onRequest: requestedInput(limits).snapshot)
     }
 
     /// Takes a step as if it were done, in a copy of the controller that forecasts. Returns the bytes to copy.
@@ -278,13 +272,16 @@ extension Controller {
             $0.record.work == nil && loads.operations(of: $0.record.group) >= settings.splitLoadMin
         }
         let isSettled =
-            !rules.loadBalance.isTakingSteps(in: self)
+            !balancer.isTakingSteps
             && (parts.isEmpty && now - actingSince >= Self.settlingTime
                 || now - status.reachedAt
                     >= (hasMovedLoad == true ? Self.countingTime : Self.settlingTime))
-        var next = replicaStep(limits, now: now)
-        if next == nil, isSettled, parts.count < Self.plannedStepsMax { next = loadStep(limits) }
-        if next == nil, isSettled { next = bytesOrLeaderStep(limits, now: now) }
+        let (input, planner) = (requestedInput(limits), requestedPlanner(limits))
+        var next = spreadStep(limits)
+        for goal in Self.requestedGoals where next == nil && (isSettled || goal == .replicaCount) {
+            guard goal != .cost || parts.count < Self.plannedStepsMax else { continue }
+            next = GoalTurn(goal, of: planner, input).step?.planned
+        }
         guard let step = next else {
             if let obstacle = obstacleToRebalance() {
                 return operations.note(obstacle, of: record.id)

@@ -56,7 +56,6 @@ protocol ClusterView {
     func bytesToCopy(of id: GroupID) -> UInt64
     func capacity(of id: GroupID) -> GroupCapacity?
     func groupsFormed(of kind: GroupKind) -> Int
-    func rate(ofNode id: NodeID) -> UInt64
 
     // MARK: Plans
 
@@ -83,12 +82,6 @@ protocol ClusterView {
 }
 
 extension ClusterView {
-    /// Why some rule forbids the change now, or nil.
-    func veto(_ change: LayoutChange) -> String? {
-        let view: any ClusterView = self
-        return rules.firstAnswer { $0.veto(change, in: view) }
-    }
-
     /// Chooses the node that takes a replica over: `only`, if that is given.
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,

@@ -156,8 +156,8 @@ struct ColdShardRule: Rule {
             + "\(quantity(usage.bytes)) together, and were cold for "
             + "\(sustain.write(cluster.runtime[sustain]))"
         do throws(DatabaseError) {
-            if let veto = veto(toMerge: seam, into: lower.group, in: cluster) {
-                throw DatabaseError(.refused, veto)
+            if let obstacle = obstacle(toMerge: seam, into: lower.group, in: cluster) {
+                throw DatabaseError(.refused, obstacle)
             }
             let plan = try cluster.plan(mergeOf: seam.lower, now: cluster.now)
             if let objection = cluster.balancingKeyspace.objection(to: plan.work) {
@@ -171,21 +171,14 @@ struct ColdShardRule: Rule {
         }
     }
 
-    /// The balancer judges load relative to the mean, so in a quiet cluster it objects to moving even a cold shard. It
-    /// has a say only while it acts, or if the receiving node is overloaded.
-    private func veto(toMerge seam: Seam, into group: GroupID, in cluster: any ClusterView)
+    private func obstacle(toMerge seam: Seam, into group: GroupID, in cluster: any ClusterView)
         -> String?
     {
-        let balancing = cluster.rules.loadBalance
-        let asksBalancer =
-            balancing.isTakingSteps(in: cluster)
-            || balancing.overloads.contains { $0.node.id == cluster.serving(group) }
-        let moves = cluster.shards[seam.upper]?.group != group
-        return cluster.rules.firstAnswer { rule in
-            guard asksBalancer || !(rule is LoadBalanceRule) else { return nil }
-            return rule.veto(.merge(lower: seam.lower, upper: seam.upper), in: cluster)
-                ?? (moves ? rule.veto(.shard(seam.upper, to: group), in: cluster) : nil)
-        }
+        let (rules, source) = (cluster.rules, cluster.shards[seam.upper]?.group ?? group)
+        let merge = LayoutChange.merge(cluster.load(of: seam.upper), from: source, to: group)
+        return (source == group ? nil : rules.repair.brake)
+            ?? rules.balancing.balancer.planner.objection(to: merge)
+            ?? rules.largeGroups.obstacle(toMergeIn: group, in: cluster)
     }
 
     /// Whether both sides are known to have clearly more requests or bytes than cold ones.

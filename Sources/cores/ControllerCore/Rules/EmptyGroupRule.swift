@@ -25,7 +25,7 @@ struct EmptyGroupRule: Rule {
                 group.record.state == .active, !cluster.isNamedByOperation(id),
                 isLost
                     || !(hasFormerCopy(id, in: cluster) || isReconciling
-                        || cluster.veto(.dissolve(id)) != nil)
+                        || cluster.rules.balancing.mayNeedEmptyGroup(group, in: cluster))
             else {
                 emptySince.remove(id)
                 continue

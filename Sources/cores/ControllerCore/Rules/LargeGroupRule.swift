@@ -40,10 +40,9 @@ struct LargeGroupRule: Rule {
         return "group \(proposed.group) is small enough now"
     }
 
-    /// This rule may have to split the merged shard again.
-    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? {
-        guard case .merge(let lower, _) = change, cluster.mode(of: .largeShard) != .off,
-            let group = cluster.shards[lower]?.group,
+    /// Why no shards may be merged in the group, or nil. This rule might have to split them again.
+    func obstacle(toMergeIn group: GroupID, in cluster: any ClusterView) -> String? {
+        guard cluster.mode(of: .largeShard) != .off,
             let capacity = cluster.capacity(of: group), capacity.isLarge
         else { return nil }
         return "group \(group) \(capacity.predicate)"

@@ -16,16 +16,12 @@ protocol Rule: Sendable {
     /// and returns nil for those of other rules.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String?
 
-    /// Why another rule must not make this change now, or nil.
-    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String?
-
     mutating func observe(_ event: RuleEvent, now: Instant)
 }
 
 extension Rule {
     func interval(_ settings: ControllerSettings) -> Nanoseconds { settings.commandTimeout }
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? { nil }
-    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? { nil }
     mutating func observe(_ event: RuleEvent, now: Instant) {}
 }
 
@@ -37,14 +33,4 @@ enum RuleEvent: Sendable {
     case groupDissolved(GroupID)
     /// A node has deleted a retired replica of the group, and can take another.
     case replicaDeleted(GroupID)
-}
-
-/// An optional change, which a rule proposes only if no other rule vetoes it.
-enum LayoutChange: Hashable, Sendable {
-    case leader(GroupID, to: NodeID)
-    case replica(GroupID, from: NodeID, to: NodeID)
-    case shard(ShardID, to: GroupID)
-    /// If they are in different groups, the upper shard first moves to the lower one.
-    case merge(lower: ShardID, upper: ShardID)
-    case dissolve(GroupID)
 }

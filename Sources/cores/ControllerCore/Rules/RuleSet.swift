@@ -13,16 +13,12 @@ struct RuleSet: Sendable {
     var reunion = ReunionRule()
 
     // Load.
-    var groupRate = GroupRateRule()
-    var loadBalance = LoadBalanceRule()
+    var balancing = BalanceRule()
 
     // Size and layout.
     var largeShards = LargeShardRule()
     var largeGroups = LargeGroupRule()
     var coldShards = ColdShardRule()
-    var leaderSpread = LeaderSpreadRule()
-    var replicaBalance = ReplicaBalanceRule()
-    var byteBalance = ByteBalanceRule()
     var emptyGroups = EmptyGroupRule()
     var nightlyDrill = NightlyDrillRule()
 
@@ -37,16 +33,12 @@ struct RuleSet: Sendable {
         RuleSlot(\.reunion),
 
         // Load.
-        RuleSlot(\.groupRate),
-        RuleSlot(\.loadBalance),
+        RuleSlot(\.balancing),
 
         // Size and layout.
         RuleSlot(\.largeShards),
         RuleSlot(\.largeGroups),
         RuleSlot(\.coldShards),
-        RuleSlot(\.leaderSpread),
-        RuleSlot(\.replicaBalance),
-        RuleSlot(\.byteBalance),
         RuleSlot(\.emptyGroups),
         RuleSlot(\.nightlyDrill),
     ]
@@ -70,11 +62,11 @@ struct RuleSet: Sendable {
         for slot in Self.order { slot.observe(&self, event, now) }
     }
 
-    /// The first answer that any rule gives.
-    func firstAnswer(_ ask: (any Rule) -> String?) -> String? {
+    /// Why a rule wants an operation that waits for `kvctl apply` withdrawn, or nil.
+    func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
         var rules = self
         for slot in Self.order {
-            if let answer = ask(slot.read(&rules)) { return answer }
+            if let reason = slot.read(&rules).objection(to: proposed, in: cluster) { return reason }
         }
         return nil
     }

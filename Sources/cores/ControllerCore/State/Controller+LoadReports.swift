@@ -6,13 +6,13 @@ import ShardCore
 
 extension Controller {
     /// For its smoothed loads and its budget.
-    public var balancer: Balancer { rules.loadBalance.balancer }
+    public var balancer: Balancer { rules.balancing.balancer }
 
     /// Nodes that stay busy, the busiest first. Unlike the balancer's list, this respects a set `split.rate`.
-    public var overloads: [Overload] { rules.loadBalance.overloads }
+    public var overloads: [Overload] { rules.balancing.overloads }
 
     /// Empty unless `split.rate` is set.
-    public var hotGroups: [HotGroup] { rules.groupRate.hotGroups(in: self) }
+    public var hotGroups: [HotGroup] { balancer.hotGroups }
 
     /// Keeps what a node tells of the load on what it leads or owns.
     mutating func observe(_ report: LoadReport, of node: NodeID, now: Instant) {

@@ -6,12 +6,12 @@ import ShardCore
 
 /// Valid for one evaluation.
 struct BalanceInput {
-    private let cluster: any ClusterView
+    let cluster: any ClusterView
     private let scope: CopyScope
     private let host: SharedHost
-    private let holds: ShardHolds
+    let holds: ShardHolds
     /// For `kvctl rebalance`, in place of waiting times and holds.
-    private let requested: RebalanceLimits?
+    let requested: RebalanceLimits?
 
     init(
         _ cluster: any ClusterView, scope: CopyScope, host: SharedHost = SharedHost(),
@@ -25,6 +25,9 @@ struct BalanceInput {
     }
 
     var snapshot: LoadSnapshot { LoadSnapshot(nodes: nodes, groups: groups, policy: policy) }
+
+    /// For how long nodes and leaders must have been stable before a copy.
+    var quiet: Nanoseconds { requested == nil ? cluster.runtime.time(.rebalanceQuiet) : .zero }
 
     private var policy: BalancePolicy {
         let runtime = cluster.runtime
@@ -42,22 +45,23 @@ struct BalanceInput {
         if runtime.explicit(.splitSustain) != nil || policy.groupRateMax != nil {
             policy.reliefSustain = runtime.time(.splitSustain)
         }
+        policy.splitBytes = Int(clamping: runtime[.splitBytes])
+        let open = cluster.operations.open
+        policy.isRebalancing = requested != nil || open.contains { $0.record.kind == .rebalance }
+        policy.hasPausedStep = open.contains { $0.record.isPaused && $0.record.rule != nil }
         // Time counts towards `rebalance.sustain` only once this controller has been active for `rebalance.quiet`.
         let first = runtime.time(.rebalanceQuiet) + runtime.time(.rebalanceSustain)
         policy.rebalanceSustain =
             cluster.now - cluster.actingSince < first ? first : runtime.time(.rebalanceSustain)
         policy.shardSlots = max(0, Int(runtime[.movesMax]) - cluster.operations.onShards.count)
         // Half of the slots stay free for repair.
-        let copying = cluster.operations.open.count {
-            !$0.isProposed && $0.record.kind.bringsReplica
-        }
+        let copying = open.count { !$0.isProposed && $0.record.kind.bringsReplica }
         policy.replicaSlots = max(0, max(1, Int(runtime[.replacementsMax]) / 2) - copying)
         return policy
     }
 
     private func mode(of rule: RuleName) -> BalancePolicy.Mode {
-        // On request the balancer only previews.
-        switch requested == nil ? cluster.mode(of: rule) : .off {
+        switch cluster.mode(of: rule) {
         case .off: .off
         case .propose: .propose
         case .auto: .auto
@@ -69,6 +73,13 @@ struct BalanceInput {
     private var nodes: [LoadSnapshot.Node] {
         let domains = FailureDomains(cluster.nodes)
         let quiet = requested == nil ? cluster.settings.rebalanceAfter : .zero
+        let transfers = cluster.leaderTransfers.pending.map {
+            (from: cluster.groups[$0.group]?.leader.node, to: $0.to)
+        }
+        let receivers = cluster.operations.onShards.compactMap(\.record.work).map {
+            cluster.serving($0.target)
+                ?? cluster.formations.firstLeader(of: $0.target, among: cluster.operations)
+        }
         return cluster.nodes.elements.compactMap { status in
             guard !status.record.isSpare else { return nil }
             let id = status.record.id
@@ -92,6 +103,13 @@ struct BalanceInput {
             node.room = room ?? .max
             node.cpu = status.vitals.map { Int($0.utilization) }
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
+            let isCounted = status.isLive && status.hasReported && !status.isHeld && !status.isSlow
+            node.replicaWeight = isCounted ? Int(status.weight) : nil
+            node.takesReplicas = status.isEligible
+            node.leaders =
+                status.leaders + transfers.count { $0.to == id } - transfers.count { $0.from == id }
+            node.incomingMoves = receivers.count { $0 == id }
+            node.isReportFull = cluster.loads.shards(namedBy: id).count >= LoadReport.shardsMax
             return node
         }
     }
@@ -107,7 +125,7 @@ struct BalanceInput {
         let fixedLeaders = Set(requested?.leaders ?? cluster.pinnedLeaders + stopped)
         // Moving the leader's replica would move the leader too.
         let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
-        let quiet = requested == nil ? cluster.runtime.time(.rebalanceQuiet) : .zero
+        let quiet = quiet
         var kinds: [GroupKind] = []
         let allowsHandovers = cluster.settings.allowsHandovers && cluster.level >= .seventh
         // For look-up only.
@@ -123,6 +141,11 @@ struct BalanceInput {
             let isHealthy = cluster.obstacle(in: status) == nil
             group.isLeaderless = !status.record.isLed
             group.isBusy = busy.contains(id)
+            group.isComplete = status.lacking == 0
+            group.shardCount = cluster.shards.count(in: id)
+            if group.leader != nil, cluster.shards.isCounted(id) {
+                group.shardBytes = Int(clamping: cluster.shards.bytes(in: id))
+            }
             group.mayTransferLeader =
                 !fixedLeaders.contains(id) && !cluster.successors(in: status).isEmpty
             for (index, node) in group.members.enumerated()
@@ -164,7 +187,6 @@ extension BalanceInput: ShardSource {
         let (all, loads, keyspace) = (cluster.shards, cluster.loads, cluster.balancingKeyspace)
         let own = loads.shards(knownOn: record.placements.map(\.node)).compactMap { all[$0] }.filter
         { $0.group == group }
-        let isClaimed = requested == nil && cluster.rules.groupRate.claims(group, in: cluster)
         let outdated = outdatedLeader(of: group)
         // A shard that is not counted yet must not seem free to move.
         let averageBytes = cluster.bytesToCopy(of: group) / UInt64(max(1, all.count(in: group)))
@@ -197,8 +219,8 @@ extension BalanceInput: ShardSource {
                 loaded.splitObstacle = outdated
                 if shard.range != .all { loaded.moveObstacle = outdated }
             }
-            if isClaimed || scope < .everything { loaded.splitObstacle = .splitRate }
-            if isClaimed || scope < .wholeShards { loaded.moveObstacle = .splitRate }
+            if scope < .everything { loaded.splitObstacle = .splitRate }
+            if scope < .wholeShards { loaded.moveObstacle = .splitRate }
             return loaded
         }
     }
@@ -221,6 +243,13 @@ extension BalanceInput: ShardSource {
         // Planned afresh for each step, a rebalance would shave off the last key again and again.
         if requested != nil, !profile.isSequential { profile.cuts.removeAll { $0.loadBelow > 950 } }
         return profile
+    }
+}
+
+extension ClusterView {
+    /// As last reported.
+    func load(of shard: ShardID) -> Load {
+        loads.shards[shard].map { Load($0.cost, requests: $0.operations) } ?? .zero
     }
 }
 

@@ -1,28 +1,20 @@
-// Turns the balancer's steps into plans, which pass the same checks as an operator's.
+// Turns the planner's steps into plans, which pass the same checks as an operator's.
 
 import BalanceCore
 import KVBase
 import ShardCore
 
 extension ClusterView {
-    /// The steps that balance the load as last reported. Moving averages would lag behind the steps already taken.
-    func requestedBalanceSteps(_ limits: RebalanceLimits) -> [BalanceStep] {
-        // An operator who turns `split.hot` off wants neither splits nor new groups.
-        let scope = min(CopyScope(self), mode(of: .hotShard) == .off ? .wholeShards : .everything)
-        let input = BalanceInput(self, scope: scope, requested: limits)
-        let snapshot = input.snapshot
-        var balancer = Balancer(firstCheckID: 0)
-        _ = balancer.evaluate(snapshot, shards: input, now: now)
-        return balancer.preview(snapshot, shards: input, now: now)
-    }
-
-    /// `target` says where a shard goes, if not to the step's destination.
-    func plan(_ step: BalanceStep, to target: MoveTarget? = nil) throws(DatabaseError)
-        -> RebalanceStep
+    /// `target` says where a shard goes, if not to the step's destination. `known` saves collecting the places again.
+    func plan(_ step: GoalStep, to target: MoveTarget? = nil, among known: ReplicaPlacer? = nil)
+        throws(DatabaseError) -> RebalanceStep
     {
-        let isMember = groups[step.group]?.placementIndex(node: step.node.id) != nil
-        let reason =
-            describe(step.node) + (isMember ? "" : ", and this step prepares to reduce its load")
+        var reason = step.reason
+        if let node = step.relieved {
+            let isMember = groups[step.group]?.placementIndex(node: node.id) != nil
+            reason =
+                describe(node) + (isMember ? "" : ", and this step prepares to reduce its load")
+        }
         let target = target ?? step.target
         var planned: ShardPlan
         switch step.action {
@@ -37,28 +29,43 @@ extension ClusterView {
             guard let old = groups[id]?.record.placements.first(where: { $0.node == from }) else {
                 throw DatabaseError(.refused, "\(name(from)) holds no replica of group \(id)")
             }
+            let places = known ?? places(now: now)
             return .replica(
-                try replacement(of: old, in: id, .share, with: to, among: places(now: now)).get(),
+                try replacement(of: old, in: id, .share, with: to, among: places).get(),
                 reason: reason)
         case .moveShard(let id, _): planned = try plan(moveOf: id, to: target ?? .any, now: now)
         case .split(let id, let key), .splitAndMove(let id, let key, _, _):
             guard let table = shards[id].flatMap({ tables[$0.table] }) else {
                 throw DatabaseError(.refused, "there is no shard \(id)")
             }
-            var request = SplitRequest(table: table.name, shard: id, at: key, to: target)
+            var request = SplitRequest(
+                table: table.name, shard: id, at: key.isEmpty ? nil : key, to: target)
             if case .splitAndMove(_, _, let side, _) = step.action {
                 request.movesLower = side == .lower
             }
             planned = try plan(split: request, now: now)
+            if step.goal == .groupRate,
+                let pattern = loads.shards[id]?.pattern(in: table.partitioning)
+            {
+                let part = pattern == .writesInOrder ? "newest keys" : "hot key"
+                planned.grounds = "this separates the \(part) from other requests"
+            }
         }
+        guard step.goal == .cost else { return .shard(planned, reason: reason) }
         if let objection = balancingKeyspace.objection(to: planned.work) {
             throw DatabaseError(.refused, objection)
         }
         planned.grounds =
-            planned.moves
-            ? "this shifts about \(Controller.counted(UInt64(clamping: step.load.requests))) requests/s"
-            : "this step prepares a move and copies no data"
+            planned.moves ? describeShift(of: step) : "this step prepares a move and copies no data"
         return .shard(planned, reason: reason)
+    }
+
+    /// Requests alone say nothing about a few expensive ones, such as scripts.
+    private func describeShift(of step: GoalStep) -> String {
+        let whole = max(1, step.load.leader, step.relieved?.cost ?? 0)
+        let requests = Controller.counted(UInt64(clamping: step.load.requests))
+        return "this shifts about \(max(1, step.load.leader * 100 / whole)) % of the node's load"
+            + (step.load.requests > 0 ? ", in \(requests) requests/s" : "")
     }
 
     /// `node-1 carries 290 % of its share of the load`.
@@ -67,7 +74,7 @@ extension ClusterView {
     }
 }
 
-extension BalanceStep {
+extension GoalStep {
     /// Nil if no shard moves.
     var target: MoveTarget? {
         switch action {
@@ -75,7 +82,7 @@ extension BalanceStep {
             switch destination {
             case .group(let id): .found(id)
             case .newGroup(let members, let leader):
-                .newOn([leader] + members.filter { $0 != leader })
+                .newOn(leader == .none ? [] : [leader] + members.filter { $0 != leader })
             }
         case .transferLeader, .moveReplica, .split: nil
         }

@@ -25,7 +25,7 @@ enum CopyScope: Comparable, Sendable {
         for load in cluster.loads.groups.elements {
             guard let leader = cluster.serving(load.group) else { continue }
             let weighted = max(load.operations, UInt64(load.cost.leader) / Self.smallReadCost)
-            // `GroupRateRule` takes care of what is above the limit. That is no reason to split other groups.
+            // `GroupRateGoal` takes care of what is above the limit. That is no reason to split other groups.
             rates[leader, default: 0] += isEnforced && load.operations > rate ? rate : weighted
             peak = max(peak, rates[leader, default: 0])
         }

@@ -7,7 +7,7 @@ import ShardCore
 /// Valid for one evaluation.
 struct ShardHolds {
     private let cluster: any ClusterView
-    private let changes: ChangeHistory
+    private var changes: ChangeHistory
     /// Either rule could repeat what an operator stopped the other from doing.
     let stops: [OperationRecord]
 
@@ -16,6 +16,20 @@ struct ShardHolds {
         self.cluster = cluster
         self.changes = changes
         stops = [.hotShard, .rebalance].flatMap { cluster.stops(of: $0, now: cluster.now) }
+    }
+
+    /// For `split.rate`, whose cooldowns no change of load ends.
+    var withFullCooldowns: ShardHolds {
+        var holds = self
+        holds.changes = ChangeHistory()
+        return holds
+    }
+
+    /// Whether the shard may move for its size, which is never urgent.
+    func isRested(_ id: ShardID) -> Bool {
+        let changed = cluster.histories[id]?.lastChange ?? 0
+        return cluster.isPast(changed, by: cluster.runtime.time(.splitQuiet), now: cluster.now)
+            && stop(of: id) == nil
     }
 
     /// Why the shard may not be split, or nil.

@@ -11,20 +11,17 @@ struct StepAdmission {
     mutating func admit(_ step: RebalanceStep, isRelief: Bool, in cluster: any ClusterView)
         throws(DatabaseError)
     {
-        let copy: (change: LayoutChange, bytes: UInt64, targets: [Placement])
+        let copy: (bytes: UInt64, targets: [Placement])
         switch step {
         case .shard(let plan, _) where plan.moves && !plan.work.isHandover:
             copy = (
-                .shard(plan.shard.id, to: plan.work.target), plan.work.bytes,
+                plan.work.bytes,
                 cluster.groups[plan.work.target]?.record.placements ?? plan.formsOn
             )
-        case .replica(let plan, _):
-            copy = (
-                .replica(plan.group, from: plan.old.node, to: plan.node), plan.bytes, [plan.new]
-            )
+        case .replica(let plan, _): copy = (plan.bytes, [plan.new])
         case .shard, .leader: return
         }
-        if !isRelief, let brake = cluster.rules.repair.veto(copy.change, in: cluster) {
+        if !isRelief, let brake = cluster.rules.repair.brake {
             throw DatabaseError(.refused, brake)
         }
         var next = places ?? cluster.places(now: cluster.now)

@@ -25,7 +25,7 @@ struct Permits: Sendable {
     var groupRateMax = Int.max
 }
 
-struct Planner {
+struct CostSearch {
     /// Bound the work of one plan. What they cut off is left to the next.
     private static let searchesMax = 1_024
     private static let sourcesMax = 4

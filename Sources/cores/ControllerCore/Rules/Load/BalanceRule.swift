@@ -1,17 +1,16 @@
-// Balances nodes by cost. `Balancer` decides; this rule connects it to the controller.
+// The rules `split.hot` and `rebalance`. The planner decides; this connects it to the controller.
 
 import BalanceCore
 import KVBase
 import ShardCore
 
-struct LoadBalanceRule: Rule {
-    private static let idleInterval = Nanoseconds.seconds(10)
+struct BalanceRule: Rule {
     /// A new controller needs this long to know the load.
     private static let warmUp = Nanoseconds.seconds(30)
     /// A proposal is withdrawn at this imbalance, which is below the one that starts a round.
     private static let evenImbalance = 1_050
 
-    /// A step that waits for `kvctl apply`.
+    /// A step for the cost goal that waits for `kvctl apply`.
     private struct Proposed: Sendable {
         var proposal: Proposal
         var node: NodeLoad
@@ -35,12 +34,13 @@ struct LoadBalanceRule: Rule {
     /// Since when load has been uneven that only existing groups may take, so that an empty one is worth keeping.
     private var unevenSince: Instant?
     private var scope = CopyScope.everything
+    private var schedule = GoalSchedule()
     private var host = SharedHost()
     /// The nodes that the open round has relieved so far.
     private var relieved: [NodeID] = []
     private var proposed = SortedRecords<GroupID, Proposed>()
 
-    /// Load that a set `split.rate` allows is no overload, and `GroupRateRule` reports the groups above it.
+    /// Load that a set `split.rate` allows is no overload, and the groups above it are reported as hot.
     var overloads: [Overload] {
         balancer.overloads.filter {
             $0.obstacle == .allNodesBusy
@@ -54,7 +54,11 @@ struct LoadBalanceRule: Rule {
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
         if case .replicaDeleted = event { return }
+        schedule.observe(event, now: now)
         if balancer.isActive { hasStepEnded = true }
+        if case .operationEnded(let record) = event, record.step == .done, let work = record.work {
+            balancer.noteChangedShards(in: work.source, now: now)
+        }
         // The balancer had budgeted a handover, which copies nothing.
         if case .operationEnded(let record) = event,
             record.rule == .hotShard || record.rule == .rebalance,
@@ -63,7 +67,7 @@ struct LoadBalanceRule: Rule {
             balancer.charge(Int(clamping: work.bytes), age: .zero, now: now)
         }
         if case .groupDissolved(let group) = event { proposed.remove(group) }
-        if case .operationEnded(let record) = event, hasProposed(record) {
+        if case .operationEnded(let record) = event, hasProposedForCost(record) {
             proposed.remove(record.group)
         }
     }
@@ -76,14 +80,54 @@ struct LoadBalanceRule: Rule {
         scope = relieved.isEmpty ? CopyScope(cluster) : max(scope, CopyScope(cluster))
         host.observe(cluster)
         let input = BalanceInput(cluster, scope: scope, host: host, changes: balancer.changes)
-        let output = balancer.evaluate(input.snapshot, shards: input, now: cluster.now)
+        let snapshot = input.snapshot
+        balancer.observe(snapshot, shards: input, now: cluster.now)
         let isUneven = scope == .wholeShards && balancer.imbalance > Self.evenImbalance
         unevenSince = isUneven ? unevenSince ?? cluster.now : nil
-        proposals += output.results.map { note($0) }
+        for goal in GoalName.allCases where schedule.takeTurn(goal, in: cluster) {
+            proposals += goal == .cost ? advanceRound(snapshot, input) : pursue(goal, input)
+            // Later goals must see the groups of a step as taken, so they wait for the next evaluation.
+            if proposals.contains(where: \.isStep) { break }
+        }
+        return proposals
+    }
+
+    private mutating func advanceRound(_ snapshot: LoadSnapshot, _ input: BalanceInput)
+        -> [Proposal]
+    {
+        let output = balancer.advance(snapshot, shards: input, now: input.cluster.now)
+        var proposals = output.results.map { note($0) }
         if !output.results.isEmpty { relieved = [] }
         var admission = StepAdmission()
-        for step in output.steps { proposals += take(step, &admission, in: cluster) }
+        for step in output.steps { proposals += take(step, &admission, in: input.cluster) }
         return proposals
+    }
+
+    private mutating func pursue(_ goal: GoalName, _ input: BalanceInput) -> [Proposal] {
+        let turn = GoalTurn(goal, of: balancer.planner, input)
+        let origin: RuleName = goal == .groupRate ? .hotShard : .rebalance
+        var proposals: [Proposal] = []
+        func add(_ action: Proposal.Action, _ reason: String) {
+            proposals.append(Proposal(action: action, origin: origin, reason: reason))
+        }
+        if goal == .groupRate {
+            for impasse in turn.impasses {
+                balancer.noteHotGroup(impasse)
+                add(.refusal(.group(impasse.group)), "\(impasse.problem); \(impasse.obstacle)")
+            }
+        } else if schedule.finishTurn(goal, isBlocked: !turn.impasses.isEmpty, in: input.cluster),
+            let impasse = turn.impasses.first
+        {
+            add(.noteOnce(.cluster), "rebalance waits: \(impasse.problem), but \(impasse.obstacle)")
+        }
+        if let (shard, text) = turn.refusal { add(.refusal(.shard(shard)), text) }
+        guard let step = turn.step?.planned else { return proposals }
+        var proposal = Proposal(step, origin: origin)
+        // No mode governs the count of leaders. The same reason for all transfers lets the log combine them.
+        if goal == .leaderCount {
+            (proposal.origin, proposal.reason) = (nil, "to spread leaders evenly")
+        }
+        return proposals + [proposal]
     }
 
     /// Counts the shard moves of earlier controllers towards the budget, and closes a prediction that they left open.
@@ -113,9 +157,10 @@ struct LoadBalanceRule: Rule {
     private func isDue(_ cluster: any ClusterView) -> Bool {
         guard let evaluatedAt else { return cluster.clock != nil }
         let elapsed = cluster.now - evaluatedAt
-        if hasStepEnded || elapsed >= Self.idleInterval { return true }
+        if hasStepEnded { return true }
         guard elapsed >= .seconds(1) else { return false }
-        return !relieved.isEmpty || cluster.loads.groups.elements.contains { $0.cost != .zero }
+        return schedule.hasWork(now: cluster.now) || !balancer.groupsAboveRate.isEmpty
+            || !relieved.isEmpty || cluster.loads.groups.elements.contains { $0.cost != .zero }
             || balancer.nodeLoads.contains { $0.cost > 0 }
     }
 
@@ -128,23 +173,16 @@ struct LoadBalanceRule: Rule {
             cluster.isProposed(rule) { $0.group == step.group }
         }
         if waits, isDuplicate { return [] }
-        let action: Proposal.Action
-        let reason: String
+        let proposal: Proposal
         do throws(DatabaseError) {
-            let planned = try cluster.plan(step)
+            let planned = try cluster.plan(GoalStep(step))
             try admission.admit(planned, isRelief: step.isRelief, in: cluster)
-            switch planned {
-            case .shard(let plan, let text): (action, reason) = (.shards(plan), text)
-            case .replica(let plan, let text): (action, reason) = (.replica(plan), text)
-            case .leader(let group, _, let to, let text):
-                (action, reason) = (.transferLeader(group, to: to.node), text)
-            }
+            proposal = Proposal(planned, origin: origin)
         } catch {
             balancer.refused(step, reason: error.message, now: cluster.now)
             let text = "\(cluster.describe(step.node)); \(error.message)"
             return [Proposal(action: .refusal(.node(step.node.id)), origin: origin, reason: text)]
         }
-        let proposal = Proposal(action: action, origin: origin, reason: reason)
         if waits {
             proposed.set(Proposed(proposal: proposal, node: step.node), for: step.group)
             return [proposal]
@@ -176,60 +214,75 @@ struct LoadBalanceRule: Rule {
 
     // MARK: Other rules
 
-    /// A step that an operator has paused may stay so for days, and nothing waits for it.
-    func isTakingSteps(in cluster: any ClusterView) -> Bool {
-        balancer.isActive
-            && !cluster.operations.open.contains { $0.record.isPaused && $0.record.rule != nil }
+    /// Whether a step may soon want the group as its target.
+    func mayNeedEmptyGroup(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
+        if balancer.isTakingSteps { return true }
+        let splits = cluster.mode(of: .hotShard) != .off
+        if let unevenSince, cluster.now - unevenSince <= cluster.runtime.time(.rebalanceSustain),
+            splits || cluster.mode(of: .rebalance) != .off
+        {
+            return true
+        }
+        return splits
+            && balancer.groupsAboveRate.contains { cluster.groups[$0]?.kind == group.kind }
     }
 
-    func hasProposed(_ record: OperationRecord) -> Bool {
+    func hasProposedForCost(_ record: OperationRecord) -> Bool {
         proposed[record.group]?.matches(record) == true
     }
 
     func objection(to record: OperationRecord, in cluster: any ClusterView) -> String? {
-        let own = proposed[record.group].flatMap { $0.matches(record) ? $0.node : nil }
-        if own == nil {
-            // From an earlier controller, or from before `split.rate` was reset.
-            guard record.rule == .hotShard, cluster.runtime.explicit(.splitRate) == nil,
-                cluster.now - cluster.actingSince >= Self.warmUp
-            else { return nil }
+        if hasProposedForCost(record), let then = proposed[record.group]?.node {
+            return objection(toRelieving: then.id, in: cluster) { $0.cost < then.cost / 2 }
         }
-        let node = own?.id ?? cluster.serving(record.group)
+        if record.rule == .rebalance, record.kind == .replaceReplica {
+            // A move for cost that an earlier controller proposed cannot be told apart, and is judged here too.
+            guard let from = cluster.nodes[record.old.node],
+                let to = cluster.nodes[record.new.node],
+                ReplicaCountGoal.improves(
+                    from: (from.replicas, Int(from.weight)), to: (to.replicas, Int(to.weight)))
+            else { return "the move would no longer improve the balance" }
+        }
+        guard record.rule == .hotShard else { return nil }
+        if let limit = cluster.runtime.explicit(.splitRate) {
+            // Well below the limit, so that no proposal comes and goes.
+            guard let rate = cluster.rate(of: record.group, now: cluster.now), rate <= limit / 5 * 4
+            else { return nil }
+            return "group \(record.group) serves \(Controller.counted(rate)) requests/s now"
+        }
+        // From an earlier controller, or from before `split.rate` was reset.
+        guard cluster.now - cluster.actingSince >= Self.warmUp else { return nil }
+        return objection(toRelieving: cluster.serving(record.group), in: cluster) {
+            !balancer.mayCopy(for: $0.id)
+        }
+    }
+
+    private func objection(
+        toRelieving node: NodeID?, in cluster: any ClusterView, hasFallen: (NodeLoad) -> Bool
+    ) -> String? {
         guard let load = balancer.nodeLoads.first(where: { $0.id == node }),
-            load.imbalance <= Self.evenImbalance
-                || own.map({ load.cost < $0.cost / 2 }) ?? !balancer.mayCopy(for: load.id)
+            load.imbalance <= Self.evenImbalance || hasFallen(load)
         else { return nil }
         return "the load of \(cluster.name(load.id)) has fallen"
     }
+}
 
-    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? {
-        guard
-            cluster.mode(of: .hotShard) != .off || cluster.mode(of: .rebalance) != .off
-                || cluster.operations.open.contains(where: { $0.record.kind == .rebalance })
-        else { return nil }
-        return allows(change, in: cluster) ? nil : "that would unbalance the load"
+extension Proposal {
+    fileprivate init(_ step: RebalanceStep, origin: RuleName) {
+        switch step {
+        case .shard(let plan, let reason):
+            self.init(action: .shards(plan), origin: origin, reason: reason)
+        case .replica(let plan, let reason):
+            self.init(action: .replica(plan), origin: origin, reason: reason)
+        case .leader(let group, _, let to, let reason):
+            self.init(action: .transferLeader(group, to: to.node), origin: origin, reason: reason)
+        }
     }
 
-    private func allows(_ change: LayoutChange, in cluster: any ClusterView) -> Bool {
-        func allowsMove(of shard: ShardID, to target: GroupID?) -> Bool {
-            guard let source = cluster.shards[shard]?.group, let target else { return true }
-            let load = cluster.loads.shards[shard].map { Load($0.cost, requests: $0.operations) }
-            return balancer.allowsShardMove(of: load ?? .zero, from: source, to: target)
-        }
-        switch change {
-        case .leader(let group, let node): return balancer.allowsTransfer(of: group, to: node)
-        case .replica(let group, let from, let to):
-            // The weight 0 asks for the node to be emptied.
-            return cluster.nodes[from]?.weight == 0
-                || balancer.allowsReplicaMove(of: group, from: from, to: to)
-        case .shard(let shard, let group): return allowsMove(of: shard, to: group)
-        case .merge(let lower, let upper):
-            return allowsMove(of: upper, to: cluster.shards[lower]?.group)
-        case .dissolve:
-            let isWaiting = unevenSince.map {
-                cluster.now - $0 <= cluster.runtime.time(.rebalanceSustain)
-            }
-            return !isTakingSteps(in: cluster) && isWaiting != true
+    fileprivate var isStep: Bool {
+        switch action {
+        case .shards, .replica, .transferLeader: true
+        default: false
         }
     }
 }

@@ -1,0 +1,54 @@
+// Groups of a kind differ by at most half of `split.bytes`.
+
+import KVBase
+
+struct GroupBytesGoal: Goal {
+    private typealias Sized = (id: GroupID, bytes: Int)
+
+    let name = GoalName.groupBytes
+
+    /// Offers first the shard whose move leaves the larger group smallest. A move must gain an eighth of `split.bytes`.
+    func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
+        -> [Impasse]
+    {
+        func problem(_ full: Sized, _ empty: Sized) -> String {
+            "group \(full.id) holds \(source.describe(.bytes(full.bytes))), group \(empty.id) "
+                + source.describe(.bytes(empty.bytes))
+        }
+        guard let (full, empty) = gap(in: layout, { source.obstacle(in: $0, to: name) == nil })
+        else {
+            guard let (full, empty) = gap(in: layout, { _ in true }),
+                let obstacle = source.obstacle(in: full.id, to: name)
+                    ?? source.obstacle(in: empty.id, to: name)
+            else { return [] }
+            return [Impasse(group: full.id, problem: problem(full, empty), obstacle: obstacle)]
+        }
+        func rest(_ shard: LoadedShard) -> Int {
+            max(full.bytes - shard.bytes, empty.bytes + shard.bytes)
+        }
+        let shards = source.sizedShards(in: full.id)
+            .filter { rest($0) <= full.bytes - layout.policy.splitBytes / 8 }
+            .sorted { (rest($0), $0.id) < (rest($1), $1.id) }
+        for shard in shards where source.mayMove(shard.id, for: name) {
+            let step = GoalStep(
+                goal: name, action: .moveShard(shard.id, to: .group(empty.id)), group: full.id,
+                reason: "\(problem(full, empty)); \(source.describe(.shard(shard.id))) has "
+                    + source.describe(.bytes(shard.bytes)),
+                load: shard.load, bytes: shard.bytes)
+            if offer(step) == .stop { break }
+        }
+        return []
+    }
+
+    /// The fullest group and the emptiest of its kind, if they are too far apart.
+    private func gap(in layout: Layout, _ isAllowed: (GroupID) -> Bool) -> (Sized, Sized)? {
+        let all = layout.groups.filter { $0.facts.shardBytes != nil && isAllowed($0.id) }
+        func bytes(_ group: Layout.Group) -> Int { group.facts.shardBytes ?? 0 }
+        guard let full = all.max(by: { bytes($0) < bytes($1) }),
+            let empty = all.filter({ $0.facts.isComplete && $0.facts.kind == full.facts.kind })
+                .min(by: { bytes($0) < bytes($1) }),
+            bytes(full) - bytes(empty) > layout.policy.splitBytes / 2
+        else { return nil }
+        return ((full.id, bytes(full)), (empty.id, bytes(empty)))
+    }
+}

@@ -1,0 +1,75 @@
+// Nodes hold replicas in proportion to their weights.
+
+import KVBase
+
+public struct ReplicaCountGoal: Goal {
+    /// Nodes tried on either side. Each pair may skip twice as many groups.
+    private static let triesMax = 8
+
+    let name = GoalName.replicaCount
+
+    /// Whether the receiver of a replica would stay the less filled node, so that no move is a reason to move back.
+    public static func improves(
+        from: (replicas: Int, weight: Int), to: (replicas: Int, weight: Int)
+    ) -> Bool {
+        from.replicas > 0 && to.weight > 0
+            && (from.replicas - 1) * to.weight >= (to.replicas + 1) * from.weight
+    }
+
+    func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
+        -> [Impasse]
+    {
+        func fill(_ node: Int) -> (replicas: Int, weight: Int) {
+            (layout.nodes[node].groups.count, layout.nodes[node].facts.replicaWeight ?? 0)
+        }
+        func rank(_ node: Int, beside other: Int) -> Int {
+            fill(node).replicas * fill(other).weight
+        }
+        let usable = layout.nodes.indices.filter { layout.nodes[$0].facts.replicaWeight != nil }
+        let full = usable.filter { fill($0).replicas > 0 }
+            .sorted { (rank($0, beside: $1), $1) > (rank($1, beside: $0), $0) }
+        let empty = usable.filter { layout.nodes[$0].facts.takesReplicas }
+            .sorted { (rank($0, beside: $1), $0) < (rank($1, beside: $0), $1) }
+        var impasse: Impasse?
+        for to in empty.prefix(Self.triesMax) {
+            for from in full.prefix(Self.triesMax)
+            where Self.improves(from: fill(from), to: fill(to)) {
+                let (giver, taker, count) = (layout.id(from), layout.id(to), fill(from).replicas)
+                let reason =
+                    "\(source.describe(.node(giver))) holds \(count) replica\(count == 1 ? "" : "s") "
+                    + "with weight \(fill(from).weight), \(source.describe(.node(taker))) "
+                    + "\(fill(to).replicas) with weight \(fill(to).weight)"
+                var skipped = 0
+                for id in groups(from: from, to: to, in: layout) where skipped < 2 * Self.triesMax {
+                    let action = BalanceStep.Action.moveReplica(id, from: giver, to: taker)
+                    switch offer(GoalStep(goal: name, action: action, group: id, reason: reason)) {
+                    case .stop: return []
+                    case .skip: skipped += 1
+                    case .blocked(let obstacle):
+                        impasse = impasse ?? Impasse(group: id, problem: reason, obstacle: obstacle)
+                    }
+                }
+            }
+        }
+        return impasse.map { [$0] } ?? []
+    }
+
+    /// The groups whose zones stay as far apart. Those that `from` does not lead come first. Leaderless groups precede
+    /// them if `from` has more of these, because they alone spread the keys of their tables.
+    private func groups(from: Int, to: Int, in layout: Layout) -> [GroupID] {
+        func leaderless(_ node: Int) -> Int {
+            layout.nodes[node].groups.count { layout.groups[$0].facts.isLeaderless }
+        }
+        let leaderlessRank = leaderless(from) > leaderless(to) ? 0 : 3
+        return layout.nodes[from].groups.compactMap { index -> (Int, GroupID)? in
+            let group = layout.groups[index]
+            let others = group.members.filter { $0 != from }
+            guard !others.contains(to),
+                layout.overlap(of: to, with: others) <= layout.overlap(of: from, with: others)
+            else { return nil }
+            return (
+                group.facts.isLeaderless ? leaderlessRank : group.leader == from ? 2 : 1, group.id
+            )
+        }.sorted(by: <).map(\.1)
+    }
+}

@@ -1,0 +1,57 @@
+// What goals offer to the controller, and how it responds.
+
+import KVBase
+
+public struct GoalStep: Sendable {
+    public var goal: GoalName
+    public var action: BalanceStep.Action
+    /// The group that it changes or takes from.
+    public var group: GroupID
+    public var reason = ""
+    /// Of the shard, or the part of one, that it moves.
+    public var load = Load.zero
+    var bytes = 0
+    /// Only for the cost goal, in place of a reason: the node that it relieves.
+    public var relieved: NodeLoad?
+
+    /// Nil for a step that affects no other existing group or node.
+    var change: LayoutChange? {
+        switch (action, action.destination) {
+        case (.transferLeader(_, let to), _): .leader(group, to: to)
+        case (.moveReplica(_, let from, let to), _): .replica(group, from: from, to: to)
+        case (_, .group(let to)): .shard(load, from: group, to: to)
+        default: nil
+        }
+    }
+}
+
+extension GoalStep {
+    public init(_ step: BalanceStep) {
+        self.init(
+            goal: .cost, action: step.action, group: step.group, load: step.load,
+            relieved: step.node)
+    }
+}
+
+public enum StepResponse: Hashable, Sendable {
+    case stop
+    /// The step is ruled out for a reason that the operator need not be told.
+    case skip
+    case blocked(String)
+}
+
+/// A problem for which a goal found no step.
+public struct Impasse: Hashable, Sendable {
+    public var group: GroupID
+    public var problem: String
+    public var obstacle: String
+}
+
+/// What goals judge.
+public enum LayoutChange: Sendable {
+    case leader(GroupID, to: NodeID)
+    case replica(GroupID, from: NodeID, to: NodeID)
+    case shard(Load, from: GroupID, to: GroupID)
+    /// Of two cold shards. The load is that of the upper one, and the groups are equal if it need not move.
+    case merge(Load, from: GroupID, to: GroupID)
+}

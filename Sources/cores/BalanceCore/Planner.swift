@@ -1,0 +1,81 @@
+// Pursues an ordered list of goals over one layout. No step for a goal may set an earlier goal back.
+
+import KVBase
+
+/// In order of priority.
+public enum GoalName: CaseIterable, Sendable {
+    case groupRate, cost, replicaCount, groupBytes, leaderCount
+}
+
+protocol Goal: Sendable {
+    var name: GoalName { get }
+
+    /// Offers steps that would advance the goal, best first, until the response is `.stop`.
+    func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
+        -> [Impasse]
+
+    /// Why a change that serves a later goal would set this one back, or nil.
+    func objection(to change: LayoutChange, in layout: Layout) -> String?
+
+    /// Withholds from later goals what they must not use. A search that builds its steps piece by piece then does not
+    /// even consider it.
+    func restrict(_ layout: inout Layout)
+}
+
+extension Goal {
+    func objection(to change: LayoutChange, in layout: Layout) -> String? { nil }
+    func restrict(_ layout: inout Layout) {}
+}
+
+public struct Planner: Sendable {
+    private var layout: Layout
+    /// In order of priority.
+    private let goals: [any Goal]
+
+    init(_ layout: Layout, goals: [any Goal]) {
+        self.layout = layout
+        self.goals = goals
+    }
+
+    /// Offers the steps for a goal to which no earlier goal objects. Returns the problems that found no step.
+    @discardableResult
+    public func search(
+        _ name: GoalName, in source: any GoalSource, offer: (GoalStep) -> StepResponse
+    ) -> [Impasse] {
+        let (layout, earlier) = (layout(for: name), goals.prefix { $0.name != name })
+        return goals.first { $0.name == name }?.search(in: layout, source) { step in
+            step.change.flatMap { objection(to: $0, of: earlier) }.map(StepResponse.blocked)
+                ?? offer(step)
+        } ?? []
+    }
+
+    /// Why a change that serves no goal, such as a merge, must wait; nil if it need not.
+    public func objection(to change: LayoutChange) -> String? {
+        objection(to: change, of: goals[...])
+    }
+
+    /// Continues as if the step were done.
+    public mutating func assume(_ step: GoalStep) {
+        var actions = [step.action]
+        if case .moveReplica(let id, let from, _) = step.action, let group = layout[id],
+            group.leader == layout.index(of: from),
+            let heir = group.members.first(where: { $0 != group.leader })
+        {
+            actions.append(.transferLeader(id, to: layout.id(heir)))
+        }
+        for action in actions {
+            layout.apply(
+                PlannedStep(action: action, group: step.group, load: step.load, bytes: step.bytes),
+                occupies: false)
+        }
+    }
+
+    /// What the earlier goals leave to this one.
+    func layout(for name: GoalName) -> Layout {
+        goals.prefix { $0.name != name }.reduce(into: layout) { $1.restrict(&$0) }
+    }
+
+    private func objection(to change: LayoutChange, of goals: ArraySlice<any Goal>) -> String? {
+        goals.compactMap { $0.objection(to: change, in: layout) }.first
+    }
+}

@@ -1,0 +1,123 @@
+// Answers the questions of the planner's goals.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+extension BalanceInput: GoalSource {
+    func obstacle(in id: GroupID, to goal: GoalName) -> String? {
+        guard !cluster.operations.isBusy(id), let group = cluster.groups[id] else {
+            return "group \(id) is busy with another operation"
+        }
+        guard goal == .groupRate else {
+            return cluster.obstacle(in: group) ?? cluster.unrest(in: group, within: quiet)
+        }
+        let waits =
+            cluster.isRefused(.hotShard, .group(id)) || cluster.leaderTransfers.isPending(id)
+            || cluster.isProposed(.hotShard) { $0.group == id }
+        return waits ? "group \(id) waits for an earlier step" : nil
+    }
+
+    func mayMove(_ id: ShardID, for goal: GoalName) -> Bool {
+        guard let shard = cluster.shards[id] else { return false }
+        if goal == .groupRate {
+            return holds.withFullCooldowns.onMove(of: id) == nil
+                && cluster.keyspace.allowsMove(of: shard)
+        }
+        return (requested?.allows(id, in: cluster) ?? holds.isRested(id))
+            && cluster.balancingKeyspace.allowsMove(of: shard)
+    }
+
+    func sizedShards(in group: GroupID) -> [LoadedShard] {
+        let shards = cluster.shards
+        return shards.elements.filter { $0.group == group }.compactMap { shard in
+            shards.size(of: shard.id).map {
+                LoadedShard(
+                    id: shard.id, epoch: shard.epoch, load: cluster.load(of: shard.id),
+                    bytes: Int(clamping: $0.bytes))
+            }
+        }
+    }
+
+    func takesRelief(_ id: GroupID) -> Bool {
+        guard let group = cluster.groups[id], group.record.state == .active else { return false }
+        return !cluster.operations.isBusy(id) && cluster.roomForShards(in: group) != nil
+            && group.record.placements.allSatisfy {
+                cluster.nodes[$0.node]?.isFit(disk: $0.disk) == true
+            }
+    }
+
+    func spare() -> NodeID? {
+        cluster.places(now: cluster.now).spares.dropLast(Int(cluster.runtime[.sparesReserved]))
+            .first
+    }
+
+    func describe(_ subject: TextSubject) -> String {
+        switch subject {
+        case .node(let id): cluster.name(id)
+        case .shard(let id): cluster.shards[id].map(cluster.title) ?? "shard \(id)"
+        case .bytes(let bytes): quantity(UInt64(clamping: bytes))
+        case .count(let count): Controller.counted(UInt64(clamping: count))
+        }
+    }
+
+    func division(of id: ShardID) -> ShardDivision {
+        var division = ShardDivision()
+        guard let shard = cluster.shards[id], let table = cluster.tables[shard.table],
+            let load = cluster.loads.shards[id]
+        else { return division }
+        let cuts = ShardCuts(shard: shard, table: table)
+        let pattern = load.pattern(in: table.partitioning)
+        if let pattern {
+            division.remarks = ["\(describe(pattern, table.id)): a split cannot spread that load"]
+        }
+        if !cluster.keyspace.allowsSplit(of: shard) {
+            division.remarks.append(cluster.keyspace.reason(keeping: shard.table))
+        } else if let hold = holds.withFullCooldowns.onSplit(of: id) {
+            division.cut = .blocked(hold)
+        } else if let pattern {
+            division.cut = separate(pattern, load, cuts)
+        } else if load.median == nil, cuts.unsampledMiddle(cluster.shards.reports[id]) == nil {
+            division.cut = .blocked(
+                "too few of its requests were sampled to find where to split it")
+        } else {
+            division.cut = .median
+        }
+        return division
+    }
+
+    /// The cut after which a hot key or an appending writer shares its group with fewer requests.
+    private func separate(_ pattern: LoadPattern, _ load: ShardLoad, _ cuts: ShardCuts)
+        -> ShardDivision.Cut?
+    {
+        switch pattern {
+        case .oneKey(let key, _):
+            let sides = cuts.aroundHottestKey(load).map { cut in
+                let isLower = compareBytes(cut.key, key) <= 0
+                let below = load.operations.share(UInt64(cut.loadBelow))
+                return (
+                    key: cut.key, isLower: isLower, rate: isLower ? below : load.operations - below
+                )
+            }
+            return sides.max { $0.rate < $1.rate }.map {
+                .at($0.key, $0.isLower ? .lower : .upper, requests: Int($0.rate))
+            }
+        case .writesInOrder:
+            // The tail has next to no bytes to copy. One that has just moved is not chased.
+            guard holds.withFullCooldowns.onMove(of: load.shard) == nil,
+                let newest = load.spread.marks.last?.key
+            else { return nil }
+            return cuts.cut(near: newest).map { .at($0, .upper, requests: Int(load.writes)) }
+        case .readsInOrder: return nil
+        }
+    }
+
+    private func describe(_ pattern: LoadPattern, _ table: TableID) -> String {
+        switch pattern {
+        case .oneKey(let key, let percent):
+            "the key \(cluster.keyText(key, of: table)) alone takes \(percent) % of those"
+        case .writesInOrder: "its keys are written sequentially"
+        case .readsInOrder: "its keys are read sequentially"
+        }
+    }
+}

@@ -1,0 +1,68 @@
+// When each of the planner's goals may take a step without an operator's request.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+struct GoalSchedule: Sendable {
+    private static let copyInterval = Nanoseconds.seconds(10)
+    /// Choosing a shard by its size walks over all of them, so it is done rarely.
+    private static let bytesInterval = Nanoseconds.seconds(600)
+
+    // Both for look-up only.
+    private var dueAt: [GoalName: Instant] = [:]
+    private var blockedSince: [GoalName: Instant] = [:]
+    /// When an operator last moved a leader or a replica. More may follow.
+    private var arrangedAt = Instant.origin
+    private var areLeadersEven = false
+
+    /// Whether even an idle cluster must be looked at.
+    func hasWork(now: Instant) -> Bool {
+        !areLeadersEven || now >= dueAt[.replicaCount] ?? .origin
+    }
+
+    mutating func observe(_ event: RuleEvent, now: Instant) {
+        areLeadersEven = false
+        guard case .operationEnded(let record) = event, record.step == .done, record.rule == nil
+        else { return }
+        if record.kind == .transfer || record.kind.bringsReplica { arrangedAt = now }
+    }
+
+    /// Whether the goal may search now. If it is due, its next interval begins.
+    mutating func takeTurn(_ goal: GoalName, in cluster: any ClusterView) -> Bool {
+        let now = cluster.now
+        guard now >= dueAt[goal] ?? .origin else { return false }
+        switch goal {
+        case .cost: return true
+        case .groupRate:
+            return cluster.mode(of: .hotShard) != .off && cluster.hasRoomToAct(.hotShard)
+        case .replicaCount, .groupBytes:
+            dueAt[goal] = now + Self.copyInterval
+            let isFree =
+                cluster.isFreeToRebalance
+                && (goal != .groupBytes || cluster.hasRoomToAct(.rebalance))
+            if !isFree { blockedSince[goal] = nil }
+            return isFree
+        case .leaderCount:
+            dueAt[goal] = now + cluster.settings.rebalanceInterval
+            return now - max(cluster.actingSince, arrangedAt) >= cluster.settings.rebalanceAfter
+                && !cluster.operations.open.contains {
+                    $0.record.kind == .transfer && !$0.isProposed
+                }
+        }
+    }
+
+    /// Notes how a search ended. Returns whether the operator is to be told that the goal is blocked. Waiting out
+    /// `rebalance.quiet` once is normal.
+    mutating func finishTurn(_ goal: GoalName, isBlocked: Bool, in cluster: any ClusterView) -> Bool
+    {
+        if goal == .leaderCount {
+            areLeadersEven = !isBlocked
+            return false
+        }
+        if goal == .groupBytes, !isBlocked { dueAt[goal] = cluster.now + Self.bytesInterval }
+        blockedSince[goal] = isBlocked ? blockedSince[goal] ?? cluster.now : nil
+        return blockedSince[goal].map { cluster.now - $0 >= cluster.runtime.time(.rebalanceQuiet) }
+            ?? false
+    }
+}
