@@ -63,13 +63,8 @@ struct RepairRule: Rule {
         return cluster.needlessness(of: proposed, in: group)
     }
 
-    /// An outage that is too large for repairs is no time for optional copies either.
-    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? {
-        switch change {
-        case .replica, .shard: last?.brake
-        default: nil
-        }
-    }
+    /// Why an outage stops repairs, or nil. That is no time for optional copies either.
+    var brake: String? { last?.brake }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
         switch event {
