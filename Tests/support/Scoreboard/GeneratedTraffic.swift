@@ -20,6 +20,8 @@ final class GeneratedTraffic: FleetTraffic {
     private static let sizeInterval = 30
 
     var tables: [TableModel]
+    /// False for nodes that only count their requests.
+    var timesScripts = true
     private(set) var shards: [PlacedShard] = []
     /// The workload's clock.
     private(set) var second = 0
@@ -66,6 +68,7 @@ final class GeneratedTraffic: FleetTraffic {
                 let events = draw.events(mean: stream.requests.count * share)
                 counted += stream.requests * (events / stream.requests.count)
             }
+            if !timesScripts { counted.evaluation = 0 }
             shards[index].meter.count(second: counted)
         }
     }
@@ -135,12 +138,19 @@ final class GeneratedTraffic: FleetTraffic {
         }
         guard let vitals = vitals.removeValue(forKey: node) else { return nil }
         var costs: [(index: Int, cost: UInt32)] = []
+        var timings = LoadTimings()
         let groupLoads = groups.map { group in
             var rate = Requests()
             for index in shardsOfGroup[group, default: []] {
                 rate += shards[index].meter.rate
                 costs.append((index, shards[index].meter.rate.estimate.leader))
             }
+            // The controller sums these over all nodes, so the leader may as well report for its two followers.
+            let untimed =
+                rate.leaderCost - rate.evaluation + 2 * rate.followerCost + 3 * rate.batchCost
+            timings.groups.append(rate.timed)
+            timings.untimed += UInt32(untimed * 1e6)
+            timings.weight += rate.estimate.leader - rate.timed + 2 * rate.estimate.follower
             return GroupLoad(
                 group: group, reads: UInt32(rate.reads), writes: UInt32(rate.writes),
                 cost: rate.estimate)
@@ -151,7 +161,12 @@ final class GeneratedTraffic: FleetTraffic {
             return shards[entry.index].meter.report(
                 shard, of: table, at: second, intensity: recentIntensity, rank: rank, &draw)
         }
-        return LoadReport(groups: groupLoads, shards: shardLoads, vitals: vitals)
+        timings.shards = costliest.prefix(LoadReport.shardsMax).map {
+            shards[$0.index].meter.rate.timed
+        }
+        var report = LoadReport(groups: groupLoads, shards: shardLoads, vitals: vitals)
+        report.timings = timings
+        return report
     }
 
     func takeSizes(of groups: [GroupID]) -> [ShardReport] {

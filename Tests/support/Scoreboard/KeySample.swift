@@ -39,14 +39,16 @@ struct KeySample {
         if arrivals.count >= Self.sizes.lowerBound { evaluate(arrivals, parts: parts) }
     }
 
-    /// A node samples one small request in 16. Large ones count by their cost, up to a limit.
+    /// A node samples one small request in 16. Large and evaluated ones count by their cost, up to a limit.
     private static func samples(of requests: Requests) -> Double {
-        guard requests.bytesRead + requests.bytesWritten >= 2_048 * requests.count else {
+        let isEvaluated = requests.listed > 0 || requests.evaluation > 0
+        guard isEvaluated || requests.bytesRead + requests.bytesWritten >= 2_048 * requests.count
+        else {
             return requests.count / 16
         }
         let byCost =
             Double(requests.estimate.leader) / Double(LoadCost(reads: 16, writes: 0).leader)
-        return min(byCost, requests.count * (requests.listed > 0 ? 32 : 4))
+        return min(byCost, requests.count * (isEvaluated ? 32 : 4))
     }
 
     private mutating func evaluate(_ arrivals: [Int], parts: UInt64) {

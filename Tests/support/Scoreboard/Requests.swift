@@ -10,6 +10,8 @@ struct Requests {
     var bytesWritten = 0.0
     /// Records that lists return.
     var listed = 0.0
+    /// Seconds of CPU time for scripts. No count reveals it: the controller learns it only from measured times.
+    var evaluation = 0.0
 
     /// Gets and puts. `writing` is the share of puts.
     static func points(_ rate: Double, writing: Double = 0.05, bytes: Double = 128) -> Requests {
@@ -22,20 +24,29 @@ struct Requests {
         Requests(reads: rate, bytesRead: rate * records * 128, listed: rate * records)
     }
 
+    static func scripts(_ rate: Double, milliseconds: Double) -> Requests {
+        Requests(reads: rate, bytesRead: rate * 128, evaluation: rate * milliseconds / 1_000)
+    }
+
     var count: Double { reads + writes }
+
+    /// The part of `estimate` that a node measures, in microseconds.
+    var timed: UInt32 { UInt32(evaluation * 1e6) }
 
     /// What a node would report.
     var estimate: LoadCost {
-        LoadCost(
+        var cost = LoadCost(
             reads: UInt64(reads), writes: UInt64(writes), bytesRead: UInt64(bytesRead),
             bytesWritten: UInt64(bytesWritten), listed: UInt64(listed))
+        cost += LoadCost(leader: timed, follower: 0)
+        return cost
     }
 
     // The true costs, in cores. Their weights deliberately differ from the estimate's, by up to 27 %.
 
     var leaderCost: Double {
         let transfer: Double = bytesRead * 0.0026 + bytesWritten * 0.011
-        return (reads * 11 + writes * 23 + listed * 1.15 + transfer) / 1e6
+        return (reads * 11 + writes * 23 + listed * 1.15 + transfer) / 1e6 + evaluation
     }
 
     var followerCost: Double { (writes * 11 + bytesWritten * 0.007) / 1e6 }
@@ -50,7 +61,9 @@ struct Requests {
         Requests(
             reads: left.reads + right.reads, writes: left.writes + right.writes,
             bytesRead: left.bytesRead + right.bytesRead,
-            bytesWritten: left.bytesWritten + right.bytesWritten, listed: left.listed + right.listed
+            bytesWritten: left.bytesWritten + right.bytesWritten,
+            listed: left.listed + right.listed,
+            evaluation: left.evaluation + right.evaluation
         )
     }
 
@@ -60,6 +73,6 @@ struct Requests {
         Requests(
             reads: requests.reads * factor, writes: requests.writes * factor,
             bytesRead: requests.bytesRead * factor, bytesWritten: requests.bytesWritten * factor,
-            listed: requests.listed * factor)
+            listed: requests.listed * factor, evaluation: requests.evaluation * factor)
     }
 }

@@ -12,6 +12,8 @@ public enum Scenario: String, CaseIterable, Sendable {
     case colocated, scans
     case largeValues = "large-values"
     case noisyTenant = "noisy-tenant"
+    case scripts
+    case costlyKeys = "costly-keys"
     case bursts
     case growRange = "grow-range"
     case growHash = "grow-hash"
@@ -42,7 +44,7 @@ public enum Scenario: String, CaseIterable, Sendable {
 
     func run(
         nodes: Int, seed: UInt64, trace: ((String) -> Void)? = nil,
-        settings: [(name: String, value: String)]
+        settings: [(name: String, value: String)], timesScripts: Bool = true
     ) -> Score {
         precondition(sizes.contains(nodes))
         var score = Score(scenario: self, nodes: nodes, seed: seed)
@@ -50,6 +52,7 @@ public enum Scenario: String, CaseIterable, Sendable {
         workload.settings += settings
         do throws(DatabaseError) {
             let bed = try Testbed(workload, seed: seed, trace: trace)
+            bed.traffic.timesScripts = timesScripts
             let events = EventRun(bed: bed)
             switch self {
             case .ample: try events.expectNoCopies(&score)

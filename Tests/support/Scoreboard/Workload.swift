@@ -92,6 +92,18 @@ struct Workload {
             let large = TableModel(records: 100 * nodes, recordBytes: 500_000)
             return [large.serving(.points(17 * Double(nodes), writing: 0, bytes: 500_000))]
         case .noisyTenant: return equalTables(8) + tables(of: .scans, &draw)
+        case .scripts:
+            // The tables look alike by their requests, of which the scripts are 2 %.
+            return equalTables(8).enumerated().map { index, table in
+                let time = index % 2 == 0 ? 0.5 + 4 * draw.fraction() : 0.05
+                return table.serving(.scripts(rate / 400, milliseconds: time))
+            }
+        case .costlyKeys:
+            let start = Int(draw.below(UInt64(records * 4 / 5)))
+            let scripts = Requests.scripts(rate / 50, milliseconds: 1 + 2 * draw.fraction())
+            return [
+                table.serving(.points(rate)).serving(scripts, .uniform(start..<start + records / 5))
+            ]
         case .writeHeavy: return [table.serving(.points(rate, writing: 0.8))]
         case .saturated: return [table.serving(.points(rate * 20, writing: 1))]
         case .mix:

@@ -40,6 +40,12 @@ import Testing
         #expect(abs(result.minimumBytes - 76_800_000) < 1_000)
     }
 
+    @Test(arguments: [Scenario.scripts, .costlyKeys])
+    func countingRequestsMissesTheirCost(scenario: Scenario) {
+        let score = scenario.run(nodes: 3, seed: 1, settings: [], timesScripts: false)
+        #expect(score.misses.contains("imbalance"), "\n\(Score.heading)\n\(score)")
+    }
+
     @Test func needlessCopiesAndLateOperationsMiss() {
         var score = Score(scenario: .uniform, nodes: 3, seed: 1)
         score.judge(
