@@ -32,6 +32,8 @@ public struct Balancer: Sendable {
     public var changes: ChangeHistory { detector.history }
     /// Bytes of the hourly budget that are in use.
     public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
+    /// A round can stay open after its verdict.
+    public var isRoundOpen: Bool { round != nil }
     /// Whether a round has steps that have not finished.
     public var isActive: Bool { round?.phase == .acting }
     public var isTakingSteps: Bool { isActive && !layout.policy.hasPausedStep }
@@ -146,6 +148,7 @@ public struct Balancer: Sendable {
         guard isSampleDue else { return }
         nextSample = now + Self.sampleInterval
         detector.observe(layout, now: now)
+        round?.observe(detector.history)
         groupRate.observe(layout, now: now)
         let isCopying = (round?.urgency ?? .light) != .light
         let watched = layout.nodes(above: Thresholds.start, errors: 0)
@@ -198,7 +201,7 @@ public struct Balancer: Sendable {
                 }
                 if let round {
                     endRound(
-                        round.prediction.abandoned(in: layout, changes), now: now, into: &output)
+                        round.prediction.abandoned(in: layout), now: now, into: &output)
                 }
                 round = Round(
                     forecast, urgency: urgency, floor: floor, id: nextCheckID, estimates, now: now)
@@ -214,7 +217,7 @@ public struct Balancer: Sendable {
         -> [Int]
     {
         triggers.due(urgency, bytes: bytes, layout, policy, now: now).filter {
-            backoff.end(for: layout.id($0), urgency, changes, now: now) == nil
+            backoff.end(for: layout.load(of: $0), urgency, changes, now: now) == nil
                 && round?.yields(to: urgency, for: layout.id($0), layout, changes, now: now)
                     != false
         }
@@ -234,7 +237,7 @@ public struct Balancer: Sendable {
         guard urgency != .light else { return (start, floor) }
         let spared = start.nodes(above: 1_000, errors: 0).filter {
             Triggers.isAmple(start.nodes[$0], policy) && !nodes.contains($0)
-                || backoff.end(for: start.id($0), urgency, changes, now: now) != nil
+                || backoff.end(for: start.load(of: $0), urgency, changes, now: now) != nil
         }
         start.spare(Set(spared.map(start.id)))
         return (start, floor)
@@ -244,7 +247,7 @@ public struct Balancer: Sendable {
         _ result: RoundResult, now: Instant, into output: inout BalanceOutput
     ) {
         if let round { backoff.note(result, of: round, changes, now: now) }
-        output.results.append(result)
+        if round?.isConfirmed != true { output.results.append(result) }
         round = nil
         layout.aim(atLeast: 0)
     }
@@ -285,18 +288,25 @@ public struct Balancer: Sendable {
         into output: inout BalanceOutput
     ) {
         guard let round else { return }
-        // An outdated round goes on acting only for nodes that still need it.
+        // An outdated round goes on acting only for nodes that still need it, and not after a load that outran it.
         if round.prediction.isOutdated(by: changes),
-            round.phase != .acting || !round.prediction.affected.contains(where: triggers.mayCopy)
+            round.phase != .acting || round.prediction.wasOutrun
+                || !round.prediction.affected.contains(where: triggers.mayCopy)
         {
             return endRound(
-                round.prediction.abandoned(in: layout, changes), now: now, into: &output)
+                round.prediction.abandoned(in: layout), now: now, into: &output)
         }
         if round.phase == .settling, round.hasSettled(now: now) {
             estimates.restart(snapshot.groups)
             self.round?.enter(.measuring, now: now)
         }
-        guard round.phase == .measuring, round.isMeasured(layout, now: now) else { return }
+        guard round.phase == .measuring, round.isMeasured(layout, now: now) else {
+            let history = changes
+            if let result = self.round?.confirm(in: layout, history, now: now) {
+                output.results.append(result)
+            }
+            return
+        }
         var situation = situation(layout, snapshot.policy, shards, now: now)
         situation.layout.spare(round.spared)
         if round.deservesAnotherPass(layout) {

@@ -99,10 +99,10 @@ struct Workload {
                 return table.serving(.scripts(rate / 400, milliseconds: time))
             }
         case .costlyKeys:
-            let start = Int(draw.below(UInt64(records * 4 / 5)))
+            let start = Int(draw.below(UInt64(records / 2)))
             let scripts = Requests.scripts(rate / 50, milliseconds: 1 + 2 * draw.fraction())
             return [
-                table.serving(.points(rate)).serving(scripts, .uniform(start..<start + records / 5))
+                table.serving(.points(rate)).serving(scripts, .uniform(start..<start + records / 2))
             ]
         case .writeHeavy: return [table.serving(.points(rate, writing: 0.8))]
         case .saturated: return [table.serving(.points(rate * 20, writing: 1))]

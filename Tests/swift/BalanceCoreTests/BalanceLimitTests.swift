@@ -69,12 +69,15 @@ import Testing
     }
 
     @Test func noGroupIsPushedAboveASetRate() {
-        let cluster = ModelCluster(nodes: 3, shards: 32)
+        // Each group starts below the limit, so the shards are left to the cost goal. A node's share is above it.
+        let groups: [[UInt32]] = Array(repeating: [1, 2, 3], count: 6) + [[2, 3, 1]]
+        let cluster = ModelCluster(nodes: 3, groups: groups, shards: 36, loaded: 6)
+        for group in 0..<7 { cluster.snapshot.groups[group].mayTransferLeader = false }
         cluster.snapshot.policy.groupRateMax = 2_000
         cluster.snapshot.policy.reliefSustain = .seconds(12)
         cluster.run(100, Traffic(rate: 9_000))
         #expect(cluster.imbalance < 1.1)
-        #expect(cluster.snapshot.groups.dropFirst().allSatisfy { $0.load!.requests < 2_100 })
+        #expect(cluster.snapshot.groups.allSatisfy { $0.load!.requests < 2_100 })
     }
 
     @Test func newGroupsSpanZonesAndAvoidUnfitNodes() {

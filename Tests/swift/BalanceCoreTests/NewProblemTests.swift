@@ -32,6 +32,23 @@ import Testing
         #expect(cluster.imbalance < 1.1)
     }
 
+    @Test func aLoadThatOutrunsOneRoundAndThenStaysIsRelievedInTime() {
+        cluster.traffic = { spot($0 < 15 ? 0 : 1) }
+        cluster.run(15 + 30)
+        let later = cluster.steps.filter { $0.step.check.id != cluster.steps[0].step.check.id }
+        #expect((15 + 20...15 + 30).contains(later.first?.at ?? 0), "\(cluster.steps.map(\.at))")
+    }
+
+    @Test func fewRequestsDoNotDelayAPlainVerdict() throws {
+        cluster.unattributedCost = { _ in 0 }
+        cluster.run(400, Traffic(rate: 60, writing: 0, readCost: 5_000))
+        #expect(verdicts == [.met])
+        let at = try #require(cluster.checks.first).at
+        #expect(
+            at - (try #require(cluster.steps.last { $0.at <= at }).at) <= 45,
+            "\(cluster.checks) \(cluster.steps.map(\.at))")
+    }
+
     @Test func addedNodesEndTheOpenRound() {
         for node in 3..<6 { cluster.snapshot.nodes[node].mayLead = false }
         cluster.run(20, Traffic(rate: 18_000))

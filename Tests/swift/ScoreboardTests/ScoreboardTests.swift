@@ -19,6 +19,11 @@ import Testing
         #expect(score.misses == [], "\n\(Score.heading)\n\(score)\n\(score.command)")
     }
 
+    @Test func aJumpingHotSpotIsSoonLeftAlone() throws {
+        let score = Scenario.jumping.run(nodes: 6, seed: 1)
+        #expect(try #require(score.balance).operations <= 50, "\n\(Score.heading)\n\(score)")
+    }
+
     @Test func aSeedRepeatsItsRun() {
         func decisions(seed: UInt64) -> [String] {
             var lines: [String] = []

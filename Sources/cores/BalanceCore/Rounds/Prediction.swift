@@ -3,8 +3,10 @@
 import KVBase
 
 struct Prediction: Sendable {
-    /// A load that moves on sooner than this was not worth following.
-    private static let payoffTime = Nanoseconds.seconds(20)
+    /// Copies pay off once they have spared the busiest node a whole share of the load for this long.
+    private static let payoffMin = Nanoseconds.seconds(20)
+    /// In thousandths of a share. A smaller gain counts as this much, which bounds the payoff time.
+    private static let gainMin = 125
     /// In microseconds per second: by how much the CPU times of idle nodes differ.
     private static let idleScatter = 3_000
 
@@ -19,11 +21,18 @@ struct Prediction: Sendable {
     private let initialCost: Int
     /// The total load that it assumes.
     private var assumed = (cost: 0, requests: 0)
+    /// A load that moves on sooner than this was not worth following.
+    let payoffTime: Nanoseconds
+    /// Whether it did. The history keeps only a node's last change, so this is noted at once.
+    private(set) var wasOutrun = false
 
     init(_ forecast: Forecast, id: UInt64, now: Instant) {
         let (before, nodes) = (forecast.before, forecast.affected)
         check = forecast.check(id: id)
         madeAt = now
+        let gain = forecast.bytes > 0 ? Int(check.before) - Int(check.expected) : 1_000
+        payoffTime = Nanoseconds(
+            Self.payoffMin.count * 1_000 / UInt64(min(1_000, max(Self.gainMin, gain))))
         initialCost = Self.cost(before)
         affected = nodes.map(before.id)
         affectedImbalance = (before.imbalance(of: nodes), forecast.after.imbalance(of: nodes))
@@ -35,6 +44,11 @@ struct Prediction: Sendable {
     mutating func observe(_ layout: Layout, now: Instant) {
         guard now - madeAt <= LoadEstimates.lag else { return }
         assumed = (max(assumed.cost, Self.cost(layout)), max(assumed.requests, layout.requests))
+    }
+
+    mutating func observe(_ changes: ChangeHistory) {
+        let times = affected.compactMap { changes.loadChange(of: $0, since: madeAt) }
+        if times.contains(where: { $0 - madeAt < payoffTime }) { wasOutrun = true }
     }
 
     /// How far the reports rose after the round began, in thousandths. Utilization shows a new load sooner than they do.
@@ -52,11 +66,17 @@ struct Prediction: Sendable {
     }
 
     /// For a round that ends before it is measured.
-    func abandoned(in layout: Layout, _ changes: ChangeHistory) -> RoundResult {
-        let first = affected.compactMap { changes.loadChange(of: $0, since: madeAt) }.min()
-        return result(
-            .inconclusive, measured: layout.cpuImbalance(\.recent).imbalance,
-            wasFutile: first.map { $0 - madeAt < Self.payoffTime } ?? false)
+    func abandoned(in layout: Layout) -> RoundResult {
+        result(
+            .inconclusive, measured: layout.cpuImbalance(\.recent).imbalance, wasFutile: wasOutrun)
+    }
+
+    /// Whether the CPU time of the nodes confirms the prediction without any allowance for noise.
+    func isBorneOut(in layout: Layout, isBursty: Bool) -> Bool {
+        let cpu = layout.cpuImbalance(\.long)
+        // In a pause between bursts, all nodes are equally idle.
+        return cpu.imbalance <= Int(check.expected).scaled(1_100)
+            && (!isBursty || cpu.mean * 2 >= layout.mean)
     }
 
     /// `best` is the imbalance that load which cannot be divided leaves in any layout.

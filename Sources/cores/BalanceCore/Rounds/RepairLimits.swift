@@ -24,14 +24,15 @@ struct CopyBudget: Sendable {
     mutating func expire(now: Instant) { entries.removeAll { now >= $0.expiry } }
 }
 
-/// For each node, a pause that doubles with every round that fails to deliver, and ends when its problem is a new one.
+/// For each node, a pause that grows with every round that fails to deliver, and ends when its problem is a new one.
 struct Backoff: Sendable {
     private static let first = Nanoseconds.seconds(60)
     private static let longest = Nanoseconds.seconds(3_600)
-    /// A load that outruns this many rounds in a row changes too fast to follow.
+    /// From this many futile rounds on, or once a load has outrun a round, a new load must last to end the pause.
     private static let futileMax = 3
-    /// From then on, a new load must last this long to end the pause. This doubles too.
-    private static let firstWait = Nanoseconds.seconds(20)
+    /// A round that was of use for this long shows that the load has calmed down. Some changes go unnoticed, so a
+    /// shorter one does not.
+    private static let calmTime = Nanoseconds.seconds(60)
 
     private struct Entry: Sendable {
         var urgency = Urgency.light
@@ -40,20 +41,27 @@ struct Backoff: Sendable {
         var until = Instant.origin
         var pause = first
         var futileRounds = 0
+        /// How long a new load must last to end the pause.
         var wait = Nanoseconds.zero
+        /// The greatest excess over the mean with which the futile rounds began, in thousandths.
+        var excess = 0
     }
 
     private var entries: [NodeID: Entry] = [:]
 
     /// When rounds of this urgency may relieve the node again; nil if they may now.
-    func end(for node: NodeID, _ urgency: Urgency, _ changes: ChangeHistory, now: Instant)
+    func end(for node: NodeLoad, _ urgency: Urgency, _ changes: ChangeHistory, now: Instant)
         -> Instant?
     {
-        guard let entry = entries[node], urgency <= entry.urgency,
+        guard let entry = entries[node.id], urgency <= entry.urgency,
             !changes.hasCapacityChanged(since: entry.notedAt)
         else { return nil }
-        let change = changes.lastLoadChange(of: node).flatMap { $0 == entry.knownChange ? nil : $0 }
-        let end = min(entry.until, change.map { $0 + entry.wait } ?? entry.until)
+        let change = changes.lastLoadChange(of: node.id).flatMap {
+            $0 == entry.knownChange ? nil : $0
+        }
+        // That small gains did not pay off says nothing about a far greater overload.
+        let wait = node.imbalance - 1_000 > max(2 * entry.excess, 500) ? .zero : entry.wait
+        let end = min(entry.until, change.map { $0 + wait } ?? entry.until)
         return now < end ? end : nil
     }
 
@@ -64,31 +72,35 @@ struct Backoff: Sendable {
             now - $0.value.notedAt <= Self.longest * 2
                 && !changes.hasCapacityChanged(since: $0.value.notedAt)
         }
-        for node in round.prediction.affected {
+        let prediction = round.prediction
+        for node in prediction.affected {
             // Leader transfers say nothing about copies, whether they succeed or fail.
-            if !result.wasFutile, let entry = entries[node], entry.urgency > round.urgency {
-                continue
-            }
-            let known = entries.removeValue(forKey: node).flatMap {
-                $0.urgency < round.urgency ? nil : $0
-            }
+            let known = entries[node].flatMap { $0.urgency < round.urgency ? nil : $0 }
             guard result.wasFutile else {
-                // Some changes go unnoticed, so one round that lasted does not show that the load has calmed down.
-                if var entry = known, result.check.verdict != .met, entry.futileRounds > 1 {
-                    (entry.futileRounds, entry.until) = (entry.futileRounds - 1, now)
-                    entries[node] = entry
+                let hasLasted =
+                    result.check.verdict == .met || now - prediction.madeAt >= Self.calmTime
+                if hasLasted, known?.urgency ?? round.urgency == round.urgency {
+                    entries[node] = nil
                 }
                 continue
             }
             var entry = known ?? Entry(urgency: round.urgency)
-            (entry.notedAt, entry.knownChange) = (now, changes.lastLoadChange(of: node))
+            let wasOutrun = prediction.wasOutrun && round.urgency != .light
+            // The first load to outrun a round may be one that stays.
+            entry.knownChange =
+                wasOutrun && entry.wait == .zero ? nil : changes.lastLoadChange(of: node)
+            entry.notedAt = now
             entry.futileRounds += 1
-            if entry.futileRounds >= Self.futileMax {
-                entry.wait = min(max(Self.firstWait, entry.wait * 2), Self.longest)
+            entry.excess = max(entry.excess, Int(result.check.before) - 1_000)
+            // Following a restless load costs a round's copies each time, so its pause grows faster.
+            let growth: UInt64 = wasOutrun ? 4 : 2
+            let isRestless = wasOutrun || entry.futileRounds >= Self.futileMax
+            if isRestless {
+                entry.wait = min(max(prediction.payoffTime, entry.wait * growth), Self.longest)
             }
-            if result.check.verdict == .missed || entry.futileRounds >= Self.futileMax {
+            if isRestless || result.check.verdict == .missed {
                 entry.until = now + entry.pause
-                entry.pause = min(entry.pause * 2, Self.longest)
+                entry.pause = min(entry.pause * growth, Self.longest)
             }
             entries[node] = entry
         }

@@ -12,6 +12,10 @@ struct Round: Sendable {
     /// rising then, and not at the same pace for all groups.
     private static let ledgerTime = Nanoseconds.seconds(15)
     private static let restTime = Nanoseconds.seconds(20)
+    /// The counts of few requests need this long to become precise enough for a correction.
+    private static let slowMeasurement = Nanoseconds.seconds(60)
+    /// The CPU time of nodes can confirm a prediction much sooner.
+    private static let confirmationTime = Nanoseconds.seconds(15)
 
     let urgency: Urgency
     private let initialFloor: Int
@@ -22,6 +26,10 @@ struct Round: Sendable {
     private var phaseStart: Instant
     private var lastActivity: Instant
     private var passes = 0
+    /// The last pass rested on a slow measurement.
+    private var wasPassSlow = false
+    /// Its verdict is published. It stays open only to correct what a longer measurement shows.
+    private(set) var isConfirmed = false
     /// The sum of the nodes' excess over the target when the pass began, in thousandths of it.
     private var excess = 0
     /// By how much the pass was forecast to lower `excess`, and by shifting how much cost.
@@ -57,9 +65,12 @@ struct Round: Sendable {
         isBursty = isBursty || layout.isBursty
     }
 
+    mutating func observe(_ changes: ChangeHistory) { prediction.observe(changes) }
+
     // MARK: Acting
 
     mutating func beginPass(_ forecast: Forecast, _ estimates: LoadEstimates, now: Instant) {
+        wasPassSlow = !isBursty && now - phaseStart >= Self.slowMeasurement
         enter(.acting, now: now)
         passes += 1
         excess = Self.excess(in: forecast.before)
@@ -165,8 +176,21 @@ struct Round: Sendable {
             layout.nodes[$0].error <= max(layout.level($0), layout.target) / 50
         }
         let isPlain = !layout.nodes(above: Thresholds.start, errors: 3).isEmpty
-        let seconds: UInt64 = isBursty ? 64 : isPrecise || isPlain || urgency == .light ? 4 : 60
-        return now - phaseStart >= .seconds(seconds)
+        let isQuick = isPrecise || isPlain || urgency == .light
+        return now - phaseStart
+            >= (isBursty ? .seconds(64) : isQuick ? .seconds(4) : Self.slowMeasurement)
+    }
+
+    /// The verdict, once, if the prediction proves right before a slow measurement ends.
+    mutating func confirm(in layout: Layout, _ history: ChangeHistory, now: Instant) -> RoundResult?
+    {
+        guard phase == .measuring, !isConfirmed,
+            now - phaseStart >= Self.confirmationTime,
+            prediction.isBorneOut(in: layout, isBursty: isBursty)
+        else { return nil }
+        let result = prediction.verdict(in: layout, history, best: 0)
+        isConfirmed = result.check.verdict == .met
+        return isConfirmed ? result : nil
     }
 
     /// Whether the verdict can wait for reports that allow another pass, such as those of the next burst.
@@ -174,9 +198,14 @@ struct Round: Sendable {
 
     /// Whether the last pass brought enough to justify another.
     func deservesAnotherPass(_ layout: Layout) -> Bool {
+        guard passes < Self.passesMax, shifted > 0, !prediction.hasLoadFallen(in: layout) else {
+            return false
+        }
+        // A slow pass takes over a minute, and its gain is lost in the noise. Another is only for a node that would
+        // otherwise start a new round.
+        if wasPassSlow { return !layout.nodes(above: Thresholds.start, errors: 0).isEmpty }
         let due = promised.relief.scaled(min(shifted, promised.cost), of: promised.cost)
-        return passes < Self.passesMax && shifted > 0 && excess - Self.excess(in: layout) > due / 3
-            && !prediction.hasLoadFallen(in: layout)
+        return excess - Self.excess(in: layout) > due / 3
     }
 
     private static func excess(in layout: Layout) -> Int {

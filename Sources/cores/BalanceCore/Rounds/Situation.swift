@@ -38,7 +38,7 @@ struct Situation {
 
     /// What prevents relief of each node: the first limit whose removal would allow it, or else what
     /// is in its shards. Nil for a node that only has to wait.
-    func obstacles(on nodes: [Int], backoff: (NodeID) -> Instant?) -> [Obstacle?] {
+    func obstacles(on nodes: [Int], backoff: (NodeLoad) -> Instant?) -> [Obstacle?] {
         guard !nodes.isEmpty else { return [] }
         let unlimited = forecast(.busy, modes: [.auto, .propose, .off], bytes: .max)
         var limits: [(without: Forecast, obstacle: Obstacle?)] = []
@@ -53,7 +53,7 @@ struct Situation {
         var search = CostSearch(layout, catalog, Permits(horizon: .forecast))
         return nodes.map { node in
             if let limit = limits.first(where: { $0.without.relieves(node) }) {
-                return limit.obstacle ?? backoff(layout.id(node)).map { .backoff(until: $0) }
+                return limit.obstacle ?? backoff(layout.load(of: node)).map { .backoff(until: $0) }
             }
             return layout.level(node) > layout.target.scaled(Thresholds.start)
                 ? search.obstacle(on: node) : .allNodesBusy

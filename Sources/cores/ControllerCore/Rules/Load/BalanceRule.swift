@@ -38,6 +38,8 @@ struct BalanceRule: Rule {
     private var host = SharedHost()
     /// The nodes that the open round has relieved so far.
     private var relieved: [NodeID] = []
+    /// The last round whose prediction is logged.
+    private var announced: UInt64?
     private var proposed = SortedRecords<GroupID, Proposed>()
 
     /// Load that a set `split.rate` allows is no overload, and the groups above it are reported as hot.
@@ -97,7 +99,7 @@ struct BalanceRule: Rule {
     {
         let output = balancer.advance(snapshot, shards: input, now: input.cluster.now)
         var proposals = output.results.map { note($0) }
-        if !output.results.isEmpty { relieved = [] }
+        if !balancer.isRoundOpen { relieved = [] }
         var admission = StepAdmission()
         for step in output.steps { proposals += take(step, &admission, in: input.cluster) }
         return proposals
@@ -187,7 +189,8 @@ struct BalanceRule: Rule {
             proposed.set(Proposed(proposal: proposal, node: step.node), for: step.group)
             return [proposal]
         }
-        let isFirst = relieved.isEmpty
+        let isFirst = announced != step.check.id
+        if isFirst { (announced, relieved) = (step.check.id, []) }
         if !relieved.contains(step.node.id) { relieved.append(step.node.id) }
         guard isFirst else { return [proposal] }
         let prediction = Proposal(
