@@ -1,8 +1,9 @@
-// Settings, refusals and vetoes.
+// Settings, refusals and objections.
 
-import BalanceCore
 import KVBase
 import Testing
+
+@testable import BalanceCore
 
 @Suite struct BalanceLimitTests {
     private let cluster = ModelCluster(nodes: 6)
@@ -68,12 +69,15 @@ import Testing
     }
 
     @Test func noGroupIsPushedAboveASetRate() {
-        let cluster = ModelCluster(nodes: 3, shards: 32)
+        // Each group starts below the limit, so the shards are left to the cost goal. A node's share is above it.
+        let groups: [[UInt32]] = Array(repeating: [1, 2, 3], count: 6) + [[2, 3, 1]]
+        let cluster = ModelCluster(nodes: 3, groups: groups, shards: 36, loaded: 6)
+        for group in 0..<7 { cluster.snapshot.groups[group].mayTransferLeader = false }
         cluster.snapshot.policy.groupRateMax = 2_000
         cluster.snapshot.policy.reliefSustain = .seconds(12)
         cluster.run(100, Traffic(rate: 9_000))
         #expect(cluster.imbalance < 1.1)
-        #expect(cluster.snapshot.groups.dropFirst().allSatisfy { $0.load!.requests < 2_100 })
+        #expect(cluster.snapshot.groups.allSatisfy { $0.load!.requests < 2_100 })
     }
 
     @Test func newGroupsSpanZonesAndAvoidUnfitNodes() {
@@ -161,31 +165,33 @@ import Testing
     @Test func aPreviewCutsOneShardFromTheTop() {
         cluster.snapshot.policy.relief = .off
         cluster.run(15, busy)
-        let steps = cluster.balancer.preview(cluster.snapshot, shards: cluster, now: cluster.now)
+        let steps = cluster.preview()
         let cuts = steps.compactMap { step -> Bytes? in
             if case .splitAndMove(ShardID(1), let key, .upper, _) = step.action { key } else { nil }
         }
         #expect(cuts.count >= 5 && cuts == cuts.sorted { compareBytes($0, $1) > 0 })
+        var planner = cluster.balancer.planner(onRequest: cluster.snapshot)
+        for step in steps { planner.assume(step) }
+        let after = planner.layout(for: .cost)
         #expect(
-            steps.allSatisfy { $0.check.expected < 1_400 },
-            "\(steps.map { ($0.action, $0.load.leader, $0.check.expected) })")
+            after.imbalance(of: after.eligible) < 1_400,
+            "\(steps.map { ($0.action, $0.load.leader) })")
     }
 
-    @Test func countingRulesMayNotUndoTheBalance() {
+    @Test func laterGoalsMayNotUndoTheBalance() {
         let cluster = ModelCluster(
             nodes: 3, groups: [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 2, 3]], shards: 3, loaded: 3)
+        func allows(_ change: LayoutChange) -> Bool {
+            cluster.balancer.planner.objection(to: change) == nil
+        }
         cluster.run(5)
-        #expect(cluster.balancer.allowsTransfer(of: GroupID(1), to: NodeID(2)))
+        #expect(allows(.leader(GroupID(1), to: NodeID(2))))
         cluster.run(20, busy)
-        let balancer = cluster.balancer
-        #expect(!balancer.allowsTransfer(of: GroupID(1), to: NodeID(2)))
-        #expect(balancer.allowsTransfer(of: GroupID(4), to: NodeID(2)))
-        #expect(
-            !balancer.allowsShardMove(
-                of: balancer.load(of: GroupID(1)), from: GroupID(1), to: GroupID(2)))
-        #expect(
-            balancer.allowsShardMove(
-                of: balancer.load(of: GroupID(1)), from: GroupID(1), to: GroupID(4)))
+        let load = cluster.balancer.load(of: GroupID(1))
+        #expect(!allows(.leader(GroupID(1), to: NodeID(2))))
+        #expect(allows(.leader(GroupID(4), to: NodeID(2))))
+        #expect(!allows(.shard(load, from: GroupID(1), to: GroupID(2))))
+        #expect(allows(.shard(load, from: GroupID(1), to: GroupID(4))))
     }
 
     @Test(arguments: DecisionCheck.Verdict.allCases) func aCheckSurvivesEncoding(

@@ -273,11 +273,10 @@ import Testing
     @Test func optionalCopiesDoNotWaitForRepairsThatCannotHappen() throws {
         let simulation = try cluster(nodes: 5, spares: 0) { $0.settings.replicasDefault = 5 }
         for index in 3...4 { simulation.crash(node: index) }
-        let copy = LayoutChange.shard(ShardID(1), to: GroupID(1))
         simulation.run(for: .seconds(20))
-        #expect(simulation.controller?.veto(copy) != nil)
+        #expect(simulation.controller?.rules.repair.brake != nil)
         simulation.run(for: .seconds(55))
-        #expect(simulation.controller?.veto(copy) == nil)
+        #expect(simulation.controller?.rules.repair.brake == nil)
     }
 
     @Test func leadersLeaveDegradedNodesAfterThePause() throws {

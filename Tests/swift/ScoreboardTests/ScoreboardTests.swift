@@ -19,6 +19,11 @@ import Testing
         #expect(score.misses == [], "\n\(Score.heading)\n\(score)\n\(score.command)")
     }
 
+    @Test func aJumpingHotSpotIsSoonLeftAlone() throws {
+        let score = Scenario.jumping.run(nodes: 6, seed: 1)
+        #expect(try #require(score.balance).operations <= 50, "\n\(Score.heading)\n\(score)")
+    }
+
     @Test func aSeedRepeatsItsRun() {
         func decisions(seed: UInt64) -> [String] {
             var lines: [String] = []
@@ -38,6 +43,12 @@ import Testing
         #expect(result.operations == 0 && result.movedBytes == 0 && result.best == 1)
         // Two thirds of 300,000 records, to three replicas.
         #expect(abs(result.minimumBytes - 76_800_000) < 1_000)
+    }
+
+    @Test(arguments: [Scenario.scripts, .costlyKeys])
+    func countingRequestsMissesTheirCost(scenario: Scenario) {
+        let score = scenario.run(nodes: 3, seed: 1, settings: [], timesScripts: false)
+        #expect(score.misses.contains("imbalance"), "\n\(Score.heading)\n\(score)")
     }
 
     @Test func needlessCopiesAndLateOperationsMiss() {

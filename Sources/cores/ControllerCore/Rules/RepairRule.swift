@@ -14,6 +14,7 @@ struct RepairRule: Rule {
     private var announced: Set<NodeID> = []
 
     var hasWork: Bool { last?.hasWork ?? false }
+    /// Why an outage stops repairs, or nil. That is no time for optional copies either.
     var brake: String? { last?.brake }
     var delays: [RepairDelay] { last.map { Array($0.delays.elements) } ?? [] }
     var wait: Repair.Wait? { last?.wait }
@@ -73,14 +74,6 @@ struct RepairRule: Rule {
             let group = cluster.groups[proposed.group]
         else { return nil }
         return cluster.needlessness(of: proposed, in: group)
-    }
-
-    /// An outage that is too large for repairs is no time for optional copies either.
-    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? {
-        switch change {
-        case .replica, .shard: brake
-        default: nil
-        }
     }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
