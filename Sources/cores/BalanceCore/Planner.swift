@@ -38,13 +38,16 @@ public struct Planner: Sendable {
     }
 
     /// Offers the steps for a goal to which no earlier goal objects. Returns the problems that found no step.
+    /// `hold` is asked first, because a dead node or an operator's pin explains a wait better than an objection.
     @discardableResult
     public func search(
-        _ name: GoalName, in source: any GoalSource, offer: (GoalStep) -> StepResponse
+        _ name: GoalName, in source: any GoalSource,
+        hold: (GoalStep) -> StepResponse? = { _ in nil }, offer: (GoalStep) -> StepResponse
     ) -> [Impasse] {
         let (layout, earlier) = (layout(for: name), goals.prefix { $0.name != name })
         return goals.first { $0.name == name }?.search(in: layout, source) { step in
-            step.change.flatMap { objection(to: $0, of: earlier) }.map(StepResponse.blocked)
+            if let response = hold(step) { return response }
+            return step.change.flatMap { objection(to: $0, of: earlier) }.map(StepResponse.blocked)
                 ?? offer(step)
         } ?? []
     }

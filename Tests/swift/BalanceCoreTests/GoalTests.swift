@@ -120,6 +120,18 @@ private struct Bench: GoalSource {
         #expect(layout.groups.allSatisfy { $0.members.contains($0.leader ?? -1) })
     }
 
+    @Test func heldGroupsDoNotHideOneThatCanMove() {
+        let bench = Bench(nodes: 4, groups: Array(repeating: [1, 2, 3], count: 40))
+        var offered: [GroupID] = []
+        Planner(bench.layout, goals: [ReplicaCountGoal()]).search(
+            .replicaCount, in: bench, hold: { $0.group == GroupID(40) ? nil : .held },
+            offer: { step in
+                offered.append(step.group)
+                return .stop
+            })
+        #expect(offered == [GroupID(40)])
+    }
+
     @Test func replicasKeepTheirZonesApart() {
         var bench = Bench(nodes: 4, groups: [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 2, 3]])
         bench.snapshot.nodes[3].zone = 3

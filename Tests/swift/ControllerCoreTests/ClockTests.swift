@@ -119,6 +119,7 @@ import Testing
         var settings = ControllerSettings(name: "controller-1")
         settings.groupsInitial = 3
         let bench = try Bench(settings)
+        bench.step(.clock(1_800_000_000_000))
         for node: UInt32 in 1...3 {
             bench.register(UInt64(node), Bench.registration("node-\(node)"))
         }

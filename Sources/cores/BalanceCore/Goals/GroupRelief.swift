@@ -113,7 +113,7 @@ struct GroupRelief {
                 load: load)
             switch offer(step) {
             case .stop: return true
-            case .skip: break
+            case .skip, .held: break
             case .blocked(let obstacle): ruleOut(obstacle)
             }
         }
@@ -158,7 +158,8 @@ struct GroupRelief {
         func rank(_ node: Int) -> (Int, Int) {
             (level(node, adding: moved), layout.nodes[node].groups.count)
         }
-        let best = layout.nodes.indices.filter { layout.nodes[$0].facts.takesReplicas }
+        let best = layout.nodes.indices
+            .filter { layout.nodes[$0].facts.takesReplicas && !layout.nodes[$0].facts.isClockAhead }
             .min { rank($0) < rank($1) }
         if let best, let leader = group.leader,
             level(best, adding: moved + margin) <= level(leader, adding: 0)

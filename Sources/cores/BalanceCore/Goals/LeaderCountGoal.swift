@@ -25,7 +25,7 @@ struct LeaderCountGoal: Goal {
             let action = BalanceStep.Action.transferLeader(group, to: layout.id(to))
             switch offer(GoalStep(goal: name, action: action, group: group, reason: reason)) {
             case .stop: return []
-            case .skip: break
+            case .skip, .held: break
             case .blocked(let obstacle):
                 impasse = impasse ?? Impasse(group: group, problem: reason, obstacle: obstacle)
             }

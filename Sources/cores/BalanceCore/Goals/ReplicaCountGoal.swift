@@ -45,6 +45,7 @@ public struct ReplicaCountGoal: Goal {
                     switch offer(GoalStep(goal: name, action: action, group: id, reason: reason)) {
                     case .stop: return []
                     case .skip: skipped += 1
+                    case .held: break
                     case .blocked(let obstacle):
                         impasse = impasse ?? Impasse(group: id, problem: reason, obstacle: obstacle)
                     }

@@ -37,6 +37,8 @@ public enum StepResponse: Hashable, Sendable {
     case stop
     /// The step is ruled out for a reason that the operator need not be told.
     case skip
+    /// Like `skip`, but nothing was planned, so it does not count towards a goal's limit of attempts.
+    case held
     case blocked(String)
 }
 

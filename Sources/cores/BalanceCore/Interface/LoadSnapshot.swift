@@ -25,6 +25,8 @@ public struct LoadSnapshot: Sendable {
         public var replicaWeight: Int?
         /// Like `mayReceive`, but without the waiting times and limits of balancing by cost.
         public var takesReplicas = true
+        /// Such a node takes replicas, but cannot lead a new group.
+        public var isClockAhead = false
         /// The groups that it leads once the transfers under way are done.
         public var leaders = 0
         /// Shards on their way to groups that it leads.

@@ -49,7 +49,7 @@ extension BalanceInput: GoalSource {
 
     func spare() -> NodeID? {
         cluster.places(now: cluster.now).spares.dropLast(Int(cluster.runtime[.sparesReserved]))
-            .first
+            .first { cluster.nodes[$0]?.isClockAhead != true }
     }
 
     func describe(_ subject: TextSubject) -> String {

@@ -105,7 +105,7 @@ struct BalanceInput {
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
             let isCounted = status.isLive && status.hasReported && !status.isHeld && !status.isSlow
             node.replicaWeight = isCounted ? Int(status.weight) : nil
-            node.takesReplicas = status.isEligible
+            (node.takesReplicas, node.isClockAhead) = (status.isEligible, status.isClockAhead)
             node.leaders =
                 status.leaders + transfers.count { $0.to == id } - transfers.count { $0.from == id }
             node.incomingMoves = receivers.count { $0 == id }

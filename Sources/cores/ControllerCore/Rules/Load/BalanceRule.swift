@@ -112,12 +112,14 @@ struct BalanceRule: Rule {
         func add(_ action: Proposal.Action, _ reason: String) {
             proposals.append(Proposal(action: action, origin: origin, reason: reason))
         }
+        // A transfer that fails changes no leader, so nothing else would bring the next turn forward.
+        let isUnfinished = !turn.impasses.isEmpty || goal == .leaderCount && turn.step != nil
         if goal == .groupRate {
             for impasse in turn.impasses {
                 balancer.noteHotGroup(impasse)
                 add(.refusal(.group(impasse.group)), "\(impasse.problem); \(impasse.obstacle)")
             }
-        } else if schedule.finishTurn(goal, isBlocked: !turn.impasses.isEmpty, in: input.cluster),
+        } else if schedule.finishTurn(goal, isBlocked: isUnfinished, in: input.cluster),
             let impasse = turn.impasses.first
         {
             add(.noteOnce(.cluster), "rebalance waits: \(impasse.problem), but \(impasse.obstacle)")

@@ -1,0 +1,55 @@
+// Operators' pins, running operations and unstable nodes, which keep a goal's step from being planned.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+struct StepHolds {
+    private let input: BalanceInput
+    private var cluster: any ClusterView { input.cluster }
+    private lazy var fixedLeaders = input.requested?.leaders ?? cluster.pinnedLeaders
+    private lazy var fixedReplicas =
+        input.requested?.groups
+        ?? cluster.pinnedReplicas + cluster.stops(of: .rebalance, now: cluster.now).map(\.group)
+
+    init(_ input: BalanceInput) { self.input = input }
+
+    /// What keeps the step from being planned at all, or nil.
+    mutating func hold(on step: GoalStep) -> StepResponse? {
+        guard let group = cluster.groups[step.group] else { return .held }
+        let (id, isRequested) = (step.group, input.requested != nil)
+        switch (step.goal, step.action) {
+        case (.cost, _): return cluster.operations.isBusy(id) ? .held : nil
+        case (_, .moveReplica(_, let from, let to)):
+            guard !fixedReplicas.contains(id), cluster.operations.working(on: id) == nil,
+                let receiver = cluster.nodes[to]
+            else { return .held }
+            return obstacle(toMoving: group, from: from, to: receiver).map(StepResponse.blocked)
+        case (_, .transferLeader(_, let to)):
+            // A node on probation gets no leaders, so there is no point in waiting for it.
+            let isRestless =
+                isRequested
+                ? cluster.operations.working(on: id) != nil
+                : cluster.unrest(
+                    in: group, within: cluster.settings.rebalanceAfter,
+                    ignoring: \.probation.isActive) != nil
+            let isReady =
+                !fixedLeaders.contains(id) && !isRestless
+                && cluster.successors(in: group).contains { $0.node == to }
+            return isReady ? nil : .blocked("\(cluster.name(to)) cannot take over group \(id) yet")
+        case (.groupBytes, _): return cluster.rules.repair.brake.map(StepResponse.blocked)
+        default: return nil
+        }
+    }
+
+    private func obstacle(toMoving group: GroupStatus, from: NodeID, to: NodeStatus) -> String? {
+        // A node that keeps failing need not be stable to give its own replica away.
+        let unrest = cluster.unrest(in: group, within: input.quiet) {
+            $0.record.id == from && $0.probation.isActive
+        }
+        if let found = cluster.obstacle(in: group) ?? unrest { return found }
+        // An empty node may have a failed disk beside good ones.
+        if to.replicas > 0, let found = cluster.obstacle(on: to) { return found }
+        return cluster.unrest(on: to, within: input.quiet) ?? cluster.rules.repair.brake
+    }
+}
