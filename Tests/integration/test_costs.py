@@ -64,6 +64,16 @@ def test_a_script_is_blamed_for_its_cpu_time_and_not_its_victim(fresh_cluster):
                          for row in cluster.json("heat", "--by", "time", "--client", "reports")["rows"]),
              what="the script's time in its client's heat map")
 
+    def top():
+        for _ in range(20):
+            reports.eval(SCRIPT, 1, "report")
+        gets(shop, "orders", 500)
+        tables = cluster.json("top")["tables"]
+        return len(tables) == 2 and tables[1]["reads"] > tables[0]["writes"] and tables
+
+    costliest, victim = wait_for(top, what="both tables in top")
+    assert victim["name"] == "orders" and costliest["costPercent"] > 75
+
 
 def test_pipelined_gets_do_not_pay_for_the_replication_of_single_puts(fresh_cluster):
     cluster = fresh_cluster

@@ -9,6 +9,7 @@ extension Command {
             path: ["top"], summary: "show the busiest tables, groups and shards (hot shards)",
             details: """
                 Shows requests per second, as counted by group leaders over the last few seconds.
+                The rows are ranked by COST, their share of the CPU time of all requests.
                 On a terminal it refreshes until Ctrl-C, unless --once or -o json is given.
                 """,
             flags: [
@@ -57,23 +58,26 @@ enum LoadReport {
     }
 
     private static func tables(_ tables: [TopView.TableLine], _ palette: Palette) -> [String] {
-        var lines = TextTable([
-            .text("TABLE"), .number("OPS/S"), .number("READS/S"), .number("WRITES/S"),
-        ])
+        var lines = TextTable(
+            [
+                .text("TABLE"), .number("OPS/S"), .number("READS/S"), .number("WRITES/S"),
+            ] + costColumn(tables.first?.costPercent))
         for table in tables {
-            lines.add([
-                table.name, operations(table.reads, table.writes), Quantity.count(table.reads),
-                Quantity.count(table.writes),
-            ])
+            lines.add(
+                [
+                    table.name, operations(table.reads, table.writes), Quantity.count(table.reads),
+                    Quantity.count(table.writes),
+                ] + cost(table.costPercent))
         }
         return lines.lines(palette)
     }
 
     private static func groups(_ groups: [TopView.GroupLine], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .number("GROUP"), .text("LEADER"), .number("OPS/S"), .number("READS/S"),
-            .number("WRITES/S"), .number("SHARDS"), .number("RECORDS"), .number("SIZE"),
-        ])
+        var table = TextTable(
+            [
+                .number("GROUP"), .text("LEADER"), .number("OPS/S"), .number("READS/S"),
+                .number("WRITES/S"), .number("SHARDS"), .number("RECORDS"), .number("SIZE"),
+            ] + costColumn(groups.first?.costPercent))
         for group in groups {
             table.add(
                 [
@@ -83,18 +87,19 @@ enum LoadReport {
                     operations(group.reads, group.writes), Quantity.count(group.reads),
                     Quantity.count(group.writes), String(group.shards),
                     Quantity.count(group.records), Quantity.bytes(group.bytes),
-                ])
+                ] + cost(group.costPercent))
         }
         return table.lines(palette)
     }
 
     private static func shards(_ shards: [TopView.ShardLine], _ palette: Palette) -> [String] {
         guard !shards.isEmpty else { return ["no shard is receiving requests"] }
-        var table = TextTable([
-            .number("SHARD"), .text("TABLE"), .number("OPS/S"), .key("HOTTEST KEY"),
-            .key("FROM"), .key("TO"), .number("GROUP"), .number("READS/S"), .number("WRITES/S"),
-            .number("RECORDS"), .number("SIZE"),
-        ])
+        var table = TextTable(
+            [
+                .number("SHARD"), .text("TABLE"), .number("OPS/S"), .key("HOTTEST KEY"),
+                .key("FROM"), .key("TO"), .number("GROUP"), .number("READS/S"), .number("WRITES/S"),
+                .number("RECORDS"), .number("SIZE"),
+            ] + costColumn(shards.first?.costPercent))
         for shard in shards {
             let hottest = shard.hottest.map {
                 "\($0) (\(shard.hottestPercent ?? 0) %)"
@@ -108,9 +113,18 @@ enum LoadReport {
                     String(shard.group), Quantity.count(shard.reads),
                     Quantity.count(shard.writes), Quantity.count(shard.records.value),
                     Quantity.bytes(shard.bytes.value),
-                ])
+                ] + cost(shard.costPercent))
         }
         return table.lines(palette)
+    }
+
+    /// Controllers of earlier releases report no costs.
+    private static func costColumn(_ percent: Double?) -> [TextTable.Column] {
+        percent == nil ? [] : [.number("COST")]
+    }
+
+    private static func cost(_ percent: Double?) -> [String] {
+        percent.map { ["\(Quantity.fine($0)) %"] } ?? []
     }
 
     /// Reads and writes per second; `-` if they were not reported.

@@ -6,9 +6,8 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// The busiest groups and shards, at most `limit` of each.
+    /// The costliest tables, groups and shards, at most `limit` of each.
     public func top(limit: Int) -> TopView {
-        let busiest = busyShards.sorted { ($1.operations, $0.shard) < ($0.operations, $1.shard) }
         // One walk over the shards, however many groups there are.
         var totals = SortedRecords<GroupID, (bytes: UInt64, records: UInt64)>()
         for group in controller.groups.elements { totals.set((0, 0), for: group.record.id) }
@@ -19,20 +18,46 @@ extension ClusterViews {
                 $0.records += report.records
             }
         }
-        let groups = controller.groups.elements.map(\.record.id).sorted {
-            let (left, right) = (operations(of: $0), operations(of: $1))
-            return left != right ? left > right : $0 < $1
+        let groups = controller.groups.elements.map(\.record.id)
+            .map { (id: $0, cost: totalCost(load(of: $0)?.cost ?? .zero, in: $0)) }
+            .sorted { ($1.cost, $0.id) < ($0.cost, $1.id) }
+        // For look-up only.
+        var tableCosts: [String: UInt64] = [:]
+        var shards: [(load: ShardLoad, cost: UInt64)] = []
+        for load in busyShards {
+            guard let shard = controller.shards[load.shard] else { continue }
+            let cost = totalCost(load.cost, in: shard.group)
+            shards.append((load, cost))
+            tableCosts[controller.tables[shard.table]?.name ?? "", default: 0] += cost
         }
+        shards.sort { ($1.cost, $0.load.shard) < ($0.cost, $1.load.shard) }
+        let tables = loadsOfTables().elements.map { (line: $0, cost: tableCosts[$0.name] ?? 0) }
+            .sorted { ($1.cost, $0.line.name) < ($0.cost, $1.line.name) }
+        // Just after a move, the shards' reports may be ahead of their groups'.
+        let sum = max(1, groups.reduce(0) { $0 + $1.cost }, shards.reduce(0) { $0 + $1.cost })
+        func percent(_ cost: UInt64) -> Double { Double(cost * 1_000 / sum) / 10 }
         return TopView(
-            tables: Array(busyTables().prefix(limit)),
-            groups: groups.prefix(limit).map { line($0, totals[$0] ?? (0, 0)) },
-            shards: busiest.prefix(limit).compactMap(line))
+            tables: tables.prefix(limit).map { entry in
+                var line = entry.line
+                line.costPercent = percent(entry.cost)
+                return line
+            },
+            groups: groups.prefix(limit).map { entry in
+                var line = self.line(entry.id, totals[entry.id] ?? (0, 0))
+                line.costPercent = percent(entry.cost)
+                return line
+            },
+            shards: shards.prefix(limit).compactMap { entry in
+                var line = self.line(entry.load)
+                line?.costPercent = percent(entry.cost)
+                return line
+            })
     }
 
-    private func busyTables() -> [TopView.TableLine] {
-        loadsOfTables().elements.sorted {
-            ($1.reads + $1.writes, $0.name) < ($0.reads + $0.writes, $1.name)
-        }
+    /// On all replicas of the group.
+    private func totalCost(_ cost: LoadCost, in group: GroupID) -> UInt64 {
+        let followers = max(0, (controller.groups[group]?.record.placements.count ?? 0) - 1)
+        return UInt64(cost.leader) + UInt64(followers) * UInt64(cost.follower)
     }
 
     /// Those that get requests. Leaders name their 64 busiest shards.
@@ -53,10 +78,6 @@ extension ClusterViews {
         return loads
     }
 
-    func operations(of group: GroupID) -> UInt64 {
-        hasCurrentLoad(group) ? controller.loads.operations(of: group) : 0
-    }
-
     func load(of group: GroupID) -> GroupLoad? {
         hasCurrentLoad(group) ? controller.loads.groups[group] : nil
     }
@@ -69,9 +90,10 @@ extension ClusterViews {
 
     private var busyShards: [ShardLoad] {
         controller.loads.shards.elements.filter { load in
-            guard load.operations > 0, let shard = controller.shards[load.shard] else {
-                return false
-            }
+            // A slow script may run less than once a second.
+            guard load.operations > 0 || load.cost != .zero,
+                let shard = controller.shards[load.shard]
+            else { return false }
             return hasCurrentLoad(shard.group)
         }
     }
