@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// CPU time per second, in nominal microseconds, of which an average small read costs 10.
+/// CPU time per second, in microseconds.
 ///
-/// Requests that nodes do not time are counted, with fixed weights. The controller converts timed work with the
+/// Requests that nodes do not time are counted, with fixed weights. The controller converts those to time with the
 /// measured `RequestPrice`. All nodes therefore use one unit, and plans can add costs up.
 public struct LoadCost: Hashable, Sendable {
     /// In nominal nanoseconds. Every replica applies a write, and the leader also replicates it.

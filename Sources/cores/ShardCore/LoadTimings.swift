@@ -36,18 +36,17 @@ public struct LoadTimings: Hashable, Sendable {
 }
 
 extension LoadReport {
-    /// Nodes add timed and counted work at the nominal price. This corrects the sums: costs stay in nominal
-    /// microseconds, and heat becomes CPU time.
+    /// Nodes add timed and counted work at the nominal price. This converts the counted part to CPU time. Measured
+    /// time stays as it is, or each change of the price would look like a change of load.
     public func priced(at price: RequestPrice) -> LoadReport {
         guard let timings else { return self }
         func convert(_ cost: inout LoadCost, timed: UInt32) {
             let timed = UInt64(min(timed, cost.leader))
             // A node that measures all of the leader's cost also gives the followers' cost as CPU time.
-            if timed > 0, timed == cost.leader {
-                cost.follower = UInt32(clamping: UInt64(cost.follower) * 1_000 / price.permille)
-            }
+            guard timed < cost.leader else { return }
+            cost.follower = UInt32(clamping: UInt64(cost.follower) * price.permille / 1_000)
             cost.leader = UInt32(
-                clamping: UInt64(cost.leader) - timed + timed * 1_000 / price.permille)
+                clamping: timed + (UInt64(cost.leader) - timed) * price.permille / 1_000)
         }
         var report = self
         for (index, timed) in zip(groups.indices, timings.groups) {

@@ -145,12 +145,8 @@ final class GeneratedTraffic: FleetTraffic {
                 rate += shards[index].meter.rate
                 costs.append((index, shards[index].meter.rate.estimate.leader))
             }
-            // The controller sums these over all nodes, so the leader may as well report for its two followers.
-            let untimed =
-                rate.leaderCost - rate.evaluation + 2 * rate.followerCost + 3 * rate.batchCost
-            timings.groups.append(rate.timed)
-            timings.untimed += UInt32(untimed * 1e6)
-            timings.weight += rate.estimate.leader - rate.timed + 2 * rate.estimate.follower
+            // Nodes report all of the cost as measured. Its difference from the true cost is their error.
+            timings.groups.append(rate.estimate.leader)
             return GroupLoad(
                 group: group, reads: UInt32(rate.reads), writes: UInt32(rate.writes),
                 cost: rate.estimate)
@@ -161,9 +157,7 @@ final class GeneratedTraffic: FleetTraffic {
             return shards[entry.index].meter.report(
                 shard, of: table, at: second, intensity: recentIntensity, rank: rank, &draw)
         }
-        timings.shards = costliest.prefix(LoadReport.shardsMax).map {
-            shards[$0.index].meter.rate.timed
-        }
+        timings.shards = costliest.prefix(LoadReport.shardsMax).map(\.cost)
         var report = LoadReport(groups: groupLoads, shards: shardLoads, vitals: vitals)
         report.timings = timings
         return report

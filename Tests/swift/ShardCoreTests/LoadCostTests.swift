@@ -82,7 +82,7 @@ import Testing
         #expect(price(.max, 0) == 10_000 && price(0, .max) == 100)
     }
 
-    @Test func aPriceConvertsTimedWorkInCostsAndCountedWorkInHeat() {
+    @Test func aPriceConvertsOnlyCountedWork() {
         let cost = LoadCost(leader: 9_000, follower: 600)
         var report = LoadReport(
             groups: [GroupLoad(group: GroupID(1), reads: 0, writes: 40, cost: cost)],
@@ -96,9 +96,8 @@ import Testing
         (timings.groups, timings.shards, timings.heat) = ([8_000], [.max], [8_000])
         report.timings = timings
         let priced = report.priced(at: price)
-        #expect(priced.groups[0].cost == LoadCost(leader: 3_000, follower: 600))
-        #expect(priced.shards[0].cost.leader == 2_250 && priced.heat[0].heat.time == 12_000)
-        #expect(priced.shards[0].cost.follower == 150)
+        #expect(priced.groups[0].cost == LoadCost(leader: 12_000, follower: 2_400))
+        #expect(priced.shards[0].cost == cost && priced.heat[0].heat.time == 12_000)
     }
 
     @Test func transactionalTablesAreSentWithoutCostsOrVitals() throws {

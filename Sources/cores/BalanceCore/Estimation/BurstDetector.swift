@@ -4,19 +4,25 @@ import KVBase
 
 /// Counts swings: rises or falls by a factor of 1.5 or more, against the direction of the last one.
 struct BurstDetector: Sendable {
-    private static let memory = Nanoseconds.seconds(90)
+    /// Swings are forgotten after three times their longest interval, within these bounds. An import that precedes a
+    /// steady load looks like a burst at first.
+    private static let memory = Nanoseconds.seconds(30)...Nanoseconds.seconds(90)
 
     /// The peak while rising, the trough while falling.
     private var extreme: Int? = 0
     private var isRising = false
     private var swings = 0
     private var lastSwing = Instant.origin
+    private var longestInterval = Nanoseconds.zero
 
     /// A load that has only started and stopped is not.
     var isBursty: Bool { swings >= 3 }
 
     mutating func observe(_ report: Load, now: Instant) {
-        if now - lastSwing > Self.memory { swings = 0 }
+        let expected = isBursty ? longestInterval * 3 : Self.memory.upperBound
+        if now - lastSwing > min(max(expected, Self.memory.lowerBound), Self.memory.upperBound) {
+            forgetSwings()
+        }
         let cost = report.leader
         let (low, high) = (min(cost, extreme ?? cost), max(cost, extreme ?? cost))
         if cost == (isRising ? high : low) {
@@ -24,10 +30,13 @@ struct BurstDetector: Sendable {
         } else if high * 2 > low * 3 {
             isRising.toggle()
             extreme = cost
+            if swings > 0 { longestInterval = max(longestInterval, now - lastSwing) }
             swings += 1
             lastSwing = now
         }
     }
+
+    mutating func forgetSwings() { (swings, longestInterval) = (0, .zero) }
 
     /// The next report differs because a shard moved, which is no swing.
     mutating func rebase() { extreme = nil }

@@ -10,6 +10,9 @@ struct CPUAverage: Sendable {
     private var longMean = 0
     private var samples = 0
 
+    /// For how many seconds in a row the node has been saturated.
+    private(set) var saturatedSeconds = 0
+
     /// Over the last few seconds.
     var recent: Int { latest.reduce(0, +) / max(1, latest.count) }
     /// Since the last restart, or over about two minutes.
@@ -17,6 +20,7 @@ struct CPUAverage: Sendable {
 
     mutating func observe(_ utilization: Int) {
         latest = latest.suffix(Self.recentSamples - 1) + [utilization]
+        saturatedSeconds = utilization >= Thresholds.saturatedCPU ? saturatedSeconds + 1 : 0
         samples = min(samples + 1, Self.longSamples)
         longMean += (utilization * 1_000 - longMean) / samples
     }

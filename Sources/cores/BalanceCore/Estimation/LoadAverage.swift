@@ -46,6 +46,8 @@ struct LoadAverage: Sendable {
     /// Forgets the reports so far, except for bursts.
     mutating func restart() { samples = 0 }
 
+    mutating func forgetBursts() { bursts.forgetSwings() }
+
     /// Follows a shard from this group to another.
     mutating func give(_ moved: Load, to other: inout LoadAverage) {
         let whole = load

@@ -33,6 +33,10 @@ struct LoadEstimates: Sendable {
             present[node.id]?.observe(cpu)
         }
         cpus = present
+        // Clients of a node that stays saturated suffer now, and averages over minutes would hide its load.
+        if present.values.contains(where: { $0.saturatedSeconds >= LoadAverage.reportSeconds }) {
+            for group in Array(entries.keys) { entries[group]?.average.forgetBursts() }
+        }
     }
 
     /// Once a second. Reports of groups in `moving` may or may not include the move, so they are skipped.

@@ -47,6 +47,8 @@ struct Prediction: Sendable {
     }
 
     mutating func observe(_ changes: ChangeHistory) {
+        // Relieving a saturated node changes the load by itself.
+        guard !expectsGrowth else { return }
         let times = affected.compactMap { changes.loadChange(of: $0, since: madeAt) }
         if times.contains(where: { $0 - madeAt < payoffTime }) { wasOutrun = true }
     }

@@ -1,0 +1,33 @@
+// When a load stops counting as bursts, whose average lags by minutes.
+
+import KVBase
+import Testing
+
+@testable import BalanceCore
+
+@Suite struct BurstTests {
+    /// Feeds one group's reports, and returns the seconds at which it counts as bursty.
+    private func burstySeconds(cpu: Int = 0, cost: (Int) -> Int) -> [Int] {
+        var estimates = LoadEstimates()
+        var node = LoadSnapshot.Node(id: NodeID(1), weight: 10, zone: 1, host: 1)
+        return (0..<200).filter { second in
+            let load = Load(leader: cost(second), follower: 0, requests: cost(second))
+            node.cpu = load.leader > 0 ? cpu : 0
+            let group = LoadSnapshot.Group(
+                id: GroupID(1), kind: 0, members: [node.id], leader: node.id, bytes: 0, load: load)
+            estimates.observe([node])
+            estimates.observe([group], except: [], now: .origin + .seconds(UInt64(1_000 + second)))
+            return estimates[group.id].isBursty
+        }
+    }
+
+    @Test(arguments: [(600, 45), (950, 23)])
+    func aSteadyLoadAfterAnImportSoonCountsAsSteady(cpu: Int, last: Int) {
+        let seconds = burstySeconds(cpu: cpu) { $0 < 5 || $0 >= 15 ? 100_000 : 0 }
+        #expect(seconds.first == 15 && seconds.last == last)
+    }
+
+    @Test func shortBurstsStayBurstsEvenIfTheySaturate() {
+        #expect(burstySeconds(cpu: 950) { $0 % 32 < 8 ? 100_000 : 0 } == Array(32..<200))
+    }
+}
