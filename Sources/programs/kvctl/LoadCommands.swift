@@ -119,12 +119,12 @@ enum LoadReport {
     }
 
     /// Controllers of earlier releases report no costs.
-    private static func costColumn(_ percent: Double?) -> [TextTable.Column] {
+    private static func costColumn(_ percent: UInt8?) -> [TextTable.Column] {
         percent == nil ? [] : [.number("COST")]
     }
 
-    private static func cost(_ percent: Double?) -> [String] {
-        percent.map { ["\(Quantity.fine($0)) %"] } ?? []
+    private static func cost(_ percent: UInt8?) -> [String] {
+        percent.map { ["\($0) %"] } ?? []
     }
 
     /// Reads and writes per second; `-` if they were not reported.

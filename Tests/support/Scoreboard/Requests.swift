@@ -31,7 +31,7 @@ struct Requests {
     var count: Double { reads + writes }
 
     /// The part of `estimate` that a node measures, in microseconds.
-    var timed: UInt32 { UInt32(evaluation * 1e6) }
+    private var timed: UInt32 { UInt32(evaluation * 1e6) }
 
     /// What a node would report.
     var estimate: LoadCost {

@@ -278,7 +278,7 @@ public struct TopView: Codable, Sendable {
         public var reads: UInt64
         public var writes: UInt64
         /// Its share of the CPU cost of all requests, on all replicas. Controllers before 0.5 omit it, here and below.
-        public var costPercent: Double?
+        public var costPercent: UInt8?
 
         public init(name: String, reads: UInt64, writes: UInt64) {
             self.name = name
@@ -297,7 +297,7 @@ public struct TopView: Codable, Sendable {
         public var shards: Int
         public var bytes: UInt64
         public var records: UInt64
-        public var costPercent: Double?
+        public var costPercent: UInt8?
 
         public init(
             id: UInt32, leader: Nullable<String>, leaderless: Bool? = nil, reads: UInt32? = nil,
@@ -329,7 +329,7 @@ public struct TopView: Codable, Sendable {
         public var hottestPercent: UInt8?
         /// The key that halves the load.
         public var median: String?
-        public var costPercent: Double?
+        public var costPercent: UInt8?
 
         public init(
             id: UInt32, table: String, start: String, end: Nullable<String>, group: UInt32,

@@ -35,7 +35,7 @@ extension ClusterViews {
             .sorted { ($1.cost, $0.line.name) < ($0.cost, $1.line.name) }
         // Just after a move, the shards' reports may be ahead of their groups'.
         let sum = max(1, groups.reduce(0) { $0 + $1.cost }, shards.reduce(0) { $0 + $1.cost })
-        func percent(_ cost: UInt64) -> Double { Double(cost * 1_000 / sum) / 10 }
+        func percent(_ cost: UInt64) -> UInt8 { UInt8((cost * 100 + sum / 2) / sum) }
         return TopView(
             tables: tables.prefix(limit).map { entry in
                 var line = entry.line

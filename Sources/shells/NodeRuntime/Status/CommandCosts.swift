@@ -58,7 +58,7 @@ struct CommandCosts {
 
     private var current: [String: Line] = [:]
     private var previous: [String: Line] = [:]
-    /// Cumulative. All scripts share one counter, so that generated scripts do not create ever new series.
+    /// Cumulative. A counter is named without a script's digest, so that generated scripts do not create ever new series.
     private var cpuTimes = CPUCounters<String>()
     /// What `cpuTimes` has yet to count. Hashing a name for each frame would cost 0.5 % of the CPU time.
     private var shared = (requests: Nanoseconds.zero, replication: Nanoseconds.zero)
@@ -78,7 +78,7 @@ struct CommandCosts {
     }
 
     mutating func add(_ call: Call) {
-        cpuTimes.add(call.cpuTime, to: call.name.hasPrefix("script ") ? "script" : call.name)
+        cpuTimes.add(call.cpuTime, to: String(call.name.prefix { $0 != " " }))
         if current.count >= Self.namesMax, current[call.name] == nil {
             for line in Self.sorted(current).dropFirst(Self.namesMax / 2) {
                 current[line.name] = nil
