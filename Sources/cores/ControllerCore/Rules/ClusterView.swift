@@ -28,6 +28,7 @@ protocol ClusterView {
     var shards: Shards { get }
     var owners: Owners { get }
     var loads: Loads { get }
+    var prices: PriceEstimate { get }
     var operations: Operations { get }
     var formations: GroupFormations { get }
     var leftovers: PendingDeletions { get }

@@ -237,7 +237,7 @@ struct ColdShardRule: Rule {
             return 0
         }
         return cluster.loads.shards[isNamed ? shard.id : last].map {
-            max($0.operations, UInt64($0.cost.leader / LoadCost(reads: 1, writes: 0).leader))
+            max($0.operations, cluster.prices.smallReads(costing: $0.cost))
         }
     }
 

@@ -15,6 +15,12 @@ struct PriceEstimate: Sendable {
 
     var price: RequestPrice { RequestPrice(cpuTime: cpuTime, weight: weight, over: Self.memory) }
 
+    /// The number of small reads per second that would cost a leader as much, at the present price.
+    func smallReads(costing cost: LoadCost) -> UInt64 {
+        let nominal = UInt64(LoadCost(reads: 1, writes: 0).leader)
+        return UInt64(cost.leader) * 1_000 / (nominal * price.permille)
+    }
+
     mutating func add(_ timings: LoadTimings, now: Instant) {
         let kept = (Self.memory - (now - updatedAt)).count
         cpuTime = cpuTime.share(kept, of: Self.memory.count) + UInt64(timings.untimed) * 1_000

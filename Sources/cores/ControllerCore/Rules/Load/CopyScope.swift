@@ -10,9 +10,6 @@ enum CopyScope: Comparable, Sendable {
     case wholeShards
     case everything
 
-    /// A request that costs more, such as a write, a scan or a script, counts as several.
-    private static let smallReadCost = UInt64(LoadCost(reads: 1, writes: 0).leader)
-
     init(_ cluster: any ClusterView) {
         guard let rate = cluster.runtime.explicit(.splitRate) else {
             self = .everything
@@ -24,7 +21,8 @@ enum CopyScope: Comparable, Sendable {
         var peak: UInt64 = 0
         for load in cluster.loads.groups.elements {
             guard let leader = cluster.serving(load.group) else { continue }
-            let weighted = max(load.operations, UInt64(load.cost.leader) / Self.smallReadCost)
+            // A request that costs more, such as a write, a scan or a script, counts as several.
+            let weighted = max(load.operations, cluster.prices.smallReads(costing: load.cost))
             // `GroupRateGoal` takes care of what is above the limit. That is no reason to split other groups.
             rates[leader, default: 0] += isEnforced && load.operations > rate ? rate : weighted
             peak = max(peak, rates[leader, default: 0])
