@@ -21,7 +21,7 @@ from redis import Redis
 
 SCRIPT = "local n = 0 for i = 1, 500000 do n = n + i end return n"
 RECORDS = 5000
-ROUNDS = 3
+ROUNDS = 4
 
 
 def cpu_seconds(cluster: Cluster) -> list[float]:
@@ -47,7 +47,7 @@ def puts(client: Redis, table: str, count: int) -> None:
 LOADS: dict[str, tuple[Callable[[Redis, str], object], int]] = {
     "gets": (lambda client, table: gets(client, table, 1), 500),
     "gets-by-20": (lambda client, table: gets(client, table, 20), 200),
-    "gets-by-500": (lambda client, table: gets(client, table, 500), 15),
+    "gets-by-500": (lambda client, table: gets(client, table, 500), 45),
     "puts": (lambda client, table: puts(client, table, 1), 50),
     "puts-by-100": (lambda client, table: puts(client, table, 100), 20),
     "scripts": (lambda client, _: client.eval(SCRIPT, 1, "report"), 10),

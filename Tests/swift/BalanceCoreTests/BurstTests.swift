@@ -30,4 +30,25 @@ import Testing
     @Test func shortBurstsStayBurstsEvenIfTheySaturate() {
         #expect(burstySeconds(cpu: 950) { $0 % 32 < 8 ? 100_000 : 0 } == Array(32..<200))
     }
+
+    /// The phases make the round's measurement begin both in a burst and in a pause.
+    @Test(arguments: [0, 8, 16, 24])
+    func aPauseDoesNotLetLaterGoalsUndoARound(phase: Int) {
+        let cluster = ModelCluster(
+            nodes: 3, groups: [[1, 2, 3], [2, 3, 1], [3, 1, 2]], shards: 3, loaded: 3)
+        cluster.traffic = { ($0 + phase) % 32 < 8 ? [Traffic(rate: 72_000)] : [] }
+        cluster.run(160)
+        cluster.snapshot.groups[1].leader = NodeID(1)
+        var (open, allowed) = (0, 0)
+        for _ in 0..<200 {
+            cluster.run(1)
+            guard cluster.balancer.isRoundOpen, cluster.snapshot.groups[1].leader != NodeID(1)
+            else { continue }
+            open += 1
+            if cluster.balancer.planner.objection(to: .leader(GroupID(2), to: NodeID(1))) == nil {
+                allowed += 1
+            }
+        }
+        #expect(open > 60 && allowed == 0)
+    }
 }

@@ -78,6 +78,8 @@ struct CostGoal: Goal {
         in layout: Layout
     ) -> Bool {
         guard !reserved.contains(source.id), !reserved.contains(target.id) else { return false }
+        // A round measures afresh. If it begins in a pause between bursts, even the largest of them looks negligible.
+        guard !(isRoundOpen && source.isBursty) else { return false }
         let shift = Shift(load, from: source, to: target.members, leader: leader)
         if shift.changes.allSatisfy({ $0.cost <= layout.negligible }) { return true }
         guard !isRoundOpen else { return false }
