@@ -2,14 +2,19 @@
 
 import re
 
+import pytest
+import redis
 from conftest import Cluster, wait_for
 from test_balance_reports import findings
 
 
-def test_repair_waits_for_a_stopped_node_and_says_so(tmp_path):
+def test_repair_waits_for_a_stopped_node_until_writes_need_it(tmp_path):
     cluster = Cluster(tmp_path / "cluster")
     try:
         cluster.up()
+        cluster.wait_until_risen()
+        client = cluster.redis()
+        client.execute_command("KV.CREATE", "t")
         for setting in (("repair.after", "0s"), ("repair.grace", "5m")):
             assert cluster.kvctl("config", "set", *setting).returncode == 0
         assert cluster.kvctl("playground", "stop", "node-2").returncode == 0
@@ -19,6 +24,14 @@ def test_repair_waits_for_a_stopped_node_and_says_so(tmp_path):
         for subject in (("node", "node-2"), ("group", "1")):
             wait_for(lambda subject=subject: "was stopped cleanly" in cluster.kvctl("why", *subject).stdout, what="the event")
         assert cluster.json("ops", "list")["operations"] == []
+
+        # One refusal is enough, and only its own group is repaired.
+        write = ("KV.PUT", "t", "k", "v", "ACKS", "ALL")
+        with pytest.raises(redis.RedisError, match="not every replica"):
+            client.execute_command(*write)
+        wait_for(lambda: all(one["node"] != "node-2" for one in cluster.group_of("t")["replicas"]), what="the repair")
+        wait_for(lambda: client.execute_command(*write), what="a write to every replica")
+        assert len(cluster.json("ops", "list")["operations"]) == 1 and findings(cluster, "RK032")
 
         done = cluster.kvctl("replace", "node-2", "--wait")
         assert done.returncode == 0, done.stderr

@@ -26,6 +26,9 @@ public struct PendingFullAcks: Sendable {
     /// In the order of the log.
     private var waiting: [(index: LogIndex, since: Instant, answer: Answer)] = []
 
+    /// A write was refused or timed out since the last `noteAllVotersPresent`. Repair then awaits no node.
+    public private(set) var isBlocked = false
+
     public init() {}
 
     public var isEmpty: Bool { waiting.isEmpty }
@@ -41,8 +44,14 @@ public struct PendingFullAcks: Sendable {
     }
 
     public mutating func takeOverdue(at now: Instant) -> [Answer] {
-        takeFirst { now - $0.since > Self.patience }
+        let overdue = takeFirst { now - $0.since > Self.patience }
+        if !overdue.isEmpty { isBlocked = true }
+        return overdue
     }
+
+    public mutating func noteRefusal() { isBlocked = true }
+
+    public mutating func noteAllVotersPresent() { isBlocked = false }
 
     /// Releases all responses, for when replication progress can no longer be tracked here.
     public mutating func takeAll() -> [Answer] { takeFirst { _ in true } }

@@ -83,6 +83,9 @@ public struct LoadReport: Hashable, Sendable {
     public var transactionalTables: [TableID] = []
     /// Nil below format version 7.
     public var timings: LoadTimings?
+    /// The groups whose `ACKS ALL` writes have failed for want of a replica that is still missing. Sent only with
+    /// `timings`.
+    public var blockedGroups: [GroupID] = []
 
     public init(
         groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = [], vitals: NodeVitals? = nil,

@@ -28,6 +28,10 @@ extension ClusterSimulation {
         }
         heartbeat.shards = sizes(of: led)
         heartbeat.load = load(of: led)
+        if !faults[index].blockedGroups.isEmpty {
+            heartbeat.load = heartbeat.load ?? LoadReport(groups: [], shards: [])
+            heartbeat.load?.blockedGroups = faults[index].blockedGroups
+        }
         addProgress(to: &heartbeat.copies, of: led)
         if isSilentAboutMoves { (heartbeat.copies, heartbeat.digests) = ([], []) }
         heartbeat.copies += refills(of: shells[index])

@@ -11,6 +11,8 @@ struct NodeFaults {
     /// It does not respond to requests to create a learner.
     var isStuck = false
     var loopDelay = Nanoseconds.zero
+    /// The groups in which it refuses `ACKS ALL` writes.
+    var blockedGroups: [GroupID] = []
 
     /// Reported for each disk. If nil, it reports no disks.
     var freeBytes: UInt64?

@@ -39,6 +39,11 @@ import Testing
     }
 
     @Test func aGracePeriodIsReportedWithItsEnd() throws {
+        var options = ClusterSimulation.Options()
+        options.raisesLevels = true
+        let cluster = ClusterSimulation(seed: 1, options)
+        cluster.run(for: .seconds(6))
+        cluster.run(for: .seconds(30)) { cluster.controller?.level == .highest }
         cluster.stop(node: 0)
         cluster.run(for: .seconds(20))
         let finding = try #require(try cluster.findings(.repairSuspended).first)

@@ -81,14 +81,14 @@ import Testing
         #expect(stops.age(of: NodeID(1), now: now, wallClock: 9_060_000) == .seconds(60))
     }
 
-    @Test func belowFormatVersion7NothingIsStored() {
+    @Test func belowFormatVersion7NothingIsAwaitedOrStored() {
         var options = ClusterSimulation.Options()
         options.spares = 1
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(4))
         simulation.stop(node: 1)
-        simulation.run(for: .seconds(20))
-        #expect(replaced(simulation) == [] && simulation.store.durable.stops.isEmpty)
+        simulation.run(for: .seconds(13))
+        #expect(Set(replaced(simulation)) == [1] && simulation.store.durable.stops.isEmpty)
     }
 
     enum Override: CaseIterable {
@@ -180,6 +180,21 @@ import Testing
         simulation.stop(node: 1)
         simulation.run(for: .seconds(13))
         #expect(replaced(simulation) == (acks == .all ? [1] : []))
+    }
+
+    @Test(arguments: [false, true])
+    func failingWritesEndTheWaitOfTheirGroupOnly(isForZone: Bool) throws {
+        let simulation = try cluster(zones: isForZone ? ["a", "b", "c", "a"] : []) {
+            $0.settings.groupsInitial = 2
+        }
+        if isForZone { simulation.crash(node: 1) } else { simulation.stop(node: 1) }
+        simulation.run(for: .seconds(15))
+        #expect(replaced(simulation) == [])
+        let leader = try #require(simulation.nodes.firstIndex { $0.leads.contains(GroupID(2)) })
+        simulation.faults[leader].blockedGroups = [GroupID(2)]
+        simulation.run(for: .seconds(2))
+        #expect(simulation.store.durable.operations.map(\.group) == [GroupID(2)])
+        #expect(simulation.controller?.repairDelays.flatMap(\.groups) == [GroupID(1)])
     }
 
     // MARK: Zones

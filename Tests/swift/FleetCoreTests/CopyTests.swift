@@ -33,6 +33,7 @@ import Testing
             heat: [ShardHeat(shard: ShardID(1), heat: Heat(reads: 1))])
         copy.members[0].heartbeat.load?.vitals = NodeVitals()
         copy.members[0].heartbeat.load?.timings = LoadTimings()
+        copy.members[0].heartbeat.load?.blockedGroups = [GroupID(1)]
         copy.members[0].heartbeat.backup = BackupReport()
         copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
             neededBytes: 2, availableBytes: 1)

@@ -16,13 +16,14 @@ import Testing
         }
         #expect(answers.release(through: LogIndex(0)).isEmpty)
         #expect(answers.release(through: LogIndex(2)).map(\.waiter.token) == [1, 2])
-        #expect(answers.takeOverdue(at: start + .seconds(13)).isEmpty)
+        #expect(answers.takeOverdue(at: start + .seconds(13)).isEmpty && !answers.isBlocked)
         #expect(
             answers.takeOverdue(at: start + .seconds(13) + Nanoseconds(1)).map(\.waiter.token) == [
                 3
             ])
-        #expect(!answers.isEmpty)
+        #expect(!answers.isEmpty && answers.isBlocked)
+        answers.noteAllVotersPresent()
         #expect(answers.takeAll().map(\.waiter.token) == [4])
-        #expect(answers.isEmpty)
+        #expect(answers.isEmpty && !answers.isBlocked)
     }
 }

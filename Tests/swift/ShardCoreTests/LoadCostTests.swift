@@ -60,6 +60,7 @@ import Testing
         (timings.groups, timings.shards, timings.heat) = ([7], [5, 2], [9])
         (timings.untimed, timings.weight) = (300, 100)
         sent.load?.timings = timings
+        sent.load?.blockedGroups = [GroupID(1)]
         sent.load?.vitals?.quotaUse = 900
         sent.load?.vitals?.cpuLimit = 100
         #expect(try decoded(encoded(sent)) == sent)

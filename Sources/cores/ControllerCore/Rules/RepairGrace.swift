@@ -26,8 +26,10 @@ public struct RepairDelay: Hashable, Sendable {
 }
 
 extension ClusterView {
-    /// An operator who has set only `repair.after` has already chosen when repair begins.
+    /// An operator who has set only `repair.after` has already chosen when repair begins. Below format version 7,
+    /// nodes do not report the writes that a wait would make fail.
     var repairGrace: Nanoseconds {
+        guard level >= .seventh else { return .zero }
         let isStartChosen =
             runtime.explicit(.repairAfter) != nil
             || settings.repairAfter != ControllerSettings.defaultRepairAfter
@@ -58,11 +60,13 @@ extension ClusterView {
         }
     }
 
-    /// Groups with a table whose writes fail while any replica is missing. For look-up only.
+    /// Groups whose writes fail while any replica is missing: their leaders report it, or a table's default makes it
+    /// certain. For look-up only.
     func groupsThatNeedEveryReplica() -> Set<GroupID> {
+        let blocked = Set(nodes.elements.flatMap { $0.isLive ? $0.blockedGroups : [] })
         let strict = Set(tables.select { $0.acks == .all }.map(\.id))
-        guard !strict.isEmpty else { return [] }
-        return Set(shards.select { strict.contains($0.table) }.map(\.group))
+        guard !strict.isEmpty else { return blocked }
+        return blocked.union(shards.select { strict.contains($0.table) }.map(\.group))
     }
 
     private func timeSinceCleanStop(of node: NodeID) -> Nanoseconds? {

@@ -47,7 +47,9 @@ extension Controller {
             node.mapRevision = heartbeat.mapRevision
             node.loopDelay = heartbeat.loopDelay
             node.disks = heartbeat.disks
-            if let load = heartbeat.load { node.vitals = load.vitals }
+            if let load = heartbeat.load {
+                (node.vitals, node.blockedGroups) = (load.vitals, load.blockedGroups)
+            }
             node.marked = heartbeat.marked
             node.silentFollowers = heartbeat.silentFollowers
             node.datedAhead = heartbeat.datedAhead
@@ -193,6 +195,7 @@ extension Controller {
         nodes.update(id) { node in
             node.probation.noteRestart()
             node.vitals = nil
+            node.blockedGroups = []
             node.delays = DelayHistory()
             node.sequence = 0
             node.loopIllness = nil

@@ -79,6 +79,8 @@ public struct NodeStatus: Sendable {
     public internal(set) var downSince: Instant?
     /// Followers of groups that it leads which do not answer it; nil when it does not tell.
     var silentFollowers: [ReplicaID]?
+    /// From its latest load report; see `LoadReport.blockedGroups`.
+    var blockedGroups: [GroupID] = []
     /// Who found it unreachable since the last heartbeat.
     var reporters: [ConnectionID] = []
     /// Since it registered, while it was heard here. One entry per reporter.

@@ -74,6 +74,7 @@ extension NodeServer {
         }
         if level >= .sixth { report.vitals = measured }
         report.transactionalTables = transactionalTables.report(now: now)
+        report.blockedGroups = replicas.elements.filter { $0.answersForAll.isBlocked }.map(\.group)
         let untimed = costs.update()
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)

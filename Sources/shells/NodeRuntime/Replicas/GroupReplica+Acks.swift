@@ -30,6 +30,7 @@ extension GroupReplica {
     /// A write would wait in vain, and the client need not find that out at its deadline.
     func checkVoters() throws(DatabaseError) {
         guard let straggler = core.straggler(at: node.now) else { return }
+        answersForAll.noteRefusal()
         let home = nodeOf(straggler).flatMap { node.cluster.map.nodes[$0]?.name } ?? "a replica"
         throw DatabaseError(
             .overloaded,
@@ -56,6 +57,9 @@ extension GroupReplica {
 
     func answerOverdue() {
         for answer in answersForAll.takeOverdue(at: node.now) { send(answer, []) }
+        if answersForAll.isBlocked, core.straggler(at: node.now) == nil {
+            answersForAll.noteAllVotersPresent()
+        }
     }
 
     /// Without `.byAll` the router says that the outcome is not what was asked for.
