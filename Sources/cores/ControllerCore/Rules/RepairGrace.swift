@@ -3,6 +3,37 @@
 import KVBase
 import ShardCore
 
+/// Divides lost replicas into those that are replaced now and those that wait.
+struct RepairGrace: Sendable {
+    /// Those with `graceLeft` may still wait for a node in the right zone.
+    private(set) var due: [Repair.Damage] = []
+    /// They wait for a cleanly stopped node.
+    private(set) var awaited: [Repair.Damage] = []
+
+    init(for lost: [Repair.Damage], in cluster: any ClusterView) {
+        guard !lost.isEmpty else { return }
+        // Both for look-up only.
+        let byGroup = Dictionary(grouping: lost, by: \.group)
+        let beingReplaced = Set(
+            cluster.operations.open.filter { !$0.isProposed }.map(\.record.old.replica))
+        lazy var strict = cluster.groupsThatNeedEveryReplica()
+        for var damage in lost {
+            if byGroup[damage.group]?.count == 1, !beingReplaced.contains(damage.old.replica),
+                let node = cluster.nodes[damage.old.node], let left = cluster.graceLeft(for: node),
+                let group = cluster.groups[damage.group],
+                cluster.canWait(for: damage.old, in: group), !strict.contains(damage.group)
+            {
+                damage.graceLeft = left
+            }
+            if damage.graceLeft != nil, cluster.hasStoppedCleanly(damage.old.node) {
+                awaited.append(damage)
+            } else {
+                due.append(damage)
+            }
+        }
+    }
+}
+
 /// A node whose replicas repair does not replace yet.
 public struct RepairDelay: Hashable, Sendable {
     enum Cause: Sendable { case cleanStop, zoneMajority }

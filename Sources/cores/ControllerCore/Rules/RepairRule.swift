@@ -18,8 +18,8 @@ struct RepairRule: Rule {
     var brake: String? { last?.brake }
     var delays: [RepairDelay] { last.map { Array($0.delays.elements) } ?? [] }
     var wait: Repair.Wait? { last?.wait }
-    var claims: [(group: GroupID, node: NodeID)] { last?.claims ?? [] }
-    var awaitedDisks: [Placement] { last?.awaitedDisks ?? [] }
+    var claims: [(group: GroupID, node: NodeID)] { last?.plan.claims ?? [] }
+    var awaitedDisks: [Placement] { last?.plan.awaitedDisks ?? [] }
 
     func foundNoNode(for group: GroupID) -> Bool { history.triedAt[group] != nil }
 
@@ -29,16 +29,13 @@ struct RepairRule: Rule {
         guard now - cluster.actingSince >= cluster.settings.takeOverGrace,
             cluster.mode(of: .repair) != .off
         else {
-            (last, history.massFailureSince) = (nil, nil)
+            (last, history.pause) = (nil, RepairPause())
             return []
         }
-        recordLeaderContacts(in: cluster, now: now)
-        let repair = Repair(of: cluster, history)
+        let repair = Repair(of: cluster, &history)
         last = repair
         history.triedAt = history.triedAt.filter { now - $0.value < Self.memory }
         history.postponedAt = history.postponedAt.filter { now - $0.value < Self.memory }
-        let isExceeded = repair.isMassAbsence || repair.massFailure != nil
-        history.massFailureSince = isExceeded ? history.massFailureSince ?? now : nil
         var proposals = announceDelays(in: cluster)
         func propose(_ action: Proposal.Action, _ reason: String) {
             proposals.append(Proposal(action: action, origin: .repair, reason: reason))
@@ -49,7 +46,7 @@ struct RepairRule: Rule {
                 .noteOnce(.cluster),
                 "repair resumes after repair.pause.max, one replica at a time: \(failure)")
         }
-        for act in repair.acts {
+        for act in repair.plan.acts {
             switch act {
             case .begin(let plan, let reason):
                 if cluster.mode(of: .repair) == .auto { history.triedAt[plan.group] = nil }
@@ -93,18 +90,6 @@ struct RepairRule: Rule {
             Proposal(
                 action: .note(nodes: [$0.node]), reason: "repair waits: \($0.reason)",
                 groups: $0.groups)
-        }
-    }
-
-    /// A new leader has heard no follower yet, and any follower may be late once. So `repair.after` counts from the
-    /// last contact with any leader.
-    private mutating func recordLeaderContacts(in cluster: any ClusterView, now: Instant) {
-        let grace = cluster.runtime.time(.repairAfter)
-        history.heardByLeaderAt = history.heardByLeaderAt.filter { now - $0.value < grace }
-        for pulse in cluster.nodes.pulses.elements where pulse.isDown {
-            for place in cluster.placesHeardByLeaders(on: pulse.node) {
-                history.heardByLeaderAt[place.replica] = now
-            }
         }
     }
 }

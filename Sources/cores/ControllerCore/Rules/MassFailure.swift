@@ -1,0 +1,35 @@
+// Measures how much of the cluster is lost against `repair.lost.max`.
+
+import KVBase
+import ShardCore
+
+struct MassFailure: Sendable {
+    /// In what way the limit is exceeded; nil if it is not.
+    private(set) var reason: String?
+    /// The limit is exceeded, if need be with planned absences. The pause runs during their grace period, so that the
+    /// two waits do not add up.
+    private(set) var startsPause = false
+    /// Enough is lost for repair to replace one replica at a time.
+    private(set) var slowsRepair = false
+
+    /// `due` needs repair now, and `awaited` is in the grace period of a clean stop.
+    init(due: [Repair.Damage], awaited: [Repair.Damage], in cluster: any ClusterView) {
+        guard !due.isEmpty || !awaited.isEmpty else { return }
+        // A dead node does not count if it is empty, or all its groups are given up.
+        let nodes = cluster.nodes.elements.filter {
+            $0.isLive || !$0.groups.allSatisfy(cluster.isGivenUp)
+        }
+        let lostMax = cluster.runtime[.repairLostMax]
+        startsPause = RepairLimits(nodes, lostMax: lostMax).pace == .stopped
+        guard !due.isEmpty else { return }
+        // A planned absence brakes nothing while all of the node's groups wait for it. For look-up only.
+        let damaged = Set(due.map(\.old.node))
+        let unplanned = nodes.lazy.filter { node in
+            node.isLive || damaged.contains(node.record.id)
+                || !cluster.hasStoppedCleanly(node.record.id) || cluster.graceLeft(for: node) == nil
+        }
+        let limits = RepairLimits(unplanned, lostMax: lostMax)
+        slowsRepair = limits.pace != .full
+        if limits.pace == .stopped { (reason, startsPause) = (limits.reason, true) }
+    }
+}

@@ -1,0 +1,145 @@
+// Chooses the repairs that start now, and their targets.
+
+import KVBase
+import ShardCore
+
+struct RepairPlan: Sendable {
+    enum Act: Sendable {
+        case begin(Replacement, reason: String)
+        /// Rolls back an operation that blocks the repair of its group.
+        case rollBack(OperationRecord, reason: String)
+        case refuse(Repair.Damage, String)
+        /// The search found only a node that would give one zone a majority.
+        case postpone(GroupID)
+    }
+
+    /// The search for a postponed group is repeated after this, because a node may have joined its zone.
+    private static let postponement = Nanoseconds.seconds(10)
+
+    private(set) var acts: [Act] = []
+    /// Groups that are about to be repaired, with the node of the lost replica. Other operations avoid them.
+    private(set) var claims: [(group: GroupID, node: NodeID)] = []
+    /// The disks on which repairs start as soon as another copy has ended. A drain must not take them first.
+    private(set) var awaitedDisks: [Placement] = []
+    /// The damages that wait because their repair would give one zone a majority.
+    private(set) var postponed: [Repair.Damage] = []
+
+    init() {}
+
+    /// `damages` are in order of urgency. `isSlow` allows one repair at a time.
+    init(
+        _ damages: [Repair.Damage], isSlow: Bool, postponedAt: [GroupID: Instant],
+        in cluster: any ClusterView
+    ) {
+        let now = cluster.now
+        let mode = cluster.mode(of: .repair)
+        let operations = cluster.operations.open
+        let open = operations.filter {
+            $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
+        }
+        let stops = cluster.stops(of: .repair, now: now).filter { $0.work == nil }
+        // Operations on the members or the leader of a group. For look-up only.
+        var working: [GroupID: OperationStatus] = [:]
+        for status in operations where !status.isProposed && status.record.work == nil {
+            working[status.record.group] = status
+        }
+        var taken = open.map(\.record.new)
+        // The spare chosen for each lost node in this pass.
+        var heirs: [NodeID: NodeID] = [:]
+        // A group takes one change at a time.
+        var seen: [GroupID] = []
+        var room =
+            Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: open.map(\.record))
+        if isSlow {
+            room = min(room, 1 - open.count { $0.record.origin == RuleName.repair.rawValue })
+        }
+        var searches = cluster.settings.repairLooksMax
+        lazy var places = cluster.places(now: now)
+        lazy var domains = FailureDomains(cluster.nodes)
+        for var damage in damages {
+            let id = damage.group
+            guard let group = cluster.groups[id], group.record.state == .active,
+                cluster.serves(group), !stops.contains(where: { $0.group == id }),
+                mode == .auto
+                    || !cluster.isProposed(
+                        .repair, where: { $0.work == nil && $0.group == id && $0.old == damage.old }
+                    )
+            else { continue }
+            if let emptying = operations.first(where: { $0.empties(damage.old.node) }) {
+                guard cluster.isHeldUp(emptying) else { continue }
+                damage.reason +=
+                    ", and operation \(emptying.record.id) (\(emptying.record.kind.words)) "
+                    + (cluster.operations.isHeldBack(emptying.record)
+                        ? "is paused" : "is stalled")
+            }
+            if damage.graceLeft != nil, let at = postponedAt[id], now - at < Self.postponement {
+                postponed.append(damage)
+                continue
+            }
+            let running = working[id]
+            if damage.need == .lost, mode == .auto { claims.append((id, damage.old.node)) }
+            if let running, !cluster.yields(running, to: damage) { continue }
+            guard room > 0, searches > 0, !seen.contains(id) else { continue }
+            searches -= 1
+            seen.append(id)
+            let report = group.placementIndex(replica: damage.old.replica).flatMap {
+                group.reports[$0]
+            }
+            let stillWorks =
+                report?.state == .active && cluster.nodes[damage.old.node]?.health != .down
+            var candidates = stillWorks ? places.withoutDegraded() : places
+            if let running {
+                candidates = candidates.withoutCopy(
+                    of: cluster.bytesToCopy(of: id), to: running.record.new)
+            }
+            func search(among places: ReplicaPlacer) -> Result<Replacement, DatabaseError> {
+                cluster.replacement(
+                    of: damage.old, in: id, damage.need == .lost ? .standIn : .share,
+                    heir: heirs[damage.old.node], among: places)
+            }
+            var found = search(among: candidates)
+            // A hint store makes room for an owner only when no operation is running.
+            if let running, case .failure = found,
+                HintedHandoffRule().makesRoom(
+                    in: group, withoutCopyTo: running.record.new.node, among: candidates,
+                    in: cluster)
+            {
+                found = search(among: candidates.withoutHintStores(group.stored.others))
+            }
+            switch found {
+            case .failure(let error):
+                // The target of a copy that was rolled back is free soon, and a drain must not get it again.
+                let isFreeSoon = cluster.leftovers.retired.elements.contains {
+                    $0.group == id && cluster.nodes[$0.node]?.isLive == true
+                }
+                if !isFreeSoon { claims.removeAll { $0.group == id } }
+                acts.append(.refuse(damage, error.message))
+            case .success(let plan):
+                if damage.graceLeft != nil,
+                    domains.createsZoneMajority(plan, in: cluster.groups)
+                {
+                    claims.removeAll { $0.group == id }
+                    postponed.append(damage)
+                    acts.append(.postpone(id))
+                    continue
+                }
+                let isTaken = taken.contains(where: plan.new.sharesDisk)
+                if damage.need == .lost, mode == .auto, isTaken || running != nil {
+                    awaitedDisks.append(plan.new)
+                }
+                // An operation that is rolled back frees its target.
+                guard !isTaken || running?.record.new.node == plan.node || mode == .propose
+                else { continue }
+                room -= 1
+                taken.append(plan.new)
+                if plan.isSpare { heirs[damage.old.node] = plan.node }
+                if let running {
+                    acts.append(.rollBack(running.record, reason: damage.reason))
+                } else {
+                    places.take(plan.new, bytes: plan.bytes)
+                    acts.append(.begin(plan, reason: damage.reason))
+                }
+            }
+        }
+    }
+}
