@@ -32,11 +32,11 @@ public struct ClusterCopy: Hashable, Sendable {
         StoreKey.formerPrefix, StoreKey.heldPrefix, StoreKey.decisionPrefix,
         StoreKey.settingPrefix, StoreKey.historyPrefix, StoreKey.coldPrefix,
         StoreKey.weightPrefix, StoreKey.maintenancePrefix, StoreKey.probationPrefix,
-        StoreKey.stopPrefix,
+        StoreKey.stopPrefix, StoreKey.zoneWaitPrefix,
     ]
     private static let keys = [
         StoreKey.cluster, StoreKey.term, StoreKey.ids, StoreKey.restored, StoreKey.nextOperation,
-        StoreKey.level,
+        StoreKey.level, StoreKey.repairPause,
     ]
     /// Where `init` looks for records.
     public static var places: [Bytes] { keys + prefixes }

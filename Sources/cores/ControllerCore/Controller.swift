@@ -72,7 +72,8 @@ public struct Controller: Sendable {
     var refusals = Refusals()
     var leaderTransfers = LeaderTransfers()
     var maintenances: StoredMaintenances
-    var cleanStops: CleanStops
+    /// Nodes that announced their shutdown and have not returned. Unlike in maintenance, they count as down.
+    var cleanStops: NodeTimers
     /// When the work that is done once a second is next due.
     private var upkeepAt = Instant.origin
     /// The time of the step under way.
@@ -122,7 +123,7 @@ public struct Controller: Sendable {
         log = DecisionLog(durable.decisions, durable.auditHead)
         chronicle = EventDebouncer(durable.decisions)
         maintenances = StoredMaintenances(durable)
-        cleanStops = CleanStops(durable.stops, now: now)
+        cleanStops = NodeTimers(durable.stops, now: now, key: StoreKey.stop)
         for node in durable.nodes { nodes.add(node, now: now) }
         for record in durable.groups { groups.insert(record, on: &nodes) }
         for record in durable.owners {
@@ -136,6 +137,7 @@ public struct Controller: Sendable {
         for id in durable.held { nodes.update(id) { $0.isHeld = true } }
         ignoredSettings = adopt(durable.settings)
         for history in durable.histories { histories.set(history, for: history.shard) }
+        rules.repair = RepairRule(durable, now: now)
         rules.coldShards = ColdShardRule(stored: durable.cold)
         for (node, weight) in durable.weights { nodes.update(node) { $0.weight = weight } }
         for (node, record) in durable.probations where settings.detectsGrayFailures {

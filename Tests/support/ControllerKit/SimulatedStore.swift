@@ -21,6 +21,7 @@ struct SimulatedStore {
     private static let recurring = [
         Bytes("controller/".utf8), StoreKey.heldPrefix, StoreKey.settingPrefix,
         StoreKey.quotaPrefix, StoreKey.probationPrefix, StoreKey.stopPrefix,
+        StoreKey.zoneWaitPrefix,
         StoreKey.weightPrefix, StoreKey.maintenancePrefix, StoreKey.coldPrefix,
     ]
     private var replicaOwners: [ReplicaID: GroupID] = [:]

@@ -41,6 +41,14 @@ import Testing
         simulation.store.durable.decisions.filter { $0.text.hasPrefix("repair waits: ") }
     }
 
+    /// No controller lasts as long as a wait.
+    private func failOverEvery20Seconds(_ simulation: ClusterSimulation, times: Int) {
+        for _ in 0..<times {
+            simulation.crashController()
+            simulation.run(for: .seconds(20))
+        }
+    }
+
     // MARK: Clean stops
 
     @Test func rebootsCopyNothingAndEachIsLogged() throws {
@@ -75,10 +83,10 @@ import Testing
     }
 
     @Test func aClockThatIsBehindCannotProlongItForEver() {
-        let stops = CleanStops([(NodeID(1), 9_000_000)], now: .origin)
+        let timer = StoredTimer([], storedAt: 9_000_000, now: .origin)
         let now = Instant.origin + .seconds(5)
-        #expect(stops.age(of: NodeID(1), now: now, wallClock: 1_000) == .seconds(5))
-        #expect(stops.age(of: NodeID(1), now: now, wallClock: 9_060_000) == .seconds(60))
+        #expect(timer.age(at: .init(now: now, wallClock: 1_000)) == .seconds(5))
+        #expect(timer.age(at: .init(now: now, wallClock: 9_060_000)) == .seconds(60))
     }
 
     @Test func belowFormatVersion7NothingIsAwaitedOrStored() {
@@ -224,6 +232,18 @@ import Testing
         #expect(simulation.store.durable.operations.map(\.new.node) == [simulation.nodes[4].id])
     }
 
+    @Test func failoversDoNotRestartTheWaitForAZone() throws {
+        let simulation = try cluster(zones: ["a", "b", "c", "a"])
+        simulation.crash(node: 1)
+        failOverEvery20Seconds(simulation, times: 3)
+        #expect(replaced(simulation) == [])
+        failOverEvery20Seconds(simulation, times: 1)
+        #expect(replaced(simulation) == [1])
+        simulation.start(node: 1)
+        simulation.run(for: .seconds(3))
+        #expect(simulation.store.durable.zoneWaits.isEmpty)
+    }
+
     // MARK: Mass failures
 
     /// Four nodes and a spare, and two nodes that share none of the two groups.
@@ -247,6 +267,28 @@ import Testing
         #expect(replaced(simulation) == pair && mostAtOnce == 1)
         #expect(simulation.store.durable.operations.first?.wasSpare == true)
         #expect(simulation.controller?.repairWait == nil)
+    }
+
+    @Test func failoversDoNotRestartThePause() throws {
+        let (simulation, pair) = try twoGroups()
+        for index in pair { simulation.crash(node: index) }
+        failOverEvery20Seconds(simulation, times: 3)
+        #expect(replaced(simulation) == [])
+        failOverEvery20Seconds(simulation, times: 2)
+        #expect(replaced(simulation) == pair)
+        simulation.run(for: .seconds(45))
+        #expect(simulation.store.durable.repairPause == nil)
+    }
+
+    @Test(arguments: [nil, 1_000] as [UInt64?])
+    func aNewControllerKeepsOnlyAnInheritedPause(storedAt: UInt64?) {
+        var pause = RepairPause(storedAt: storedAt, now: .origin)
+        let time = StoredTimer.Reading(now: .origin + .seconds(1), wallClock: 21_000)
+        #expect(
+            (pause.observe(isExceeded: true, isNew: true, at: time) != nil) == (storedAt == nil))
+        _ = pause.observe(isExceeded: false, isNew: true, at: time)
+        #expect(
+            pause.timeLeft(of: .seconds(60), at: time) == (storedAt == nil ? nil : .seconds(40)))
     }
 
     @Test func thePauseRunsDuringTheGracePeriod() throws {

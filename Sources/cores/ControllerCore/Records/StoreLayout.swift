@@ -29,7 +29,9 @@
 // `setting/clock.shown`, a
 //                      `ClockCheckpoint`
 // probation/ID         of node ID: a `Probation.Record`
-// stop/ID              of node ID: the wall clock at its clean shutdown, 8 bytes; see `CleanStops`
+// stop/ID              of node ID: the wall clock at its clean shutdown, 8 bytes; see `StoredTimer`
+// zone-wait/ID         of node ID: likewise, when its repair was first postponed to avoid a zone majority
+// controller/repair-pause   likewise, when a mass failure paused repair
 // nomination/ID        of group ID: term 8, nominee 4
 // controller/audit     an `AuditHead`
 // audit/NUMBER         an `AuditEntry`; NUMBER is 8 bytes, big-endian
@@ -52,6 +54,7 @@ enum StoreKey {
     static let ids = Bytes("controller/ids".utf8)
     static let restored = Bytes("controller/restored".utf8)
     static let home = Bytes("controller/home".utf8)
+    static let repairPause = Bytes("controller/repair-pause".utf8)
 
     static let auditHead = Bytes("controller/audit".utf8)
     static let nextOperation = Bytes("controller/operations".utf8)
@@ -82,6 +85,7 @@ enum StoreKey {
     static let quotaPrefix = Bytes("quota/".utf8)
     static let probationPrefix = Bytes("probation/".utf8)
     static let stopPrefix = Bytes("stop/".utf8)
+    static let zoneWaitPrefix = Bytes("zone-wait/".utf8)
     static let routerPrefix = Bytes("router/".utf8)
 
     static func node(_ id: NodeID) -> Bytes { key(nodePrefix, id.rawValue) }
@@ -102,6 +106,7 @@ enum StoreKey {
     static func maintenance(_ id: NodeID) -> Bytes { key(maintenancePrefix, id.rawValue) }
     static func probation(_ id: NodeID) -> Bytes { key(probationPrefix, id.rawValue) }
     static func stop(_ id: NodeID) -> Bytes { key(stopPrefix, id.rawValue) }
+    static func zoneWait(_ id: NodeID) -> Bytes { key(zoneWaitPrefix, id.rawValue) }
     static func router(_ slot: UInt32) -> Bytes { key(routerPrefix, slot) }
     static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
     static func audit(_ number: UInt64) -> Bytes { key(auditPrefix, number) }
@@ -293,8 +298,10 @@ struct DurableState {
     /// Wall clock in milliseconds since 1970 at which each ends.
     var maintenances: [(NodeID, UInt64)] = []
     var probations: [(NodeID, Probation.Record)] = []
-    /// The wall clock of each clean shutdown, in milliseconds since 1970.
+    /// The starts of `StoredTimer`s.
     var stops: [(node: NodeID, at: UInt64)] = []
+    var zoneWaits: [(node: NodeID, at: UInt64)] = []
+    var repairPause: UInt64?
     var clockMark: ClockCheckpoint?
     var admissions: [PendingAdmission] = []
     var auditHead = AuditHead()
@@ -467,10 +474,11 @@ struct DurableState {
             }
             maintenances.append((NodeID(StoreKey.number(of: key)), until))
         } else if key.starts(with: StoreKey.stopPrefix) {
-            let at = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                try reader.readUInt64()
-            }
-            stops.append((NodeID(StoreKey.number(of: key)), at))
+            stops.append((NodeID(StoreKey.number(of: key)), try StoredTimer.start(in: value)))
+        } else if key.starts(with: StoreKey.zoneWaitPrefix) {
+            zoneWaits.append((NodeID(StoreKey.number(of: key)), try StoredTimer.start(in: value)))
+        } else if key == StoreKey.repairPause {
+            repairPause = try StoredTimer.start(in: value)
         } else if key.starts(with: StoreKey.probationPrefix) {
             let probation = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                 try Probation.Record(from: &reader)

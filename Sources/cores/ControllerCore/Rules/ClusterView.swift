@@ -22,7 +22,7 @@ protocol ClusterView {
     // MARK: State
 
     var nodes: Nodes { get }
-    var cleanStops: CleanStops { get }
+    var cleanStops: NodeTimers { get }
     var groups: Groups { get }
     var tables: Tables { get }
     var shards: Shards { get }

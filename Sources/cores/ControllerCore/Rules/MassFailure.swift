@@ -32,4 +32,10 @@ struct MassFailure: Sendable {
         slowsRepair = limits.pace != .full
         if limits.pace == .stopped { (reason, startsPause) = (limits.reason, true) }
     }
+
+    /// A new controller times all failures anew. The factor leaves room for its nodes to reconnect and report.
+    static func mayBeUndetected(in cluster: any ClusterView) -> Bool {
+        let silence = cluster.settings.nodeDownAfter + cluster.runtime.time(.repairAfter)
+        return cluster.now - cluster.actingSince < max(silence, cluster.settings.illAfter) * 2
+    }
 }

@@ -40,7 +40,9 @@ struct Repair: Sendable {
         /// When the repair of each group was last postponed.
         var postponedAt: [GroupID: Instant] = [:]
         var finder = DamageFinder()
-        var pause = RepairPause()
+        var pause = RepairPause(storedAt: nil, now: .origin)
+        /// For nodes whose repair was postponed to avoid a zone majority, until they return.
+        var zoneWaits = NodeTimers([], now: .origin, key: StoreKey.zoneWait)
     }
 
     /// Why repair does not act.
@@ -53,6 +55,8 @@ struct Repair: Sendable {
 
     private(set) var plan = RepairPlan()
     private(set) var wait: Wait?
+    /// To be stored if the pause began or ended.
+    private(set) var pauseChange: MetadataChange?
     private(set) var delays = SortedRecords<NodeID, RepairDelay>()
     /// In what way `repair.lost.max` is exceeded; nil if it is not.
     private var massFailure: String?
@@ -67,17 +71,19 @@ struct Repair: Sendable {
     init(of cluster: any ClusterView, _ history: inout History) {
         let (lost, heard) = history.finder.lost(in: cluster)
         if !heard.isEmpty { wait = Wait(partitioned: heard) }
-        let grace = RepairGrace(for: lost, in: cluster)
+        let grace = RepairGrace(for: lost, zoneWaits: history.zoneWaits, in: cluster)
         delay(grace.awaited, .cleanStop, cluster)
         var due = grace.due + history.finder.lacking(in: cluster)
 
         let failure = MassFailure(due: due, awaited: grace.awaited, in: cluster)
-        history.pause.observe(isExceeded: failure.startsPause, now: cluster.now)
+        pauseChange = history.pause.observe(
+            isExceeded: failure.startsPause, isNew: MassFailure.mayBeUndetected(in: cluster),
+            at: cluster.timerReading)
         guard !due.isEmpty else { return }
         massFailure = failure.reason
         if let reason = failure.reason {
             let limit = cluster.runtime.time(.repairPauseMax)
-            if let left = history.pause.timeLeft(of: limit, now: cluster.now) {
+            if let left = history.pause.timeLeft(of: limit, at: cluster.timerReading) {
                 if due.contains(where: { $0.need == .lost }) {
                     wait = Wait(pausedBy: reason, left: left)
                 }

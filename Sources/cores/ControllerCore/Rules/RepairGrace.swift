@@ -10,16 +10,19 @@ struct RepairGrace: Sendable {
     /// They wait for a cleanly stopped node.
     private(set) var awaited: [Repair.Damage] = []
 
-    init(for lost: [Repair.Damage], in cluster: any ClusterView) {
+    init(for lost: [Repair.Damage], zoneWaits: NodeTimers, in cluster: any ClusterView) {
         guard !lost.isEmpty else { return }
         // Both for look-up only.
         let byGroup = Dictionary(grouping: lost, by: \.group)
         let beingReplaced = Set(
             cluster.operations.open.filter { !$0.isProposed }.map(\.record.old.replica))
+        let time = cluster.timerReading
         lazy var strict = cluster.groupsThatNeedEveryReplica()
         for var damage in lost {
+            let waited = zoneWaits.age(of: damage.old.node, at: time)
             if byGroup[damage.group]?.count == 1, !beingReplaced.contains(damage.old.replica),
-                let node = cluster.nodes[damage.old.node], let left = cluster.graceLeft(for: node),
+                let node = cluster.nodes[damage.old.node],
+                let left = cluster.graceLeft(for: node, waited: waited),
                 let group = cluster.groups[damage.group],
                 cluster.canWait(for: damage.old, in: group), !strict.contains(damage.group)
             {
@@ -71,12 +74,13 @@ extension ClusterView {
     func hasStoppedCleanly(_ node: NodeID) -> Bool { timeSinceCleanStop(of: node) != nil }
 
     /// What remains of the grace period of a node that is not live. Nil if it is over, or if the node would not keep
-    /// its replicas anyway.
-    func graceLeft(for node: NodeStatus) -> Nanoseconds? {
+    /// its replicas anyway. `waited` includes the time under earlier controllers, which `lastHeard` does not.
+    func graceLeft(for node: NodeStatus, waited: Nanoseconds? = nil) -> Nanoseconds? {
         guard !node.isLive, !node.wasWiped, !node.isHeld, node.weight > 0,
             !node.probation.isReplacementDue
         else { return nil }
-        let absence = timeSinceCleanStop(of: node.record.id) ?? now - node.lastHeard
+        let absence =
+            timeSinceCleanStop(of: node.record.id) ?? max(now - node.lastHeard, waited ?? .zero)
         return absence < repairGrace ? repairGrace - absence : nil
     }
 
@@ -101,7 +105,7 @@ extension ClusterView {
     }
 
     private func timeSinceCleanStop(of node: NodeID) -> Nanoseconds? {
-        cleanStops.age(of: node, now: now, wallClock: wallClock(now))
+        cleanStops.age(of: node, at: timerReading)
     }
 }
 

@@ -3,16 +3,31 @@
 import KVBase
 
 struct RepairPause: Sendable {
-    /// Since when `repair.lost.max` has been exceeded without interruption.
-    private var since: Instant?
+    /// Runs while `repair.lost.max` is exceeded without interruption.
+    private var timer: StoredTimer?
 
-    mutating func observe(isExceeded: Bool, now: Instant) {
-        since = isExceeded ? since ?? now : nil
+    init(storedAt: UInt64?, now: Instant) {
+        timer = storedAt.map { StoredTimer(StoreKey.repairPause, storedAt: $0, now: now) }
     }
 
+    /// Returns the change to store. A controller that `isNew` may not have detected a failure yet, so it keeps its
+    /// predecessor's pause.
+    mutating func observe(isExceeded: Bool, isNew: Bool, at time: StoredTimer.Reading)
+        -> MetadataChange?
+    {
+        guard let running = timer else {
+            if isExceeded { timer = StoredTimer(StoreKey.repairPause, startingAt: time) }
+            return timer?.creation
+        }
+        if isExceeded || isNew && running.isInherited { return nil }
+        return end()
+    }
+
+    mutating func end() -> MetadataChange? { timer.take()?.deletion }
+
     /// Nil without a pause, and once it has lasted for `limit`.
-    func timeLeft(of limit: Nanoseconds, now: Instant) -> Nanoseconds? {
-        guard let since, now - since < limit else { return nil }
-        return limit - (now - since)
+    func timeLeft(of limit: Nanoseconds, at time: StoredTimer.Reading) -> Nanoseconds? {
+        guard let age = timer?.age(at: time), age < limit else { return nil }
+        return limit - age
     }
 }

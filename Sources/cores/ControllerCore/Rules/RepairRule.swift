@@ -13,6 +13,13 @@ struct RepairRule: Rule {
     /// The nodes whose present absence has been logged with its grace period. For look-up only.
     private var announced: Set<NodeID> = []
 
+    init() {}
+
+    init(_ durable: DurableState, now: Instant) {
+        history.pause = RepairPause(storedAt: durable.repairPause, now: now)
+        history.zoneWaits = NodeTimers(durable.zoneWaits, now: now, key: StoreKey.zoneWait)
+    }
+
     var hasWork: Bool { last?.hasWork ?? false }
     /// Why an outage stops repairs, or nil. That is no time for optional copies either.
     var brake: String? { last?.brake }
@@ -26,17 +33,18 @@ struct RepairRule: Rule {
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let now = cluster.now
         // Right after a failover nodes have not reconnected yet: all would look lost.
-        guard now - cluster.actingSince >= cluster.settings.takeOverGrace,
-            cluster.mode(of: .repair) != .off
-        else {
-            (last, history.pause) = (nil, RepairPause())
-            return []
+        guard now - cluster.actingSince >= cluster.settings.takeOverGrace else { return [] }
+        guard cluster.mode(of: .repair) != .off else {
+            last = nil
+            return Self.persist([history.pause.end()] + timeZoneWaits(for: [], in: cluster))
         }
         let repair = Repair(of: cluster, &history)
         last = repair
         history.triedAt = history.triedAt.filter { now - $0.value < Self.memory }
         history.postponedAt = history.postponedAt.filter { now - $0.value < Self.memory }
-        var proposals = announceDelays(in: cluster)
+        let timerChanges = timeZoneWaits(for: repair.plan.postponed, in: cluster)
+        var proposals = Self.persist([repair.pauseChange] + timerChanges)
+        proposals += announceDelays(in: cluster)
         func propose(_ action: Proposal.Action, _ reason: String) {
             proposals.append(Proposal(action: action, origin: .repair, reason: reason))
         }
@@ -79,6 +87,20 @@ struct RepairRule: Rule {
         case .groupDissolved(let group), .replicaDeleted(let group): history.triedAt[group] = nil
         case .leaderChanged, .operationEnded: break
         }
+    }
+
+    private static func persist(_ changes: [MetadataChange?]) -> [Proposal] {
+        var transaction = MetadataTransaction()
+        transaction.changes = changes.compactMap { $0 }
+        return transaction.changes.isEmpty ? [] : [Proposal(action: .persist(transaction))]
+    }
+
+    private mutating func timeZoneWaits(for postponed: [Repair.Damage], in cluster: any ClusterView)
+        -> [MetadataChange?]
+    {
+        let ended = history.zoneWaits.nodes.filter { cluster.nodes[$0]?.isLive != false }
+        return ended.map { history.zoneWaits.remove($0) }
+            + postponed.map { history.zoneWaits.start($0.old.node, at: cluster.timerReading) }
     }
 
     /// Logs each absence once. `noteOnce` would take the next reboot of a node for a repetition.

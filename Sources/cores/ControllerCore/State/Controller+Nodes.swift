@@ -78,8 +78,8 @@ extension Controller {
     ) {
         guard isActing, let id = nodes.id(on: connection) else { return }
         excuse([id], now: now)
-        let storedAt = level >= .seventh && clock != nil ? wallClock(now) : nil
-        guard let change = cleanStops.add(id, now: now, wallClock: storedAt) else { return }
+        let time = timerReading
+        guard let change = cleanStops.start(id, at: time) else { return }
         var transaction = MetadataTransaction()
         transaction.changes = [change]
         store(transaction, then: .nothing, into: &effects)

@@ -1,0 +1,55 @@
+// Measures a duration across controller failovers.
+
+import KVBase
+
+/// The start is stored as the wall clock, in milliseconds since 1970. The caller stores the changes.
+struct StoredTimer: Sendable {
+    /// The present time, by both clocks.
+    struct Reading: Sendable {
+        var now: Instant
+        /// Nil if it is unknown, or the format version has no timers. A timer then lasts for one controller.
+        var wallClock: UInt64?
+    }
+
+    private let key: Bytes
+    /// When this controller started or read it.
+    private let knownSince: Instant
+    private let storedAt: UInt64?
+    /// An earlier controller started it.
+    let isInherited: Bool
+
+    init(_ key: Bytes, startingAt time: Reading) {
+        (self.key, knownSince, storedAt, isInherited) = (key, time.now, time.wallClock, false)
+    }
+
+    init(_ key: Bytes, storedAt: UInt64, now: Instant) {
+        (self.key, knownSince, self.storedAt, isInherited) = (key, now, storedAt, true)
+    }
+
+    static func start(in value: Bytes) throws(DatabaseError) -> UInt64 {
+        try ByteReader.decode(value) { (reader) throws(DatabaseError) in try reader.readUInt64() }
+    }
+
+    var creation: MetadataChange? {
+        guard let storedAt else { return nil }
+        var writer = ByteWriter()
+        writer.write(storedAt)
+        return .put(key: key, value: writer.take(), lease: .none)
+    }
+
+    var deletion: MetadataChange? { storedAt == nil ? nil : .delete(key: key) }
+
+    /// A wall clock that is behind the earlier controller's cannot halt the age, so a wait always ends.
+    func age(at time: Reading) -> Nanoseconds {
+        let known = time.now - knownSince
+        guard isInherited, let storedAt, let wallClock = time.wallClock else { return known }
+        let passed = wallClock - min(wallClock, storedAt)
+        return max(known, .milliseconds(min(passed, .max / 1_000_000)))
+    }
+}
+
+extension ClusterView {
+    var timerReading: StoredTimer.Reading {
+        .init(now: now, wallClock: level >= .seventh && clock != nil ? wallClock(now) : nil)
+    }
+}
