@@ -5,11 +5,6 @@ import ShardCore
 
 /// Tables are among them, because clients see a table as a hash of database 0.
 struct KeyLists {
-    /// Nodes report no smaller keys.
-    private static let tableBytesMin = 64 << 10
-    /// Nodes cut names to this length.
-    private static let keyBytesMax = 128
-
     let largest: [WhoView.Key]
     let growing: [WhoView.Key]
 
@@ -36,7 +31,9 @@ struct KeyLists {
                     database: line["database"].int ?? 0, key: line["key"].text,
                     type: line["type"].text, bytes: line["bytes"].int ?? 0,
                     growthBytes: line["growth"].int)
-            }.filter { $0.key.utf8.count >= keyBytesMax || !names.contains(name($0)) }
+            }.filter {
+                $0.key.utf8.count >= LargeKeyLimits.keyBytesMax || !names.contains(name($0))
+            }
             names.formUnion(new.map(name))
             keys += new
         }
@@ -49,7 +46,7 @@ struct KeyLists {
             growth[line["table"].int ?? 0, default: 0] &+= line["growth"].int ?? 0
         }
         return tables.filter {
-            $0.bytes >= tableBytesMin && $0.state == "active"
+            $0.bytes >= LargeKeyLimits.valueBytesMin && $0.state == "active"
                 && DatabaseID(tableName: $0.name) == nil
         }
         .map {

@@ -58,7 +58,7 @@ public struct KeyRanking: Sendable {
             var lookup = lookUp(line.value)
             if case .skipped = lookup { lookup = former[ID(line.value)] ?? .skipped }
             guard case .found(let key, let kind, let recordBytes) = lookup else { return nil }
-            line.value.key = Bytes(key.prefix(LargeValue.keyBytesMax))
+            line.value.key = Bytes(key.prefix(LargeKeyLimits.keyBytesMax))
             line.value.kind = kind
             line.value.bytes += recordBytes
             lookups[ID(line.value)] = .found(

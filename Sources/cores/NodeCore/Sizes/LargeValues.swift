@@ -13,12 +13,10 @@ public struct LargeValue: Equatable, Sendable {
         case record(keyHash: UInt64)
     }
 
-    public static let keyBytesMax = 128
-
     public var source: Source
     /// Uncompressed, as MEMORY USAGE counts them.
     public var bytes: Int
-    /// Cut to `keyBytesMax`. A scan of pages does not reveal the key and its kind.
+    /// Cut to `LargeKeyLimits.keyBytesMax`. A scan of pages does not reveal the key and its kind.
     public var key: Bytes = []
     public var kind = ValueKind.page
     /// `.none` within a segment, which outlives splits and merges.
@@ -33,9 +31,6 @@ public struct LargeValue: Equatable, Sendable {
 /// The pages of a collection are adjacent, so only the first and the last collection can continue in another range.
 /// Those two are kept however small they are.
 public struct LargeValues: Sendable {
-    /// Smaller values are never reported.
-    static let bytesMin = 64 << 10
-
     private let countMax: Int
     private var first: LargeValue?
     /// Nil while there is only one collection.
@@ -43,14 +38,15 @@ public struct LargeValues: Sendable {
     /// Unsorted, and fewer than twice `countMax`.
     private var complete: [LargeValue] = []
     /// A smaller value cannot be among the largest.
-    private var threshold = LargeValues.bytesMin
+    private var threshold = LargeKeyLimits.valueBytesMin
 
     /// The default is that of a segment.
     public init(countMax: Int = 16) { self.countMax = countMax }
 
     /// The largest first.
     public var largest: [LargeValue] {
-        all.filter { $0.bytes >= Self.bytesMin }.sorted(by: LargeValue.precedes).prefix(countMax)
+        all.filter { $0.bytes >= LargeKeyLimits.valueBytesMin }.sorted(by: LargeValue.precedes)
+            .prefix(countMax)
             .map { $0 }
     }
 
@@ -69,7 +65,7 @@ public struct LargeValues: Sendable {
             keep(
                 LargeValue(
                     source: .record(keyHash: stableHash(key)), bytes: key.count + record.body.count,
-                    key: Bytes(key.prefix(LargeValue.keyBytesMax)), kind: record.value.kind))
+                    key: Bytes(key.prefix(LargeKeyLimits.keyBytesMax)), kind: record.value.kind))
         }
     }
 

@@ -380,7 +380,7 @@ public struct StoreSizes: Sendable {
     public var largeShards: [OwnedShard] {
         entries.compactMap { entry in
             let segments = entry.segments.all
-            guard segments.reduce(0, { $0 + $1.bytes }) >= LargeValues.bytesMin,
+            guard segments.reduce(0, { $0 + $1.bytes }) >= LargeKeyLimits.valueBytesMin,
                 entry.owned.phase == .owned, !entry.isOutdated, segments.allSatisfy(\.isCounted)
             else { return nil }
             return entry.owned
