@@ -1,8 +1,9 @@
 // Just enough of a cluster to close the balancer's loop: reports that lag and scatter, sampled cuts, and
 // steps that take time. The scoreboard does the same with the real controller.
 
-import BalanceCore
 import KVBase
+
+@testable import BalanceCore
 
 /// Requests spread evenly over some keys.
 struct Traffic {
@@ -56,6 +57,7 @@ final class ModelCluster: GoalSource {
     private(set) var second = 0
     private(set) var steps: [(at: Int, step: BalanceStep)] = []
     private(set) var checks: [(at: Int, check: DecisionCheck)] = []
+    private(set) var futileRounds = 0
     private(set) var movedBytes = 0
     private(set) var shardQueries = 0
     /// Steps that were issued for a busy group.
@@ -124,6 +126,7 @@ final class ModelCluster: GoalSource {
             balancer.observe(snapshot, shards: self, now: now)
             let output = balancer.advance(snapshot, shards: self, now: now)
             checks += output.results.map { (second, $0.check) }
+            futileRounds += output.results.count(where: \.wasFutile)
             for step in output.steps { start(step) }
         }
     }

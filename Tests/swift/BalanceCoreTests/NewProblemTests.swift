@@ -39,6 +39,18 @@ import Testing
         #expect((15 + 20...15 + 30).contains(later.first?.at ?? 0), "\(cluster.steps.map(\.at))")
     }
 
+    /// The waiting clients of a saturated node send more once it is relieved. Any other node's load has moved on.
+    @Test(arguments: [(limit: 190, isSaturated: true), (limit: 300, isSaturated: false)])
+    func growthAfterReliefIsFutileUnlessTheNodeWasSaturated(limit: Int, isSaturated: Bool) throws {
+        cluster.measureCPU(limit: limit)
+        cluster.traffic = { [Traffic(rate: $0 < 18 ? 18_000 : 54_000)] }
+        cluster.run(40)
+        #expect(try #require(cluster.steps.first).at < 14)
+        #expect(
+            cluster.futileRounds == (isSaturated ? 0 : 1),
+            "\(cluster.checks) \(cluster.steps.map(\.at))")
+    }
+
     @Test func fewRequestsDoNotDelayAPlainVerdict() throws {
         cluster.unattributedCost = { _ in 0 }
         cluster.run(400, Traffic(rate: 60, writing: 0, readCost: 5_000))

@@ -51,6 +51,21 @@ import Testing
         #expect(finding.text.contains("stopped cleanly") && finding.text.contains("within 28"))
     }
 
+    /// The controller runs on 10.0.0.1, but lists a wildcard address.
+    @Test(arguments: [("10.0.0.1", 0), ("10.0.0.2", 1)])
+    func theHostOfASingleControllerIsNeverDown(host: String, count: Int) throws {
+        var options = ClusterSimulation.Options()
+        (options.nodes, options.hosts) = (5, [host, host])
+        let cluster = ClusterSimulation(seed: 1, options)
+        cluster.run(for: .seconds(6))
+        for node in 0...1 { cluster.crash(node: node) }
+        cluster.run(for: .seconds(10))
+        let own = ControllerView(
+            name: "c1", rpc: "0.0.0.0:7400", admin: "", acting: true, term: 1, role: "leader",
+            reachable: true, lag: 0, state: "member")
+        #expect(try cluster.findings(.hostDown) { $0.controllers = [own] }.count == count)
+    }
+
     @Test func onlyTablesWithoutRedundancyAreNamed() throws {
         cluster.create("cache", replicas: 1)
         let subjects = try cluster.findings(.tooFewReplicas).flatMap(\.subjects)
