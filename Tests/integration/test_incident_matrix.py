@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 from conftest import REPOSITORY, wait_for
-from incidents import clients, clusters, faults, repairs
+from incidents import clients, clusters, faults, hosts, repairs
 from incidents.clusters import playground, succeed
 from incidents.monitoring import HEARTBEAT, MINUTE, PAGER, TICKETS, Monitoring, compress
 from incidents.observer import Observer, poll
@@ -22,6 +22,10 @@ GRACE = 15
 #: Seconds of traffic from which the controller learns the usual latency and load.
 BASELINE = 35
 THREE_ZONES = playground()
+
+
+def link(name):
+    return f"[{name}]({name}.md)" if name else "none"
 
 
 @dataclass(frozen=True)
@@ -43,10 +47,27 @@ class Row:
 
     @property
     def markdown(self):
-        def link(name):
-            return f"[{name}]({name}.md)" if name else "none"
         finding = [link(self.code), self.names, f"{self.threshold} s", f"`{self.health}`"] if self.code else ["-"] * 4
         return f"| {' | '.join([self.title, *finding, link(self.page), link(self.ticket) if self.ticket else '-'])} |"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Pair(Row):
+    """A second incident begins while the first one lasts. `threshold` applies to each."""
+
+    second: Callable
+    second_code: str
+    #: Seconds between the report of the first and the start of the second.
+    gap: int = 0
+    #: The second has no effects here, so it must not be given as the cause of any finding.
+    is_second_harmless: bool = False
+    #: Other findings that need no cause.
+    unexplained: tuple[str, ...] = ()
+
+    @property
+    def markdown(self):
+        cells = [self.title, f"{link(self.code)}, {link(self.second_code)}", f"`{self.health}`", link(self.page)]
+        return f"| {' | '.join(cells)} |"
 
 
 #: Rules run so fast that a few seconds without CPU would page.
@@ -81,6 +102,14 @@ INCIDENTS = [
         ticket="KVReplicationLag", prepare=repairs.route_through_proxy),
     Row("Two of five nodes die, and repair resumes after its pause", repairs.loss_of_two_nodes, "RK020", "", 0,
         "degraded", ticket="KVNodeDown", cluster=repairs.five_nodes, prepare=repairs.enable_repair),
+    Row("A node freezes, and its repair would give one zone a majority", repairs.frozen_node, "RK020", "node", 3,
+        "degraded", ticket="KVNodeDown", prepare=repairs.enable_repair),
+    Row("A host with a node and a router dies", hosts.host_loss, "RK008", "host, node, router", 0, "degraded",
+        ticket="KVNodeDown", cluster=hosts.SharedHostCluster),
+    Row("A leader runs out of file descriptors", hosts.exhausted_descriptors, "RK086", "node", 0, "degraded",
+        ticket="KVLimitNear"),
+    Row("A node uses 98 % of its memory", hosts.memory_pressure, "RK087", "node", 0, "degraded",
+        ticket="KVMemoryPressure", prepare=hosts.mock_control_group),
     Row("A node's clock jumps by 2 s", faults.clock_skew, "RK023", "node", 0, "degraded", ticket="KVClockOffset",
         cluster=clusters.SteppedClockCluster),
     Row("One key gets 500 reads/s", faults.hot_key, "RK050", "table", 4, ticket="KVHotspot", markers=TRAFFIC),
@@ -92,6 +121,19 @@ INCIDENTS = [
         ticket="KVOperationStuck", cluster=clusters.stallable, prepare=faults.shorten_stuck_threshold),
     Row("A node's certificate has one day left", faults.expiring_certificate, "RK076", "node", 0, "at_risk",
         page="KVCertificateNotRenewed", cluster=clusters.ExternalCACluster),
+]
+PAIRS = [
+    Pair("A host dies, and a leader's disk becomes slow", hosts.host_loss, "RK008", threshold=3, health="degraded",
+         second=faults.slow_disk, second_code="RK021", cluster=hosts.SharedHostCluster),
+    Pair("One node is short of memory, and another's clock jumps", hosts.memory_pressure, "RK087", health="degraded",
+         second=faults.clock_skew, second_code="RK023", is_second_harmless=True,
+         cluster=clusters.SteppedClockCluster, prepare=hosts.mock_control_group),
+    Pair("A follower lags, and a key becomes hot", repairs.slow_link, "RK012", threshold=20, health="degraded",
+         second=faults.hot_key, second_code="RK050", gap=20, is_second_harmless=True,
+         prepare=repairs.route_through_proxy, markers=TRAFFIC),
+    Pair("The backup destination fails, and two of three replicas die", faults.stalled_backup, "RK062", threshold=7,
+         health="unavailable", page="KVShardsUnavailable", second=faults.quorum_loss, second_code="RK010",
+         unexplained=("RK020",), cluster=clusters.BackedUpCluster),
 ]
 ROUTINE = [
     Row("Routine: split a table", faults.split),
@@ -197,6 +239,26 @@ def test_incident(row, observer):
     assert_everything_clears(row, observer, standing_alerts)
 
 
+@each_of(PAIRS)
+def test_simultaneous_incidents(row, observer):
+    standing_alerts = observer.monitoring.alerts(severity="warning") | {"KVWatchdog"}
+
+    def check():
+        findings = observer.assert_causes({row.code: first, row.second_code: second}, row.unexplained)
+        assert not (row.is_second_harmless and any(one.get("causedBy") == row.second_code for one in findings)), findings
+        observer.assert_agreement(row.health, findings[0]["code"])
+
+    with row.action(observer.cluster) as first:
+        poll(lambda: observer.assert_first_finding(row.code, first), row.threshold + GRACE, row.code)
+        time.sleep(row.gap)
+        with row.second(observer.cluster) as second:
+            poll(check, row.threshold + GRACE, "both causes")
+            wait_for_notifications(row, observer.monitoring)
+            # The consequences have appeared by now, and must not displace a cause.
+            check()
+    assert_everything_clears(row, observer, standing_alerts)
+
+
 @each_of(ROUTINE)
 def test_routine_work_pages_nobody(row, observer):
     standing_alerts = observer.monitoring.alerts(severity="warning") | {"KVWatchdog"}
@@ -209,7 +271,8 @@ def test_routine_work_pages_nobody(row, observer):
 def test_the_published_matrix_is_the_tested_one():
     section = (REPOSITORY / "Runbooks/README.md").read_text().partition("\n## Incident matrix\n")[2]
     published = [line for line in section.partition("\n#")[0].splitlines() if line.startswith("|")]
-    assert published[2:] == [row.markdown for row in INCIDENTS + ROUTINE]
+    rows = [line for line in published if not line.startswith(("| incident", "|---"))]
+    assert rows == [row.markdown for row in INCIDENTS + ROUTINE + PAIRS]
 
 
 @pytest.mark.docs

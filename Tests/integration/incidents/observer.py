@@ -38,6 +38,21 @@ class Observer:
             # Each group has its own finding, with its own tables.
             assert first == set(names) or (kind == "table" and first), (kind, names, findings)
 
+    def assert_causes(self, causes, unexplained=()):
+        """`causes` has the subjects of each real cause by its code. No finding explains them, and every other one is
+        an effect, or has a code in `unexplained`."""
+        findings = self.cluster.json("doctor").get("findings", [])
+        roots = [one for one in findings if not one.get("causedBy")]
+        assert {one["code"] for one in roots} - STANDING_NOTICES - set(unexplained) == set(causes), findings
+        assert findings[0]["code"] in causes, findings
+        for code, subjects in causes.items():
+            same = [one for one in findings if one["code"] == code]
+            assert all(one in roots for one in same), (code, findings)
+            for kind, names in subjects.items():
+                named = {subject["name"] for one in same for subject in one["subjects"] if subject["kind"] == kind}
+                assert named == set(names), (code, kind, names, findings)
+        return findings
+
     def assert_agreement(self, health, code=None):
         """Every view shows this state, and those with findings show `code`."""
         doctor = self.cluster.json("doctor")

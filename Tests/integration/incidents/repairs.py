@@ -105,6 +105,20 @@ def loss_of_two_nodes(cluster):
     wait_for(lambda: cluster.kvctl("node", "spare", lost[0]).returncode == 0, what="a new spare")
 
 
+@contextmanager
+def frozen_node(cluster):
+    """The only spare is in the zone of node-1, which it would give a majority."""
+    cluster.pause("node-2")
+    try:
+        yield {"node": ["node-2"]}
+        wait_for(lambda: any("one zone a majority" in one["text"] for one in cluster.json("doctor")["findings"]),
+                 what="the grace period")
+    finally:
+        cluster.resume("node-2")
+    succeed(cluster, "wait")
+    assert cluster.json("ops", "list")["operations"] == []
+
+
 def reboot(cluster):
     """Twice as long as repair waits for a crashed node. The spare is in the same zone."""
     succeed(cluster, "playground", "stop", "node-1")
