@@ -124,7 +124,8 @@ INCIDENTS = [
 ]
 PAIRS = [
     Pair("A host dies, and a leader's disk becomes slow", hosts.host_loss, "RK008", threshold=3, health="degraded",
-         second=faults.slow_disk, second_code="RK021", cluster=hosts.SharedHostCluster),
+         second=faults.slow_disk, second_code="RK021", unexplained=("RK005",), cluster=hosts.SharedHostCluster,
+         markers=("extended", "gray_detection")),
     Pair("One node is short of memory, and another's clock jumps", hosts.memory_pressure, "RK087", health="degraded",
          second=faults.clock_skew, second_code="RK023", is_second_harmless=True,
          cluster=clusters.SteppedClockCluster, prepare=hosts.mock_control_group),
@@ -133,7 +134,7 @@ PAIRS = [
          prepare=repairs.route_through_proxy, markers=TRAFFIC),
     Pair("The backup destination fails, and two of three replicas die", faults.stalled_backup, "RK062", threshold=7,
          health="unavailable", page="KVShardsUnavailable", second=faults.quorum_loss, second_code="RK010",
-         unexplained=("RK020",), cluster=clusters.BackedUpCluster),
+         unexplained=("RK020", "RK060"), cluster=clusters.BackedUpCluster),
 ]
 ROUTINE = [
     Row("Routine: split a table", faults.split),

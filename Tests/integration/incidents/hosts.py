@@ -9,6 +9,7 @@ from unittest import mock
 
 import redis
 from conftest import BINARIES, StallableCluster, preloadable, wait_for
+from harness import tuning
 from harness.skips import require_privileges
 from test_partitions import PORT
 
@@ -26,6 +27,8 @@ class SharedHostCluster(PartitionableCluster):
         self.control = directory.with_name("stalled")
         super().__init__(directory, {"LD_PRELOAD": str(preloadable("stalled_disk", directory.parent)),
                                      "STALL_CONTROL": str(self.control), "SLOW_LOGS": str(self.slow_logs)})
+        if tuning.current().gray_detection:
+            self.environment["KVCONTROLLERD_GRAY_DETECTION"] = "auto"
 
     @property
     def shared_host(self):

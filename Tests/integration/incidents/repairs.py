@@ -56,7 +56,7 @@ def enable_repair(cluster, request):
 
 
 def route_through_proxy(cluster, request):
-    """node-2 leads nothing, and its peers reach it through `cluster.proxy`."""
+    """The peers of node-2 reach it through `cluster.proxy`."""
     succeed(cluster, "config", "set", "lag.after", "10s")
     cluster.proxy = ThrottlingProxy(int(cluster.daemons["node-2"]["rpc"].rpartition(":")[2]))
     request.addfinalizer(cluster.proxy.close)
@@ -73,6 +73,9 @@ def slow_link(cluster):
     def is_advised():
         return any("losing ground" in one["text"] + one["advice"] for one in cluster.json("doctor")["findings"])
 
+    # An operator's transfer also keeps the controller from spreading leaders to node-2.
+    for group in cluster.groups():
+        succeed(cluster, "transfer", group["id"], "node-3" if group["leader"] == "node-1" else "node-1", "--wait")
     cluster.proxy.rate = 50_000
     with traffic(cluster, "shop", lambda client: client.hset("orders", random.choice(KEYS), random.randbytes(10_000)),
                  connections=2, every=0.1):
