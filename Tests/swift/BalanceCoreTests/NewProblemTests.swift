@@ -43,7 +43,8 @@ import Testing
     @Test(arguments: [(limit: 190, isSaturated: true), (limit: 300, isSaturated: false)])
     func growthAfterReliefIsFutileUnlessTheNodeWasSaturated(limit: Int, isSaturated: Bool) throws {
         cluster.measureCPU(limit: limit)
-        cluster.traffic = { [Traffic(rate: $0 < 18 ? 18_000 : 54_000)] }
+        let waiting = Traffic(keys: 0..<150_000, rate: 18_000)
+        cluster.traffic = { [Traffic(rate: 18_000)] + ($0 < 15 ? [] : [waiting]) }
         cluster.run(40)
         #expect(try #require(cluster.steps.first).at < 14)
         #expect(
