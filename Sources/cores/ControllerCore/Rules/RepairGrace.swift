@@ -3,6 +3,40 @@
 import KVBase
 import ShardCore
 
+/// Divides lost replicas into those that are replaced now and those that wait.
+struct RepairGrace: Sendable {
+    /// Those with `graceLeft` may still wait for a node in the right zone.
+    private(set) var due: [Repair.Damage] = []
+    /// They wait for a cleanly stopped node.
+    private(set) var awaited: [Repair.Damage] = []
+
+    init(for lost: [Repair.Damage], zoneWaits: NodeTimers, in cluster: any ClusterView) {
+        guard !lost.isEmpty else { return }
+        // Both for look-up only.
+        let byGroup = Dictionary(grouping: lost, by: \.group)
+        let beingReplaced = Set(
+            cluster.operations.open.filter { !$0.isProposed }.map(\.record.old.replica))
+        let time = cluster.timerReading
+        lazy var strict = cluster.groupsThatNeedEveryReplica()
+        for var damage in lost {
+            let waited = zoneWaits.age(of: damage.old.node, at: time)
+            if byGroup[damage.group]?.count == 1, !beingReplaced.contains(damage.old.replica),
+                let node = cluster.nodes[damage.old.node],
+                let left = cluster.graceLeft(for: node, waited: waited),
+                let group = cluster.groups[damage.group],
+                cluster.canWait(for: damage.old, in: group), !strict.contains(damage.group)
+            {
+                damage.graceLeft = left
+            }
+            if damage.graceLeft != nil, cluster.hasStoppedCleanly(damage.old.node) {
+                awaited.append(damage)
+            } else {
+                due.append(damage)
+            }
+        }
+    }
+}
+
 /// A node whose replicas repair does not replace yet.
 public struct RepairDelay: Hashable, Sendable {
     enum Cause: Sendable { case cleanStop, zoneMajority }
@@ -26,8 +60,10 @@ public struct RepairDelay: Hashable, Sendable {
 }
 
 extension ClusterView {
-    /// An operator who has set only `repair.after` has already chosen when repair begins.
+    /// An operator who has set only `repair.after` has already chosen when repair begins. Below format version 7,
+    /// nodes do not report the writes that a wait would make fail.
     var repairGrace: Nanoseconds {
+        guard level >= .seventh else { return .zero }
         let isStartChosen =
             runtime.explicit(.repairAfter) != nil
             || settings.repairAfter != ControllerSettings.defaultRepairAfter
@@ -38,12 +74,13 @@ extension ClusterView {
     func hasStoppedCleanly(_ node: NodeID) -> Bool { timeSinceCleanStop(of: node) != nil }
 
     /// What remains of the grace period of a node that is not live. Nil if it is over, or if the node would not keep
-    /// its replicas anyway.
-    func graceLeft(for node: NodeStatus) -> Nanoseconds? {
+    /// its replicas anyway. `waited` includes the time under earlier controllers, which `lastHeard` does not.
+    func graceLeft(for node: NodeStatus, waited: Nanoseconds? = nil) -> Nanoseconds? {
         guard !node.isLive, !node.wasWiped, !node.isHeld, node.weight > 0,
             !node.probation.isReplacementDue
         else { return nil }
-        let absence = timeSinceCleanStop(of: node.record.id) ?? now - node.lastHeard
+        let absence =
+            timeSinceCleanStop(of: node.record.id) ?? max(now - node.lastHeard, waited ?? .zero)
         return absence < repairGrace ? repairGrace - absence : nil
     }
 
@@ -58,15 +95,17 @@ extension ClusterView {
         }
     }
 
-    /// Groups with a table whose writes fail while any replica is missing. For look-up only.
+    /// Groups whose writes fail while any replica is missing: their leaders report it, or a table's default makes it
+    /// certain. For look-up only.
     func groupsThatNeedEveryReplica() -> Set<GroupID> {
+        let blocked = Set(nodes.elements.flatMap { $0.isLive ? $0.blockedGroups : [] })
         let strict = Set(tables.select { $0.acks == .all }.map(\.id))
-        guard !strict.isEmpty else { return [] }
-        return Set(shards.select { strict.contains($0.table) }.map(\.group))
+        guard !strict.isEmpty else { return blocked }
+        return blocked.union(shards.select { strict.contains($0.table) }.map(\.group))
     }
 
     private func timeSinceCleanStop(of node: NodeID) -> Nanoseconds? {
-        cleanStops.age(of: node, now: now, wallClock: wallClock(now))
+        cleanStops.age(of: node, at: timerReading)
     }
 }
 

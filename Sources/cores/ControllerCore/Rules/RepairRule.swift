@@ -13,33 +13,38 @@ struct RepairRule: Rule {
     /// The nodes whose present absence has been logged with its grace period. For look-up only.
     private var announced: Set<NodeID> = []
 
+    init() {}
+
+    init(_ durable: DurableState, now: Instant) {
+        history.pause = RepairPause(storedAt: durable.repairPause, now: now)
+        history.zoneWaits = NodeTimers(durable.zoneWaits, now: now, key: StoreKey.zoneWait)
+    }
+
     var hasWork: Bool { last?.hasWork ?? false }
     /// Why an outage stops repairs, or nil. That is no time for optional copies either.
     var brake: String? { last?.brake }
     var delays: [RepairDelay] { last.map { Array($0.delays.elements) } ?? [] }
     var wait: Repair.Wait? { last?.wait }
-    var claims: [(group: GroupID, node: NodeID)] { last?.claims ?? [] }
-    var awaitedDisks: [Placement] { last?.awaitedDisks ?? [] }
+    var claims: [(group: GroupID, node: NodeID)] { last?.plan.claims ?? [] }
+    var awaitedDisks: [Placement] { last?.plan.awaitedDisks ?? [] }
 
     func foundNoNode(for group: GroupID) -> Bool { history.triedAt[group] != nil }
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let now = cluster.now
         // Right after a failover nodes have not reconnected yet: all would look lost.
-        guard now - cluster.actingSince >= cluster.settings.takeOverGrace,
-            cluster.mode(of: .repair) != .off
-        else {
-            (last, history.massFailureSince) = (nil, nil)
-            return []
+        guard now - cluster.actingSince >= cluster.settings.takeOverGrace else { return [] }
+        guard cluster.mode(of: .repair) != .off else {
+            last = nil
+            return Self.persist([history.pause.end()] + timeZoneWaits(for: [], in: cluster))
         }
-        recordLeaderContacts(in: cluster, now: now)
-        let repair = Repair(of: cluster, history)
+        let repair = Repair(of: cluster, &history)
         last = repair
         history.triedAt = history.triedAt.filter { now - $0.value < Self.memory }
         history.postponedAt = history.postponedAt.filter { now - $0.value < Self.memory }
-        let isExceeded = repair.isMassAbsence || repair.massFailure != nil
-        history.massFailureSince = isExceeded ? history.massFailureSince ?? now : nil
-        var proposals = announceDelays(in: cluster)
+        let timerChanges = timeZoneWaits(for: repair.plan.postponed, in: cluster)
+        var proposals = Self.persist([repair.pauseChange] + timerChanges)
+        proposals += announceDelays(in: cluster)
         func propose(_ action: Proposal.Action, _ reason: String) {
             proposals.append(Proposal(action: action, origin: .repair, reason: reason))
         }
@@ -49,7 +54,7 @@ struct RepairRule: Rule {
                 .noteOnce(.cluster),
                 "repair resumes after repair.pause.max, one replica at a time: \(failure)")
         }
-        for act in repair.acts {
+        for act in repair.plan.acts {
             switch act {
             case .begin(let plan, let reason):
                 if cluster.mode(of: .repair) == .auto { history.triedAt[plan.group] = nil }
@@ -84,6 +89,20 @@ struct RepairRule: Rule {
         }
     }
 
+    private static func persist(_ changes: [MetadataChange?]) -> [Proposal] {
+        var transaction = MetadataTransaction()
+        transaction.changes = changes.compactMap { $0 }
+        return transaction.changes.isEmpty ? [] : [Proposal(action: .persist(transaction))]
+    }
+
+    private mutating func timeZoneWaits(for postponed: [Repair.Damage], in cluster: any ClusterView)
+        -> [MetadataChange?]
+    {
+        let ended = history.zoneWaits.nodes.filter { cluster.nodes[$0]?.isLive != false }
+        return ended.map { history.zoneWaits.remove($0) }
+            + postponed.map { history.zoneWaits.start($0.old.node, at: cluster.timerReading) }
+    }
+
     /// Logs each absence once. `noteOnce` would take the next reboot of a node for a repetition.
     private mutating func announceDelays(in cluster: any ClusterView) -> [Proposal] {
         announced = announced.filter { cluster.nodes[$0]?.health == .down }
@@ -93,18 +112,6 @@ struct RepairRule: Rule {
             Proposal(
                 action: .note(nodes: [$0.node]), reason: "repair waits: \($0.reason)",
                 groups: $0.groups)
-        }
-    }
-
-    /// A new leader has heard no follower yet, and any follower may be late once. So `repair.after` counts from the
-    /// last contact with any leader.
-    private mutating func recordLeaderContacts(in cluster: any ClusterView, now: Instant) {
-        let grace = cluster.runtime.time(.repairAfter)
-        history.heardByLeaderAt = history.heardByLeaderAt.filter { now - $0.value < grace }
-        for pulse in cluster.nodes.pulses.elements where pulse.isDown {
-            for place in cluster.placesHeardByLeaders(on: pulse.node) {
-                history.heardByLeaderAt[place.replica] = now
-            }
         }
     }
 }

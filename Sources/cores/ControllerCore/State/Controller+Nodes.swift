@@ -47,7 +47,9 @@ extension Controller {
             node.mapRevision = heartbeat.mapRevision
             node.loopDelay = heartbeat.loopDelay
             node.disks = heartbeat.disks
-            if let load = heartbeat.load { node.vitals = load.vitals }
+            if let load = heartbeat.load {
+                (node.vitals, node.blockedGroups) = (load.vitals, load.blockedGroups)
+            }
             node.marked = heartbeat.marked
             node.silentFollowers = heartbeat.silentFollowers
             node.datedAhead = heartbeat.datedAhead
@@ -76,8 +78,8 @@ extension Controller {
     ) {
         guard isActing, let id = nodes.id(on: connection) else { return }
         excuse([id], now: now)
-        let storedAt = level >= .seventh && clock != nil ? wallClock(now) : nil
-        guard let change = cleanStops.add(id, now: now, wallClock: storedAt) else { return }
+        let time = timerReading
+        guard let change = cleanStops.start(id, at: time) else { return }
         var transaction = MetadataTransaction()
         transaction.changes = [change]
         store(transaction, then: .nothing, into: &effects)
@@ -193,6 +195,7 @@ extension Controller {
         nodes.update(id) { node in
             node.probation.noteRestart()
             node.vitals = nil
+            node.blockedGroups = []
             node.delays = DelayHistory()
             node.sequence = 0
             node.loopIllness = nil

@@ -1,0 +1,33 @@
+// Times the pause of repair after a mass failure.
+
+import KVBase
+
+struct RepairPause: Sendable {
+    /// Runs while `repair.lost.max` is exceeded without interruption.
+    private var timer: StoredTimer?
+
+    init(storedAt: UInt64?, now: Instant) {
+        timer = storedAt.map { StoredTimer(StoreKey.repairPause, storedAt: $0, now: now) }
+    }
+
+    /// Returns the change to store. A controller that `isNew` may not have detected a failure yet, so it keeps its
+    /// predecessor's pause.
+    mutating func observe(isExceeded: Bool, isNew: Bool, at time: StoredTimer.Reading)
+        -> MetadataChange?
+    {
+        guard let running = timer else {
+            if isExceeded { timer = StoredTimer(StoreKey.repairPause, startingAt: time) }
+            return timer?.creation
+        }
+        if isExceeded || isNew && running.isInherited { return nil }
+        return end()
+    }
+
+    mutating func end() -> MetadataChange? { timer.take()?.deletion }
+
+    /// Nil without a pause, and once it has lasted for `limit`.
+    func timeLeft(of limit: Nanoseconds, at time: StoredTimer.Reading) -> Nanoseconds? {
+        guard let age = timer?.age(at: time), age < limit else { return nil }
+        return limit - age
+    }
+}
