@@ -435,7 +435,7 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     expect(page.locator("dialog .plan")).to_be_visible()
     page.locator("dialog").get_by_role("button", name="Apply").click()
     expect(page.locator(".step.done")).to_contain_text(f"kvctl replace {lost}")
-    assert cluster.kvctl("runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost}\n")
+    assert cluster.kvctl("runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost} --yes\n")
     page.get_by_role("button", name=f"Remove {lost}").click()
     page.get_by_label(f"Type {lost}").fill(lost)
     page.locator("dialog").get_by_role("button", name="Apply").click()

@@ -348,9 +348,11 @@ def test_commands_of_the_released_pages(calm_cluster, released):
     by_time = {"kvctl keys restore '*' --database 3 --at 2026-03-01T11:59:59Z --dry-run",
                "kvctl keys restore '*' --database 3 --at 2026-03-01T11:59:59Z",
                "kvctl restore-table _db3 --at 2026-03-01T11:59:59Z --as _db4 --wait"}
-    for command in by_time:
+    # RK020 has these with `--wait` and `--yes`, because test_mitigation runs them without a terminal.
+    interactive = {"kvctl replace NODE", "kvctl node remove NODE"}
+    for command in by_time | interactive:
         check_existence(command)
-    run_here |= looks | by_time
+    run_here |= looks | by_time | interactive
     for page in (released / "usr/share/rangekeeper/Runbooks").glob("*.md"):
         gone = {current_spelling(command.text) for _, commands in blocks(page) for command in commands} - run_here
         assert not gone, f"{page.name}: no page of today has these any more, so run them here: {gone}"
