@@ -173,7 +173,7 @@ lint: .build/venv ## check the format of all Swift sources, newer Python, and th
 	$(SWIFT) format lint --strict --parallel --recursive $(LINTED)
 	.build/venv/bin/ruff check .
 	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py scripts/bench.py scripts/mutations.py \
-	    scripts/reference.py
+	    scripts/reference.py scripts/reference_daemons.py
 	MYPYPATH=scripts .build/venv/bin/mypy --cache-dir .build/mypy-movement --strict --allow-untyped-calls \
 	    --follow-imports silent Tests/integration/movement
 

@@ -3,6 +3,7 @@
 
     scripts/reference.py DIRECTORY_OF_THE_PROGRAMS
 
+It starts two playgrounds, one with etcd, to read the daemons' metrics and API.
 The settings reference is not among them: a Swift test writes it from the declarations.
 """
 
@@ -10,8 +11,12 @@ import argparse
 import json
 import re
 import subprocess
+from collections import Counter
 from pathlib import Path
-from typing import TypedDict
+from typing import Any, TypedDict
+
+import reference_daemons
+from reference_daemons import Daemons, Families, Family
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 
@@ -115,10 +120,158 @@ def events_page(golden: str) -> str:
         f"These types have no fields: {code(*(name for name, fields in types if not fields))}.")
 
 
-def pages(binaries: Path) -> dict[Path, str]:
+METRICS_INTRODUCTION = """\
+Every daemon serves Prometheus metrics at `/metrics` on its [`listen.admin` address](diagnostics.md#admin-endpoints). \
+The [Troubleshoot dashboard](../../dashboards/README.md#grafana) groups them by symptom.
+
+- Units are seconds and bytes, and timestamps are Unix time. Ratios run from 0 to 1, except `kvcontroller_imbalance_ratio`.
+- Histograms have 18 buckets: 0.0001 doubling to 6.5536, and `+Inf`. Those of checkpoints start at 10 ms, and those of \
+operations at 1 s.
+- Label values are enumerated or bounded, and never hold keys or client addresses. `disk` is a data directory's path, \
+and `peer` one of at most 64 node IDs. The `op` `put` includes updates and transactions.
+- Only the active controller exports families marked **acting**; aggregate them with `max by (job, cluster, ...)`, \
+listing their own labels. Families marked **backup** exist only if that backup is configured."""
+
+#: The values of these labels depend on the cluster or the build.
+VARIABLE_LABELS = {"disk", "node", "peer", "revision", "version"}
+
+#: The labels that the series of an idle cluster do not show. test_metrics.py compares them with those of a busy one.
+DECLARED_LABELS = {
+    "kv_build_info": "`program`=kvnode,kvrouter,kvcontrollerd; `version`; `revision`",
+    "kv_stage_last_progress_timestamp_seconds": "`stage`=loop (and the others that the daemon watches)",
+    "kv_tls_certificate_expiry_timestamp_seconds": "`use`=etcd_ca,etcd_client",
+    "kvcontroller_finding_info": "`code`; `severity`; `nodes`; `tables`; `subjects`",
+    "kvcontroller_findings": "`code`; `severity`",
+    "kvnode_command_cpu_seconds_total": "`command`",
+    "kvnode_group_operations_total": "`group` (the 64 busiest); `kind`=read,write",
+    "kvnode_shard_hottest_key_percent": "`shard`",
+    "kvnode_shard_operations_per_second": "`shard` (the 16 busiest); `kind`=read,write",
+    "kvnode_table_cpu_seconds_total": "`table_id`",
+    "kvrouter_table_bytes_total": "`table` (the 32 busiest); `direction`=in,out",
+    "kvrouter_table_operations_total": "`table` (the 32 busiest)",
+    "kvrouter_user_bytes_total": "`user` (the 32 busiest); `direction`=in,out",
+    "kvrouter_user_operations_total": "`user` (the 32 busiest)",
+    **{f"kvrouter_quota_{name}": "`kind`=user,table; `name`; `resource`=requests,bytes"
+       for name in ("limit", "refusals_total", "share_ratio", "used_total")},
+}
+
+#: What a reader needs to know beyond a family's help text.
+METRIC_NOTES = {
+    "kv_connections_refused_total": "`unauthenticated`: invalid or missing certificate; `refused`: forbidden request.",
+    "kvcontroller_finding_info": "Each list names up to 8 subjects, and `nodes` includes routers and controllers.",
+    "kvcontroller_groups": "`no_leader`: a live majority, but no serving leader or read quorum.",
+    "kvcontroller_leaderless_shards": "`short`: under-replicated; `changing`: getting a new owner.",
+    "kvcontroller_nodes": "`ill` means degraded.",
+    "kvcontroller_shards": "`misplaced`: fully replicated, with two replicas in one zone.",
+    "kvnode_command_cpu_seconds_total": "`(requests)` is plain reads and transport, and `(replication)` is logging and "
+                                        "applying writes.",
+    "kvnode_data_bytes": "`garbage`: overwritten and deleted records, and free pages.",
+    "kvnode_engine_file_opens_total": "If it rises with reads, raise the [open file limit](../internals/engines.md#open-files).",
+    "kvnode_engine_memory_bytes": "Each disk's value includes the shared block cache.",
+    "kvnode_groups": "`owner`: of a quorum table; `leaderless`: of any role, but knowing no leader.",
+    "kvnode_leader_changes_total": "See the [reasons](../../Runbooks/KVLeaderChurn.md#diagnosis); `transfer` counts on both nodes.",
+    "kvnode_proposals_total": "`refused`: not applied, so routers retry; `unknown`: leadership was lost first.",
+    "kvnode_table_cpu_seconds_total": "Quorum tables are excluded.",
+    "kvnode_write_stall_seconds_total": "See the [reasons](../internals/engines.md#stalls).",
+    "kvrouter_requests_total": "`unknown`, `unavailable`, `overloaded` and `failed` are server errors.",
+}
+
+
+def needs_backup(name: str) -> bool:
+    return "_backup_" in name
+
+
+def metric_row(name: str, family: Family, standby: Families) -> list[str]:
+    labels = "; ".join(code(label) if label in VARIABLE_LABELS else f"`{label}`={','.join(values)}"
+                       for label, values in family.labels.items())
+    if needs_backup(name) and not family.has_series:
+        mark = "**backup**: "
+    else:
+        mark = "**acting**: " if name in standby and not standby[name].has_series else ""
+    meaning = f"{mark}{plain(family.help)} {METRIC_NOTES.get(name, '')}".rstrip()
+    return [code(name), family.kind, DECLARED_LABELS.get(name, labels), meaning]
+
+
+def metrics_page(daemons: Daemons) -> str:
+    common = daemons.node.keys() & daemons.router.keys() & daemons.active.keys()
+    unknown = {*DECLARED_LABELS, *METRIC_NOTES} - {*daemons.node, *daemons.router, *daemons.on_etcd}
+    if unknown:
+        raise RuntimeError(f"no daemon has these metrics: {sorted(unknown)}")
+
+    def section(title: str, families: Families, names: set[str], standby: Families | None = None) -> str:
+        rows = [metric_row(name, families[name], standby or {}) for name in sorted(names)]
+        return f"## {title}\n\n" + table(["family", "type", "labels", "meaning"], rows)
+
+    return page(
+        "Metrics", "the daemons' `/metrics`", METRICS_INTRODUCTION,
+        section("Every daemon", daemons.node, common),
+        section("kvnode", daemons.node, daemons.node.keys() - common),
+        section("kvrouter", daemons.router, daemons.router.keys() - common),
+        section("kvcontrollerd", daemons.active, daemons.active.keys() - common, daemons.standby),
+        section("kvcontrollerd with metadata in etcd", daemons.on_etcd, daemons.on_etcd.keys() - daemons.active.keys()),
+        "With etcd, the metrics of the embedded metadata group and its log stay 0.")
+
+
+Schema = dict[str, Any]
+
+
+def object_names(schema: Schema) -> list[str]:
+    """The object types that a value has, or that its elements have."""
+    if "$ref" in schema:
+        return [schema["$ref"].rpartition("/")[2]]
+    inner = [*schema.get("anyOf", []), schema.get("items"), schema.get("additionalProperties")]
+    return [name for one in inner if isinstance(one, dict) for name in object_names(one)]
+
+
+def container_mark(schema: Schema) -> str:
+    if "anyOf" in schema:
+        return "".join(map(container_mark, schema["anyOf"]))
+    return {"array": "[]", "object": "{}"}.get(schema.get("type", ""), "")
+
+
+def results_page(openapi: dict[str, Any]) -> str:
+    """An object type that occurs once is written in place, and any other once under its name."""
+    types: dict[str, Schema] = openapi["components"]["schemas"]
+    calls: dict[tuple[str, ...], list[str]] = {}
+    for path, methods in sorted(openapi["paths"].items()):
+        if "post" in methods:
+            response = methods["post"]["responses"]["200"]["content"]["application/json"]["schema"]
+            calls.setdefault(tuple(dict.fromkeys(object_names(response["properties"]["result"]))), []).append(path[1:])
+    # Alternatives count twice, because they would be hard to tell apart if they were written in place.
+    uses = Counter(name for names in calls for name in names * len(names))
+    uses.update(name for one in types.values() for schema in one["properties"].values() for name in object_names(schema))
+
+    def title(name: str) -> str:
+        return name.replace("View", "")
+
+    def fields(name: str) -> str:
+        written = []
+        for key, schema in sorted(types[name]["properties"].items()):
+            text = code(key + container_mark(schema) + ("" if key in types[name]["required"] else "?"))
+            inner = object_names(schema)
+            written.append(f"{text} ({describe(*inner)})" if inner else text)
+        return ", ".join(written) or "no fields"
+
+    def describe(*names: str) -> str:
+        return " or ".join(f"*{title(name)}*" if uses[name] > 1 else fields(name) for name in names)
+
+    return page(
+        "API results", "the controller's OpenAPI document",
+        "These are the fields of the [HTTP API](http-api.md)'s results. Most commands of kvctl print them unchanged, and "
+        "[kvctl JSON output](kvctl-json.md) explains their values. `name[]` is an array, `name{}` is a map, and `name?` may "
+        "be absent. Parentheses hold the fields of an object, or the name of a [shared type](#shared-types).",
+        table(["call", "result"], [[code(*verbs), describe(*names) or "any JSON"] for names, verbs in calls.items()]),
+        "## Shared types",
+        table(["type", "fields"], [[f"*{title(name)}*", fields(name)] for name in sorted(uses) if uses[name] > 1]))
+
+
+def pages(binaries: Path, port_base: int) -> dict[Path, str]:
     """The text that each generated page should have."""
     output = subprocess.run([binaries / "kvctl", "help", "-o", "json"], stdout=subprocess.PIPE, text=True, check=True)
+    daemons = reference_daemons.read(binaries, port_base, lambda name: name in DECLARED_LABELS or needs_backup(name))
     return {
+        REPOSITORY / "docs/reference/api-results.md": results_page(daemons.openapi),
+        REPOSITORY / "docs/reference/metrics.md": metrics_page(daemons),
         REPOSITORY / "docs/reference/commands.md": commands_page(json.loads(output.stdout)),
         REPOSITORY / "docs/reference/events.md": events_page((REPOSITORY / "Tests/golden/events.txt").read_text()),
     }
@@ -127,10 +280,12 @@ def pages(binaries: Path) -> dict[Path, str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binaries", type=Path, help="the directory with kvctl, such as .build/release")
-    binaries = parser.parse_args().binaries.resolve()
+    parser.add_argument("--port-base", type=int, default=7600, help="the playgrounds' first port; default: %(default)s")
+    arguments = parser.parse_args()
+    binaries = arguments.binaries.resolve()
     if not (binaries / "kvctl").is_file():
         parser.error(f"{binaries} has no kvctl; run `make build` first")
-    for path, text in pages(binaries).items():
+    for path, text in pages(binaries, arguments.port_base).items():
         path.write_text(text)
 
 

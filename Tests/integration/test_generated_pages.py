@@ -4,12 +4,21 @@ import json
 import re
 
 import reference
-from conftest import BINARIES, REPOSITORY, run
+import reference_daemons
+from conftest import BINARIES, REPOSITORY, free_port_base, run
 
 
 def test_no_generated_page_is_stale():
-    stale = [path.name for path, text in reference.pages(BINARIES).items() if path.read_text() != text]
+    stale = [path.name for path, text in reference.pages(BINARIES, free_port_base()).items() if path.read_text() != text]
     assert not stale, "run `make golden` and review the diff"
+
+
+def test_a_metric_row_has_the_labels_and_the_mark_of_its_series():
+    head = "# HELP kvcontroller_x Some x_y.\n# TYPE kvcontroller_x gauge\n"
+    series = 'kvcontroller_x{node="a",state="up"} 1\nkvcontroller_x{node="b",state="down"} 0\n'
+    family = reference_daemons.parse(head + series)["kvcontroller_x"]
+    assert reference.metric_row("kvcontroller_x", family, reference_daemons.parse(head)) == [
+        "`kvcontroller_x`", "gauge", "`node`; `state`=up,down", r"**acting**: Some x\_y."]
 
 
 def test_every_command_has_one_row_with_all_its_current_flags():
