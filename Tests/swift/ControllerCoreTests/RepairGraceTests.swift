@@ -291,6 +291,28 @@ import Testing
             pause.timeLeft(of: .seconds(60), at: time) == (storedAt == nil ? nil : .seconds(40)))
     }
 
+    @Test(arguments: [(90, nil), (36_000, 59)] as [(UInt64, UInt64?)])
+    func aPauseFromBeforeALongShutdownBeginsAnew(inherited: UInt64, left: UInt64?) {
+        func time(_ second: UInt64) -> StoredTimer.Reading {
+            .init(now: .origin + .seconds(second), wallClock: (inherited + second) * 1_000)
+        }
+        var pause = RepairPause(storedAt: 0, now: .origin)
+        _ = pause.endIfStale(limit: .seconds(60), at: time(100))
+        _ = pause.observe(isExceeded: true, isNew: false, at: time(100))
+        #expect(pause.timeLeft(of: .seconds(60), at: time(101)) == left.map { .seconds($0) })
+    }
+
+    @Test func anInheritedPauseEndsOnceAllNodesAreBack() throws {
+        let (simulation, pair) = try twoGroups()
+        for index in pair { simulation.crash(node: index) }
+        simulation.run(for: .seconds(20))
+        try #require(simulation.store.durable.repairPause != nil)
+        simulation.crashController()
+        for index in pair { simulation.start(node: index) }
+        simulation.run(for: .seconds(25))
+        #expect(simulation.store.durable.repairPause == nil)
+    }
+
     @Test func thePauseRunsDuringTheGracePeriod() throws {
         let (simulation, pair) = try twoGroups()
         for index in pair { simulation.stop(node: index) }

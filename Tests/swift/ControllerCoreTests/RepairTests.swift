@@ -167,7 +167,6 @@ import Testing
 
     @Test func zonesAreApartAgainOnceThatIsPossible() {
         let simulation = cluster(seed: 2, nodes: 3, spares: 1, zones: ["a", "b", "c", "a"])
-        simulation.operate(1, .configure(name: "repair.grace", value: "20s"))
         simulation.crash(node: 1)
         simulation.run(for: .seconds(40))
         // Better two replicas in one zone than two replicas.

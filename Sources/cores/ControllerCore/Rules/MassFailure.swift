@@ -37,5 +37,9 @@ struct MassFailure: Sendable {
     static func mayBeUndetected(in cluster: any ClusterView) -> Bool {
         let silence = cluster.settings.nodeDownAfter + cluster.runtime.time(.repairAfter)
         return cluster.now - cluster.actingSince < max(silence, cluster.settings.illAfter) * 2
+            && cluster.nodes.elements.contains {
+                !$0.groups.isEmpty
+                    && (!$0.isLive || !$0.hasReported || $0.failedSince != nil || $0.isSlow)
+            }
     }
 }

@@ -76,13 +76,15 @@ struct Repair: Sendable {
         var due = grace.due + history.finder.lacking(in: cluster)
 
         let failure = MassFailure(due: due, awaited: grace.awaited, in: cluster)
-        pauseChange = history.pause.observe(
-            isExceeded: failure.startsPause, isNew: MassFailure.mayBeUndetected(in: cluster),
-            at: cluster.timerReading)
+        let limit = cluster.runtime.time(.repairPauseMax)
+        let deletion = history.pause.endIfStale(limit: limit, at: cluster.timerReading)
+        pauseChange =
+            history.pause.observe(
+                isExceeded: failure.startsPause, isNew: MassFailure.mayBeUndetected(in: cluster),
+                at: cluster.timerReading) ?? deletion
         guard !due.isEmpty else { return }
         massFailure = failure.reason
         if let reason = failure.reason {
-            let limit = cluster.runtime.time(.repairPauseMax)
             if let left = history.pause.timeLeft(of: limit, at: cluster.timerReading) {
                 if due.contains(where: { $0.need == .lost }) {
                     wait = Wait(pausedBy: reason, left: left)

@@ -46,6 +46,9 @@ struct StoredTimer: Sendable {
         let passed = wallClock - min(wallClock, storedAt)
         return max(known, .milliseconds(min(passed, .max / 1_000_000)))
     }
+
+    /// The part of the age that passed before this controller knew of the timer.
+    func inheritedAge(at time: Reading) -> Nanoseconds { age(at: time) - (time.now - knownSince) }
 }
 
 extension ClusterView {
