@@ -48,6 +48,24 @@ import Testing
         #expect(chosen([1, 2, 3, 4]) == chosen([4, 3, 2, 1]))
     }
 
+    /// The replicas on each disk after 12 groups of one replica are formed. Free space is in MiB, of 1,000 GiB.
+    private static func replicas(free: [UInt64], onOneNode: Bool) -> [Int] {
+        let disks = free.map { Disk(freeBytes: $0 << 20, totalBytes: 1_000 * gigabyte) }
+        var placer = places(onOneNode ? [("", false, disks)] : disks.map { ("", false, [$0]) })
+        for _ in 0..<12 { _ = placer.form(count: 1, room: .any) }
+        return placer.sites.elements.flatMap { $0.disks.map(\.replicas) }
+    }
+
+    @Test(arguments: [true, false]) func aFewMegabytesDecideAtNoFullness(onOneNode: Bool) {
+        for free in stride(from: UInt64(100) << 10, to: 900 << 10, by: 5 << 10) {
+            let pair = [free - 3, free + 3]
+            #expect(Self.replicas(free: pair, onOneNode: onOneNode) == [6, 6], "\(free) MiB")
+            // A third disk moves the end of the tolerance across the pair.
+            let three = Self.replicas(free: pair + [900 << 10], onOneNode: onOneNode)
+            #expect(three == (free >= 775 << 10 ? [4, 4, 4] : [0, 0, 12]), "\(free) MiB")
+        }
+    }
+
     @Test func replicasGoToDistinctNodesZonesAndDisks() {
         let zones = ["a", "a", "b", "b", "c", ""]
         var places = Self.places(

@@ -45,10 +45,10 @@ struct ReplicaPlacer: Sendable {
 
         /// Once everything has arrived that is on its way.
         var roomBytes: UInt64? { freeBytes.map { $0 - min($0, awaitedBytes) } }
-        /// How full it is then, in eighths: finer differences are no ground for a choice.
+        /// How full it is then, in thousandths.
         var fullness: UInt64 {
             let used = totalBytes - min(totalBytes, roomBytes ?? totalBytes)
-            return used / max(1, totalBytes / 8)
+            return used / max(1, totalBytes / 1_000)
         }
     }
 
@@ -102,7 +102,7 @@ struct ReplicaPlacer: Sendable {
     /// The best place, if there is one, and the nodes that were passed over.
     typealias Choice = (place: Placement?, skipped: [(node: NodeID, reason: String)])
 
-    /// The lower, the better; in the order of the properties.
+    /// What outranks the fullness of a node's disk. The lower, the better; in the order of the properties.
     private struct Rank: Comparable {
         var isReplacementDue: Bool
         var isSlow: Bool
@@ -112,12 +112,6 @@ struct ReplicaPlacer: Sendable {
         var neighbours: Int
         var isLastResort: Bool
         var preference: Int
-        var fullness: UInt64
-        /// Replicas for its weight.
-        var fill: Int
-        /// Of disks that are as full the largest has most room; what each has free changes from moment to moment.
-        var diskBytes: UInt64
-        var node: NodeID
 
         static func < (left: Rank, right: Rank) -> Bool {
             if left.isReplacementDue != right.isReplacementDue { return right.isReplacementDue }
@@ -125,11 +119,7 @@ struct ReplicaPlacer: Sendable {
             if left.isTight != right.isTight { return right.isTight }
             if left.neighbours != right.neighbours { return left.neighbours < right.neighbours }
             if left.isLastResort != right.isLastResort { return right.isLastResort }
-            let one = (left.preference, left.fullness, left.fill)
-            let other = (right.preference, right.fullness, right.fill)
-            if one != other { return one < other }
-            if left.diskBytes != right.diskBytes { return left.diskBytes > right.diskBytes }
-            return left.node < right.node
+            return left.preference < right.preference
         }
     }
 
@@ -200,7 +190,7 @@ struct ReplicaPlacer: Sendable {
             if case .newGroup(let count) = wish.preference { spares.suffix(count) } else { [] }
         let others = wish.beside.compactMap { sites[$0]?.location }
         var skipped: [(node: NodeID, reason: String)] = []
-        var best: (rank: Rank, place: Placement)?
+        var best = Shortlist<Rank, (fill: Int, diskBytes: UInt64, place: Placement)>()
         let candidates = wish.only == .none ? sites.elements : sites[wish.only].map { [$0] } ?? []
         for site in candidates {
             let id = site.node
@@ -223,16 +213,17 @@ struct ReplicaPlacer: Sendable {
                     isReplacementDue: site.isReplacementDue, isSlow: site.isSlow,
                     isTight: !hasRoom(disk, for: wish.bytes, .beyondReserve),
                     neighbours: site.location.overlap(with: others),
-                    isLastResort: site.isLastResort,
-                    preference: preference(for: site, wish), fullness: disk.fullness,
-                    fill: site.replicas * 1_000 / max(1, Int(site.weight)),
-                    diskBytes: disk.totalBytes, node: id)
-                if best.map({ rank < $0.rank }) ?? true {
-                    best = (rank, Placement(replica: .none, node: id, disk: UInt8(index)))
-                }
+                    isLastResort: site.isLastResort, preference: preference(for: site, wish))
+                let fill = site.replicas * 1_000 / max(1, Int(site.weight))
+                let place = Placement(replica: .none, node: id, disk: UInt8(index))
+                best.add((fill, disk.totalBytes, place), rank: rank, fullness: disk.fullness)
             }
         }
-        return (best?.place, skipped)
+        // Of disks that are about as full, the largest has the most room.
+        let chosen = best.emptiest.min {
+            ($0.fill, $1.diskBytes, $0.place.node) < ($1.fill, $0.diskBytes, $1.place.node)
+        }
+        return (chosen?.place, skipped)
     }
 
     /// Places for the replicas of a new group, one after the other; fewer than `count` when there are no
@@ -343,9 +334,9 @@ struct ReplicaPlacer: Sendable {
 
     private struct Lack: Error { var reason: String }
 
-    /// Of the healthy disks with room the one that is least full and holds the fewest replicas; of equals, an idle one.
+    /// Of the healthy disks with room that are among the emptiest, the one with the fewest replicas; of equals, an idle one.
     private func disk(of site: Site, _ wish: Wish) -> Result<Int, Lack> {
-        var best: (rank: (Int, Int, UInt64, Int, Int), index: Int)?
+        var best = Shortlist<Int, Int>()
         var lack = "no healthy disk"
         for (index, disk) in site.disks.enumerated() where disk.isHealthy {
             guard hasRoom(disk, for: wish.bytes, wish.room) else {
@@ -353,13 +344,14 @@ struct ReplicaPlacer: Sendable {
                 continue
             }
             let isTight = !hasRoom(disk, for: wish.bytes, .beyondReserve)
-            let rank = (
-                disk.isSlow ? 1 : 0, isTight ? 1 : 0, disk.fullness, disk.replicas,
-                disk.isReceiving ? 1 : 0
-            )
-            if best.map({ rank < $0.rank }) ?? true { best = (rank, index) }
+            best.add(
+                index, rank: (disk.isSlow ? 2 : 0) + (isTight ? 1 : 0), fullness: disk.fullness)
         }
-        return best.map { .success($0.index) } ?? .failure(Lack(reason: lack))
+        func use(_ index: Int) -> (Int, Int) {
+            (site.disks[index].replicas, site.disks[index].isReceiving ? 1 : 0)
+        }
+        return best.emptiest.min { use($0) < use($1) }.map { .success($0) }
+            ?? .failure(Lack(reason: lack))
     }
 
     /// What a replica's disk lacks to take in `bytes` beside what it holds; nil when it has room, or

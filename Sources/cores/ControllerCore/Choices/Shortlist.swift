@@ -1,0 +1,32 @@
+// Narrows the candidates for a replica by rank, and then by how full their disks are.
+
+/// Disks report their free space at different moments, so even those of one file system differ slightly. Rounding
+/// would let that decide whenever they lie on both sides of a step. Fullness is therefore compared with the emptiest.
+struct Shortlist<Rank: Comparable, Candidate> {
+    /// In thousandths. A disk that is fuller than the emptiest by less than this is as good.
+    private static var tolerance: UInt64 { 125 }
+    /// In thousandths. Disks that are this close are never told apart, even at the end of the tolerance.
+    private static var noise: UInt64 { 2 }
+
+    private var rank: Rank?
+    private var entries: [(candidate: Candidate, fullness: UInt64)] = []
+
+    /// Only the candidates with the lowest rank are kept. `fullness` is in thousandths.
+    mutating func add(_ candidate: Candidate, rank: Rank, fullness: UInt64) {
+        if let best = self.rank, best < rank { return }
+        if self.rank != rank { entries.removeAll(keepingCapacity: true) }
+        self.rank = rank
+        entries.append((candidate, fullness))
+    }
+
+    /// The candidates that are about as empty as the emptiest, in the order in which they were added.
+    var emptiest: [Candidate] {
+        guard let least = entries.lazy.map(\.fullness).min() else { return [] }
+        var limit = least
+        for fullness in entries.map(\.fullness).sorted() {
+            guard fullness < least + Self.tolerance || fullness <= limit + Self.noise else { break }
+            limit = fullness
+        }
+        return entries.compactMap { $0.fullness <= limit ? $0.candidate : nil }
+    }
+}
