@@ -172,6 +172,17 @@ private struct Bench: GoalSource {
                 == targets.map { .splitAndMove(ShardID(10), at: [], side: .upper, to: $0) })
     }
 
+    @Test func aFewRequestsDoNotDecideBetweenReceivingGroups() {
+        var bench = Bench(nodes: 3, groups: [[1, 2, 3], [1, 2, 3], [2, 3, 1]])
+        bench.fill(1, with: [(3_000, 0)])
+        bench.fill(2, with: [(199, 0)])
+        bench.fill(3, with: [(201, 0)])
+        let goal = rateGoal(&bench, limit: 2_000)
+        #expect(
+            bench.offers(goal).first
+                == .splitAndMove(ShardID(10), at: [], side: .upper, to: .group(GroupID(3))))
+    }
+
     @Test func countsMayNotUnbalanceTheCost() {
         var bench = Bench(
             nodes: 3, groups: [[1, 2, 3], [1, 2, 3], [1, 2, 3], [2, 3, 1], [3, 1, 2]])

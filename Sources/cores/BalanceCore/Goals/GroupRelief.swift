@@ -169,17 +169,18 @@ struct GroupRelief {
         return source.spare() ?? best.map(layout.id)
     }
 
-    /// Of groups with about equal rates, the one whose leader's node has the fewest requests.
+    /// Of the groups within a tenth of the limit of the lowest rate, the one whose leader's node has the fewest requests.
     private func leastBusyGroup() -> (id: GroupID, rate: Int)? {
-        var best: (rank: (Int, Int), id: GroupID, rate: Int)?
+        var candidates: [(id: GroupID, rate: Int, nodeRate: Int)] = []
         for other in layout.groups
         where other.id != group.id && other.facts.kind == group.facts.kind {
             guard let present = other.reportedRate, source.takesRelief(other.id) else {
                 continue
             }
-            let rank = (present / max(1, limit / 10), rate(ledBy: other.leader))
-            if best.map({ rank < $0.rank }) ?? true { best = (rank, other.id, present) }
+            candidates.append((other.id, present, rate(ledBy: other.leader)))
         }
-        return best.map { ($0.id, $0.rate) }
+        let least = candidates.map(\.rate).min() ?? 0
+        return candidates.filter { $0.rate - least < max(1, limit / 10) }
+            .min { $0.nodeRate < $1.nodeRate }.map { ($0.id, $0.rate) }
     }
 }
