@@ -15,6 +15,7 @@ public struct Balancer: Sendable {
     private var backoff = Backoff()
     private var round: Round?
     private var groupRate = GroupRateGoal()
+    private var disks = SpaceMonitor()
     /// As last evaluated.
     private var layout = Layout()
     private var nextCheckID: UInt64
@@ -29,6 +30,7 @@ public struct Balancer: Sendable {
     public var nodeLoads: [NodeLoad] { layout.nodes.indices.map(layout.load) }
     /// Of the busiest node, in thousandths; 1,000 in an idle cluster.
     public var imbalance: Int { layout.imbalance(of: layout.eligible) }
+    public var space: SpaceMap { disks.map }
     public var changes: ChangeHistory { detector.history }
     /// Bytes of the hourly budget that are in use.
     public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
@@ -54,6 +56,11 @@ public struct Balancer: Sendable {
     public mutating func observe(_ snapshot: LoadSnapshot, shards: any ShardSource, now: Instant) {
         collectOutcomes(snapshot, shards, now: now)
         estimate(snapshot, shards, now: now)
+    }
+
+    /// Call every few seconds.
+    public mutating func observe(_ report: SpaceReport, now: Instant) {
+        disks.observe(report, now: now)
     }
 
     /// Pursues the cost goal. Call after `observe`, with the same arguments.
@@ -106,9 +113,14 @@ public struct Balancer: Sendable {
             now: nextSample, isRoundOpen: round?.isStalled(now: nextSample) == false,
             isTakingSteps: isTakingSteps, reserved: running.steps.flatMap(\.groups),
             overloaded: overloads.map(\.node.id))
+        var layout = layout
+        layout.space = space
         return Planner(
             layout,
-            goals: [groupRate, cost, ReplicaCountGoal(), GroupBytesGoal(), LeaderCountGoal()])
+            goals: [
+                SpaceGoal(), groupRate, cost, ReplicaCountGoal(), GroupBytesGoal(),
+                LeaderCountGoal(),
+            ])
     }
 
     // MARK: Observing

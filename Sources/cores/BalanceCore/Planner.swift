@@ -4,7 +4,7 @@ import KVBase
 
 /// In order of priority.
 public enum GoalName: CaseIterable, Sendable {
-    case groupRate, cost, replicaCount, groupBytes, leaderCount
+    case space, groupRate, cost, replicaCount, groupBytes, leaderCount
 }
 
 protocol Goal: Sendable {
@@ -60,6 +60,9 @@ public struct Planner: Sendable {
     /// Continues as if the step were done.
     public mutating func assume(_ step: GoalStep) {
         var actions = [step.action]
+        if case .moveReplica(let id, let from, let to) = step.action {
+            layout.space.assume(id, from: from, to: to)
+        }
         if case .moveReplica(let id, let from, _) = step.action, let group = layout[id],
             group.leader == layout.index(of: from),
             let heir = group.members.first(where: { $0 != group.leader })

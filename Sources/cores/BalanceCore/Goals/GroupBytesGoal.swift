@@ -26,7 +26,8 @@ struct GroupBytesGoal: Goal {
         func rest(_ shard: LoadedShard) -> Int {
             max(full.bytes - shard.bytes, empty.bytes + shard.bytes)
         }
-        let shards = source.sizedShards(in: full.id)
+        let headroom = layout.headroom(in: empty.id, forShardsOf: full.id)
+        let shards = source.sizedShards(in: full.id).filter { $0.bytes <= headroom }
             .filter { rest($0) <= full.bytes - layout.policy.splitBytes / 8 }
             .sorted { (rest($0), $0.id) < (rest($1), $1.id) }
         for shard in shards where source.mayMove(shard.id, for: name) {
@@ -46,6 +47,7 @@ struct GroupBytesGoal: Goal {
         func bytes(_ group: Layout.Group) -> Int { group.facts.shardBytes ?? 0 }
         guard let full = all.max(by: { bytes($0) < bytes($1) }),
             let empty = all.filter({ $0.facts.isComplete && $0.facts.kind == full.facts.kind })
+                .filter({ layout.headroom(in: $0.id, forShardsOf: full.id) > 0 })
                 .min(by: { bytes($0) < bytes($1) }),
             bytes(full) - bytes(empty) > layout.policy.splitBytes / 2
         else { return nil }

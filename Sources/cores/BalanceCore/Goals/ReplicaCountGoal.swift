@@ -64,10 +64,7 @@ public struct ReplicaCountGoal: Goal {
         let leaderlessRank = leaderless(from) > leaderless(to) ? 0 : 3
         return layout.nodes[from].groups.compactMap { index -> (Int, GroupID)? in
             let group = layout.groups[index]
-            let others = group.members.filter { $0 != from }
-            guard !others.contains(to),
-                layout.overlap(of: to, with: others) <= layout.overlap(of: from, with: others)
-            else { return nil }
+            guard layout.keepsSpread(group, from: from, to: to) else { return nil }
             return (
                 group.facts.isLeaderless ? leaderlessRank : group.leader == from ? 2 : 1, group.id
             )

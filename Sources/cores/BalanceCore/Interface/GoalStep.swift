@@ -13,6 +13,10 @@ public struct GoalStep: Sendable {
     var bytes = 0
     /// Only for the cost goal, in place of a reason: the node that it relieves.
     public var relieved: NodeLoad?
+    /// Only for the space goal: writes will fail soon, so the step waits for no quiet period.
+    public var isUrgent = false
+    /// Only for the space goal: the disks of the receiving node that may take the replica.
+    public var disks: [Int] = []
 
     /// Nil for a step that affects no other existing group or node.
     var change: LayoutChange? {

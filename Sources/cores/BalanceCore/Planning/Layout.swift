@@ -52,6 +52,8 @@ struct Layout: Sendable {
     private(set) var leaderTarget = 1
     /// Per second, in all groups.
     private(set) var requests = 0
+    /// Set for each planner, because it is renewed less often than the rest.
+    var space = SpaceMap()
     private var lightLevel = Thresholds.lightCost
     private var nodeIndices: [NodeID: Int] = [:]
     private var groupIndices: [GroupID: Int] = [:]
@@ -196,7 +198,38 @@ struct Layout: Sendable {
         }
     }
 
+    /// Whether the group's replica can go from one node to the other, and its zones and hosts stay as far apart.
+    func keepsSpread(_ group: Group, from: Int, to: Int) -> Bool {
+        let others = group.members.filter { $0 != from }
+        return !group.members.contains(to)
+            && overlap(of: to, with: others) <= overlap(of: from, with: others)
+    }
+
+    /// The bytes that a group can take from another without crowding a disk. A handover needs no space.
+    func headroom(in target: GroupID, forShardsOf source: GroupID) -> Int {
+        let disks = self[target]?.facts.diskSet
+        return disks != nil && disks == self[source]?.facts.diskSet
+            ? .max : space.headroom(in: target)
+    }
+
     // MARK: Changes
+
+    /// Limits the room of nodes and groups to their headroom.
+    mutating func withholdCrowdedDisks() {
+        guard !space.volumes.isEmpty else { return }
+        let isEmptying = nodes.contains { $0.facts.replicaWeight == 0 && !$0.groups.isEmpty }
+        for node in nodes.indices {
+            let headroom = space.headroom(on: id(node))
+            nodes[node].facts.room = min(nodes[node].facts.room, headroom)
+            guard headroom == 0 else { continue }
+            nodes[node].facts.mayReceive = false
+            if !isEmptying { nodes[node].facts.takesReplicas = false }
+        }
+        for group in groups.indices {
+            let headroom = space.headroom(in: groups[group].id)
+            groups[group].facts.room = groups[group].facts.room.map { min($0, headroom) }
+        }
+    }
 
     mutating func update(_ group: GroupID, _ change: (inout LoadSnapshot.Group) -> Void) {
         if let index = index(of: group) { change(&groups[index].facts) }

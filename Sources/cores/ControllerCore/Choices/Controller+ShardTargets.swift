@@ -1,5 +1,6 @@
 // Which group takes a shard: an existing one with room, or one that is formed for it.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -169,7 +170,8 @@ extension Controller {
                 return work.source == id || work.target == id
             }
             let rank: [UInt64] = [
-                isBusy ? 1 : 0, load, shards.bytes(in: id), UInt64(shards.count(in: id)),
+                space.headroom(in: id) > bytes ? 0 : 1, isBusy ? 1 : 0, load, shards.bytes(in: id),
+                UInt64(shards.count(in: id)),
                 UInt64(id.rawValue),
             ]
             if moved > 0, load + moved >= sourceLoad {

@@ -183,6 +183,15 @@ struct ReplicaPlacer: Sendable {
         sites.update(node) { ($0.objection, $0.isLastResort) = (reason, false) }
     }
 
+    /// Rules out the node's other disks as targets.
+    mutating func restrict(_ node: NodeID, toDisks allowed: [Int]) {
+        sites.update(node) { site in
+            for index in site.disks.indices where !allowed.contains(index) {
+                site.disks[index].isHealthy = false
+            }
+        }
+    }
+
     // MARK: Choices
 
     func best(for wish: Wish) -> Choice {

@@ -1,6 +1,7 @@
 // The rule for shards with more bytes than `split.bytes`: cut them in the middle, and move one half
 // where another group has clearly less.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -116,7 +117,8 @@ struct LargeShardRule: Rule {
             let id = group.record.id
             guard cluster.serving(id) != nil, cluster.shards.isCounted(id),
                 !cluster.operations.isBusy(id),
-                cluster.capacity(of: id)?.hasRoom(for: half) != false
+                cluster.capacity(of: id)?.hasRoom(for: half) != false,
+                cluster.space.headroom(in: id) >= half
             else { continue }
             let bytes = cluster.shards.bytes(in: id)
             if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }

@@ -1,6 +1,7 @@
 // Requests to create and drop tables. Each begins a durable procedure, which survives a change of
 // leader or controller (Controller+TableProcedures.swift).
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -164,7 +165,8 @@ extension Controller {
     ) throws(DatabaseError) -> [Shard] {
         // A quorum table never moves a shard, so it needs all of its groups from the start.
         let small = eligible.filter { table.quorum != nil || capacity(of: $0)?.isLarge != true }
-        let eligible = small.isEmpty ? eligible : small
+        let roomy = small.filter { table.quorum != nil || space.headroom(in: $0) > 0 }
+        let eligible = [roomy, small].first { !$0.isEmpty } ?? eligible
         let assignment: [GroupID]
         switch table.partitioning {
         case .range:

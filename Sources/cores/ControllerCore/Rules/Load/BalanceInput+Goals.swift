@@ -9,6 +9,7 @@ extension BalanceInput: GoalSource {
         guard !cluster.operations.isBusy(id), let group = cluster.groups[id] else {
             return "group \(id) is busy with another operation"
         }
+        if goal == .space { return cluster.obstacle(in: group) }
         guard goal == .groupRate else {
             return cluster.obstacle(in: group) ?? cluster.unrest(in: group, within: quiet)
         }

@@ -75,6 +75,7 @@ struct BalanceRule: Rule {
     }
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        if evaluatedAt != nil { observeSpace(cluster) }
         guard isDue(cluster) else { return [] }
         var proposals = evaluatedAt == nil ? takeOver(cluster) : []
         (evaluatedAt, hasStepEnded) = (cluster.now, false)
@@ -92,6 +93,12 @@ struct BalanceRule: Rule {
             if proposals.contains(where: \.isStep) { break }
         }
         return proposals
+    }
+
+    private mutating func observeSpace(_ cluster: any ClusterView) {
+        guard schedule.isSpaceReportDue(now: cluster.now) else { return }
+        balancer.observe(SpaceInput(cluster).report, now: cluster.now)
+        schedule.noteSpaceReport(hasWork: balancer.space.hasWork, now: cluster.now)
     }
 
     private mutating func advanceRound(_ snapshot: LoadSnapshot, _ input: BalanceInput)
@@ -179,6 +186,12 @@ struct BalanceRule: Rule {
         if waits, isDuplicate { return [] }
         let proposal: Proposal
         do throws(DatabaseError) {
+            // A round counts the bytes of a replica, but not its growth.
+            if case .moveReplica(let id, let from, let to) = step.action,
+                !balancer.space.allowsMove(of: id, from: from, to: to)
+            {
+                throw DatabaseError(.refused, "\(cluster.name(to)) is short of disk space")
+            }
             let planned = try cluster.plan(GoalStep(step))
             try admission.admit(planned, isRelief: step.isRelief, in: cluster)
             proposal = Proposal(planned, origin: origin)
@@ -240,7 +253,9 @@ struct BalanceRule: Rule {
         if hasProposedForCost(record), let then = proposed[record.group]?.node {
             return objection(toRelieving: then.id, in: cluster) { $0.cost < then.cost / 2 }
         }
-        if record.rule == .rebalance, record.kind == .replaceReplica {
+        if record.rule == .rebalance, record.kind == .replaceReplica,
+            !balancer.space.needsRelief(record.old.diskID)
+        {
             // A move for cost that an earlier controller proposed cannot be told apart, and is judged here too.
             guard let from = cluster.nodes[record.old.node],
                 let to = cluster.nodes[record.new.node],

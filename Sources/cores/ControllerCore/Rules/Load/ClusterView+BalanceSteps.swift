@@ -29,7 +29,9 @@ extension ClusterView {
             guard let old = groups[id]?.record.placements.first(where: { $0.node == from }) else {
                 throw DatabaseError(.refused, "\(name(from)) holds no replica of group \(id)")
             }
-            let places = known ?? places(now: now)
+            var places = known ?? places(now: now)
+            let disks = step.goal == .space ? step.disks : space.disks(on: to, for: id, from: from)
+            if !disks.isEmpty { places.restrict(to, toDisks: disks) }
             return .replica(
                 try replacement(of: old, in: id, .share, with: to, among: places).get(),
                 reason: reason)
@@ -40,6 +42,9 @@ extension ClusterView {
             }
             var request = SplitRequest(
                 table: table.name, shard: id, at: key.isEmpty ? nil : key, to: target)
+            if step.goal == .space, table.partitioning == .range {
+                request.at = shards.reports[id]?.middle
+            }
             if case .splitAndMove(_, _, let side, _) = step.action {
                 request.movesLower = side == .lower
             }
@@ -51,12 +56,19 @@ extension ClusterView {
                 planned.grounds = "this separates the \(part) from other requests"
             }
         }
-        guard step.goal == .cost else { return .shard(planned, reason: reason) }
+        guard step.goal == .cost || step.goal == .space else {
+            return .shard(planned, reason: reason)
+        }
         if let objection = balancingKeyspace.objection(to: planned.work) {
             throw DatabaseError(.refused, objection)
         }
-        planned.grounds =
-            planned.moves ? describeShift(of: step) : "this step prepares a move and copies no data"
+        if step.goal == .space {
+            planned.grounds = "the target's disks have room"
+        } else {
+            planned.grounds =
+                planned.moves
+                ? describeShift(of: step) : "this step prepares a move and copies no data"
+        }
         return .shard(planned, reason: reason)
     }
 

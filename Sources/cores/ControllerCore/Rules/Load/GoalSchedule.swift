@@ -6,6 +6,7 @@ import ShardCore
 
 struct GoalSchedule: Sendable {
     private static let copyInterval = Nanoseconds.seconds(10)
+    private static let spaceInterval = Nanoseconds.seconds(5)
     /// Choosing a shard by its size walks over all of them, so it is done rarely.
     private static let bytesInterval = Nanoseconds.seconds(600)
 
@@ -15,10 +16,19 @@ struct GoalSchedule: Sendable {
     /// When an operator last moved a leader or a replica. More may follow.
     private var arrangedAt = Instant.origin
     private var areLeadersEven = false
+    /// A step for space makes the map of space outdated, so each map gets one search.
+    private var isSpaceSearchDue = false
 
     /// Whether even an idle cluster must be looked at.
     func hasWork(now: Instant) -> Bool {
-        !areLeadersEven || now >= dueAt[.replicaCount] ?? .origin
+        !areLeadersEven || isSpaceSearchDue || now >= dueAt[.replicaCount] ?? .origin
+    }
+
+    func isSpaceReportDue(now: Instant) -> Bool { now >= dueAt[.space] ?? .origin }
+
+    mutating func noteSpaceReport(hasWork: Bool, now: Instant) {
+        (dueAt[.space], isSpaceSearchDue) = (now + Self.spaceInterval, hasWork)
+        if !hasWork { blockedSince[.space] = nil }
     }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
@@ -31,8 +41,11 @@ struct GoalSchedule: Sendable {
     /// Whether the goal may search now. If it is due, its next interval begins.
     mutating func takeTurn(_ goal: GoalName, in cluster: any ClusterView) -> Bool {
         let now = cluster.now
-        guard now >= dueAt[goal] ?? .origin else { return false }
+        guard goal == .space || now >= dueAt[goal] ?? .origin else { return false }
         switch goal {
+        case .space:
+            defer { isSpaceSearchDue = false }
+            return isSpaceSearchDue && cluster.mode(of: .rebalance) != .off
         case .cost: return true
         case .groupRate:
             return cluster.mode(of: .hotShard) != .off && cluster.hasRoomToAct(.hotShard)

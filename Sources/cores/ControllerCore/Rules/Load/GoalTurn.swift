@@ -23,11 +23,11 @@ struct GoalTurn {
     }
 
     private mutating func respond(to wanted: GoalStep) -> StepResponse {
+        let movesReplicas = wanted.goal == .replicaCount || wanted.goal == .space
         do throws(DatabaseError) {
-            let planned = try cluster.plan(
-                wanted, among: wanted.goal == .replicaCount ? places : nil)
-            if wanted.goal == .replicaCount, case .replica(let plan, _) = planned,
-                endangersAnotherDomain(plan)
+            let planned = try cluster.plan(wanted, among: movesReplicas ? places : nil)
+            if movesReplicas, case .replica(let plan, _) = planned,
+                wanted.isUrgent ? sharesMoreDomains(plan) : endangersAnotherDomain(plan)
             {
                 return .skip
             }
@@ -35,12 +35,20 @@ struct GoalTurn {
             return .stop
         } catch {
             guard wanted.goal == .groupBytes, case .moveShard(let shard, _) = wanted.action else {
-                return wanted.goal == .replicaCount ? .skip : .blocked(error.message)
+                return movesReplicas ? .skip : .blocked(error.message)
             }
             // Each plan walks over all shards, so no other is tried.
             refusal = (shard, "\(wanted.reason); \(error.message)")
             return .stop
         }
+    }
+
+    /// The planner does not know the zones and hosts of spares.
+    private mutating func sharesMoreDomains(_ plan: Replacement) -> Bool {
+        let others = (cluster.groups[plan.group]?.record.placements ?? []).map(\.node)
+            .filter { $0 != plan.old.node }
+        return places.neighbours(of: plan.node, among: others)
+            > places.neighbours(of: plan.old.node, among: others)
     }
 
     /// While a zone is drained, each group has its majority in another. Moving some majorities would make two zones

@@ -18,13 +18,17 @@ struct StepHolds {
     mutating func hold(on step: GoalStep) -> StepResponse? {
         guard let group = cluster.groups[step.group] else { return .held }
         let (id, isRequested) = (step.group, input.requested != nil)
+        if step.goal == .space, !hasTurn(step) { return .held }
         switch (step.goal, step.action) {
         case (.cost, _): return cluster.operations.isBusy(id) ? .held : nil
         case (_, .moveReplica(_, let from, let to)):
             guard !fixedReplicas.contains(id), cluster.operations.working(on: id) == nil,
                 let receiver = cluster.nodes[to]
             else { return .held }
-            return obstacle(toMoving: group, from: from, to: receiver).map(StepResponse.blocked)
+            let found =
+                step.isUrgent
+                ? cluster.obstacle(in: group) : obstacle(toMoving: group, from: from, to: receiver)
+            return found.map(StepResponse.blocked)
         case (_, .transferLeader(_, let to)):
             // A node on probation gets no leaders, so there is no point in waiting for it.
             let isRestless =
@@ -37,9 +41,28 @@ struct StepHolds {
                 !fixedLeaders.contains(id) && !isRestless
                 && cluster.successors(in: group).contains { $0.node == to }
             return isReady ? nil : .blocked("\(cluster.name(to)) cannot take over group \(id) yet")
-        case (.groupBytes, _): return cluster.rules.repair.brake.map(StepResponse.blocked)
+        // Below that level, moves go through the log, which needs space on the disk that they relieve.
+        case (.space, _) where cluster.level < .sixth: return .skip
+        case (.space, .splitAndMove) where cluster.mode(of: .largeShard) == .off: return .skip
+        case (.groupBytes, _), (.space, _):
+            return step.isUrgent ? nil : cluster.rules.repair.brake.map(StepResponse.blocked)
         default: return nil
         }
+    }
+
+    /// An urgent step for space runs beside other operations, but leaves slots for repair.
+    private func hasTurn(_ step: GoalStep) -> Bool {
+        guard step.isUrgent else { return cluster.isFreeToRebalance }
+        guard !cluster.isProposed(.rebalance, where: { $0.group == step.group }) else {
+            return false
+        }
+        guard case .moveReplica = step.action else { return cluster.hasRoomToAct(.rebalance) }
+        let running = cluster.operations.open.filter {
+            $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
+        }
+        let slots = Int(cluster.runtime[.replacementsMax])
+        return Repair.turnsTaken(by: running.map(\.record))
+            < (cluster.rules.repair.hasWork ? slots / 2 : max(1, slots - 1))
     }
 
     private func obstacle(toMoving group: GroupStatus, from: NodeID, to: NodeStatus) -> String? {

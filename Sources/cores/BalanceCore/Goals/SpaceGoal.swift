@@ -1,0 +1,56 @@
+// No disk is crowded or about to fill while others have room.
+
+import KVBase
+
+struct SpaceGoal: Goal {
+    let name = GoalName.space
+
+    /// Relieves the volume that will fill first, and then the fullest.
+    func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
+        -> [Impasse]
+    {
+        func urgency(_ volume: Volume) -> (Int, Int) {
+            (volume.isFilling ? volume.strain : 0, volume.share(volume.used))
+        }
+        // One move at a time leaves a volume, because the next may turn out to be needless.
+        let pressed = layout.space.volumes.filter { $0.needsRelief && !$0.isGiving }
+            .sorted { urgency($0) > urgency($1) }
+        var impasses: [Impasse] = []
+        for (position, volume) in pressed.enumerated() {
+            var relief = VolumeRelief(volume, layout, source)
+            // Choosing a shard walks over all of them, so the volumes take turns at it.
+            let mayMoveShards = position == layout.space.turn % pressed.count
+            if relief.search(mayMoveShards: mayMoveShards, offer) { return [] }
+            if let impasse = relief.impasse { impasses.append(impasse) }
+        }
+        return impasses
+    }
+
+    func objection(to change: LayoutChange, in layout: Layout) -> String? {
+        switch change {
+        case .leader: return nil
+        case .replica(let id, let from, let to):
+            let isAllowed =
+                layout.space.allowsMove(of: id, from: from, to: to)
+                || isLastResort(for: id, from: from, in: layout)
+            return isAllowed ? nil : "the receiving disk is short of space"
+        case .shard(_, let from, let to), .merge(_, let from, let to):
+            return from != to && layout.headroom(in: to, forShardsOf: from) == 0
+                ? "a disk of group \(to) is short of space" : nil
+        }
+    }
+
+    func restrict(_ layout: inout Layout) { layout.withholdCrowdedDisks() }
+
+    /// The weight 0 asks for a node to be emptied, even if only crowded disks can take its replicas.
+    private func isLastResort(for id: GroupID, from: NodeID, in layout: Layout) -> Bool {
+        guard let giver = layout.index(of: from), layout.nodes[giver].facts.replicaWeight == 0,
+            let group = layout[id]
+        else { return false }
+        return !layout.nodes.indices.contains { node in
+            layout.nodes[node].facts.takesReplicas
+                && layout.keepsSpread(group, from: giver, to: node)
+                && layout.space.allowsMove(of: id, from: from, to: layout.id(node))
+        }
+    }
+}

@@ -1,0 +1,205 @@
+// The search for one step that takes data off a crowded or filling volume.
+
+import KVBase
+
+struct VolumeRelief {
+    private typealias Candidate = (group: Layout.Group, data: Footprint, merit: Int)
+
+    /// Steps offered for each group, and shards tried.
+    private static let triesMax = 4
+    /// What an operation costs besides its copy, in bytes.
+    private static let operationCost = 64 << 20
+
+    private let volume: Volume
+    private let layout: Layout
+    private let source: any GoalSource
+    private let isUrgent: Bool
+    /// The bytes that would have to leave, or not arrive, for the volume to be comfortable in some hours.
+    private let excess: Int
+    /// The volumes that could take at least an empty group.
+    private let receivers: [Volume]
+    private var obstacle: String?
+    /// A step must wait for something that passes, so costlier means are not tried.
+    private var isWaiting = false
+
+    init(_ volume: Volume, _ layout: Layout, _ source: any GoalSource) {
+        let isUrgent = volume.isFilling
+        (self.volume, self.layout, self.source, self.isUrgent) = (volume, layout, source, isUrgent)
+        excess = max(
+            1,
+            volume.used - volume.departed + volume.inflow.outlook
+                - volume.total.scaled(Volume.comfortable))
+        receivers = layout.space.volumes.filter {
+            $0.takesReplicas && $0.id != volume.id
+                && $0.relieves(volume, of: Footprint(), isUrgent: isUrgent)
+        }
+    }
+
+    /// Offers replica moves, then shard moves, and last a spare. Returns whether a step was taken.
+    mutating func search(mayMoveShards: Bool, _ offer: (GoalStep) -> StepResponse) -> Bool {
+        guard !receivers.isEmpty else { return false }
+        let candidates = candidates()
+        if moveReplica(of: candidates, toSpare: false, offer) { return true }
+        guard !isWaiting, mayMoveShards else { return false }
+        if let largest = candidates.max(by: { $0.data.bytes < $1.data.bytes }),
+            moveShard(of: largest.group, offer)
+        {
+            return true
+        }
+        // Spares are kept for repairs until half of the lead time is gone.
+        return !isWaiting && volume.strain >= 2_000
+            && moveReplica(of: candidates, toSpare: true, offer)
+    }
+
+    /// After a search without a step. Nil for a volume that the cluster's data has little to do with.
+    var impasse: Impasse? {
+        guard !isWaiting || obstacle != nil, volume.isCrowded, volume.share(volume.dataBytes) >= 10,
+            let group = volume.groups.first
+        else { return nil }
+        return Impasse(
+            group: group, problem: problem,
+            obstacle: obstacle ?? "no other disk has clearly more room for its groups")
+    }
+
+    private var problem: String {
+        let state =
+            "a disk of \(source.describe(.node(volume.node))) is "
+            + "\(volume.share(volume.used) / 10) % full"
+        guard isUrgent else { return state }
+        return state
+            + " and grows by \(source.describe(.bytes(volume.inflow.bytesPerHour))) per hour"
+    }
+
+    /// The groups that are worth moving, with the most relief per copied byte first. That favours fast growth.
+    private func candidates() -> [Candidate] {
+        func relief(_ data: Footprint) -> Int { data.bytes + data.outlook }
+        let own = volume.stored(volume.records)
+        guard isUrgent || volume.share(relief(own)) >= 10 else { return [] }
+        // If other programs fill the volume, even the smallest group must leave.
+        let isLost = isUrgent && volume.foreign.growth >= volume.room
+        let least = isLost ? 0 : relief(own) / (4 * volume.groups.count)
+        return volume.groups.compactMap { id -> Candidate? in
+            let data = volume.stored(layout.space.records(of: id))
+            guard let group = layout[id], relief(data) >= least else { return nil }
+            let merit = min(relief(data), excess).scaled(1_000, of: data.bytes + Self.operationCost)
+            return (group, data, merit)
+        }.sorted { $0.merit > $1.merit }
+    }
+
+    /// Those that can take the data, with the most room in the long run first.
+    private func receivers(of data: Footprint) -> [Volume] {
+        receivers.filter { $0.relieves(volume, of: data, isUrgent: isUrgent) }
+            .map { ($0, $0.share($0.used + $0.inflow.outlook + data.bytes + data.outlook)) }
+            .sorted { $0.1 < $1.1 }.map(\.0)
+    }
+
+    private mutating func propose(_ step: GoalStep, _ offer: (GoalStep) -> StepResponse)
+        -> StepResponse
+    {
+        var step = step
+        step.isUrgent = isUrgent
+        let response = offer(step)
+        if response == .held { isWaiting = true }
+        if case .blocked(let text) = response { (obstacle, isWaiting) = (obstacle ?? text, true) }
+        return response
+    }
+
+    // MARK: Replicas
+
+    private mutating func moveReplica(
+        of candidates: [Candidate], toSpare: Bool, _ offer: (GoalStep) -> StepResponse
+    ) -> Bool {
+        guard let from = layout.index(of: volume.node) else { return false }
+        var meritMin = 0
+        for (group, data, merit) in candidates where merit >= meritMin {
+            // The layout has no spares, so the controller checks their zones.
+            let fitting = receivers(of: data).filter { receiver in
+                guard let to = layout.index(of: receiver.node) else { return toSpare }
+                return !toSpare && layout.keepsSpread(group, from: from, to: to)
+            }
+            var isHeld = fitting.contains(where: \.isReceiving)
+            for receiver in fitting.filter({ !$0.isReceiving }).prefix(Self.triesMax) {
+                var step = GoalStep(
+                    goal: .space,
+                    action: .moveReplica(group.id, from: volume.node, to: receiver.node),
+                    group: group.id, reason: problem)
+                step.disks = receiver.disks
+                let response = propose(step, offer)
+                if response == .stop { return true }
+                if response == .held { isHeld = true }
+            }
+            // Waiting for another copy to end is better than copying twice as much.
+            if isHeld { (meritMin, isWaiting) = (max(meritMin, merit / 2), true) }
+        }
+        return false
+    }
+
+    // MARK: Shards
+
+    /// For a group that fits on no other disk. A shard is copied to every member, so this costs more.
+    private mutating func moveShard(of group: Layout.Group, _ offer: (GoalStep) -> StepResponse)
+        -> Bool
+    {
+        guard !group.facts.isLeaderless, receivers.contains(where: { !$0.isSpare }),
+            source.obstacle(in: group.id, to: .space) == nil
+        else { return false }
+        let whole = layout.space.records(of: group.id)
+        let least = max(1, whole.bytes / (4 * max(1, group.facts.shardCount)))
+        let shards = source.sizedShards(in: group.id)
+            .filter { $0.bytes >= least && source.mayMove($0.id, for: .space) }
+            .sorted { (abs($0.bytes - excess), $0.id) < (abs($1.bytes - excess), $1.id) }
+        for shard in shards.prefix(Self.triesMax) {
+            for isHalf in shard.bytes / 2 >= excess ? [true, false] : [false, true] {
+                let bytes = isHalf ? shard.bytes / 2 : shard.bytes
+                // Growth is known only for the group, so each shard is taken to have its share.
+                let data = volume.stored(whole.scaled(bytes, of: max(bytes, whole.bytes)))
+                guard let target = destination(for: data, from: group) else { continue }
+                let step = GoalStep(
+                    goal: .space,
+                    action: isHalf
+                        ? .splitAndMove(shard.id, at: [], side: .upper, to: target)
+                        : .moveShard(shard.id, to: target),
+                    group: group.id,
+                    reason: "\(problem); no other disk has room for all of group \(group.id)",
+                    load: shard.load, bytes: bytes)
+                if propose(step, offer) == .stop { return true }
+            }
+        }
+        return false
+    }
+
+    /// The smallest group whose disks can all take the data, or else a new one that is as well spread as `group`.
+    private func destination(for data: Footprint, from group: Layout.Group)
+        -> BalanceStep.Destination?
+    {
+        let fitting = receivers(of: data).filter { !$0.isSpare }
+        let ids = Set(fitting.map(\.id))
+        let existing = layout.groups.filter { other in
+            let volumes = layout.space.volumes(of: other.id)
+            return other.facts.kind == group.facts.kind && !other.facts.isBusy
+                && other.facts.room ?? -1 >= data.bytes && volumes.count == other.members.count
+                && volumes.allSatisfy { ids.contains($0.id) }
+        }
+        if let smallest = existing.min(by: { $0.facts.bytes < $1.facts.bytes }) {
+            return .group(smallest.id)
+        }
+        let nodes = fitting.filter { $0.node != volume.node }.compactMap {
+            layout.index(of: $0.node)
+        }
+        var members: [Int] = []
+        while members.count < group.members.count {
+            let next = nodes.filter { !members.contains($0) }.min {
+                layout.overlap(of: $0, with: members) < layout.overlap(of: $1, with: members)
+            }
+            guard let next else { return nil }
+            members.append(next)
+        }
+        func overlap(_ nodes: [Int]) -> Int {
+            nodes.indices.reduce(0) {
+                $0 + layout.overlap(of: nodes[$1], with: Array(nodes[..<$1]))
+            }
+        }
+        guard overlap(members) <= overlap(group.members) else { return nil }
+        return .newGroup(members: members.map(layout.id), leader: layout.id(members[0]))
+    }
+}

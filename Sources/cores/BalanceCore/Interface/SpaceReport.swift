@@ -1,0 +1,73 @@
+// What the planner is told about disks and the sizes of groups.
+
+import KVBase
+
+public struct SpaceReport: Sendable {
+    public struct DiskID: Hashable, Sendable {
+        public var node: NodeID
+        public var index: Int
+
+        public init(node: NodeID, index: Int) { (self.node, self.index) = (node, index) }
+    }
+
+    /// One data directory.
+    public struct Disk: Sendable {
+        public var id: DiskID
+        /// Equal for disks of a node that share a file system; 0 if unknown.
+        public var fileSystem: UInt64 = 0
+        /// Of the file system.
+        public var totalBytes: Int
+        public var freeBytes: Int
+        /// In the node's own files.
+        public var dataBytes: Int
+        /// What running copies have yet to bring.
+        public var awaitedBytes = 0
+        /// It already refuses writes, which is a case for repair.
+        public var isFull = false
+        public var takesReplicas = true
+        public var isSpare = false
+        /// A copy to it is running, or a repair waits for it.
+        public var isReceiving = false
+        /// A running or proposed operation takes data off it.
+        public var isGiving = false
+
+        public init(id: DiskID, totalBytes: Int, freeBytes: Int, dataBytes: Int) {
+            self.id = id
+            self.totalBytes = totalBytes
+            self.freeBytes = freeBytes
+            self.dataBytes = dataBytes
+        }
+    }
+
+    public struct Group: Sendable {
+        public var id: GroupID
+        public var disks: [DiskID]
+        /// Of the records in its own shards.
+        public var bytes: Int
+        /// False while `bytes` is a guess.
+        public var isCounted = true
+        public var shardCount = 1
+        /// A shard is moving into or out of it, so a change of `bytes` is no growth.
+        public var isExchanging = false
+
+        public init(id: GroupID, disks: [DiskID], bytes: Int) {
+            self.id = id
+            self.disks = disks
+            self.bytes = bytes
+        }
+    }
+
+    /// The working disks of live nodes, spares included, in order of nodes.
+    public var disks: [Disk]
+    public var groups: [Group]
+    /// Bytes per second at which replicas are copied; nil if unknown.
+    public var copyRate: Int?
+    /// How long a disk must be crowded before data leaves it without haste.
+    public var sustain: Nanoseconds
+
+    public init(disks: [Disk], groups: [Group], sustain: Nanoseconds) {
+        self.disks = disks
+        self.groups = groups
+        self.sustain = sustain
+    }
+}

@@ -1,0 +1,127 @@
+// Where the cluster has room, and for how much.
+
+import KVBase
+
+/// Disks that it does not know, such as very small ones, count as having room for anything.
+public struct SpaceMap: Sendable {
+    private(set) var volumes: [Volume] = []
+    /// Counts the reports, so that expensive searches can take turns.
+    private(set) var turn = 0
+    /// The share in use of the emptiest volume that takes replicas.
+    private var emptiest = 1_000
+    // All for look-up only.
+    private var byDisk: [SpaceReport.DiskID: Int] = [:]
+    private var byNode: [NodeID: [Int]] = [:]
+    private var groups: [GroupID: (records: Footprint, volumes: [Int])] = [:]
+
+    init() {}
+
+    init(_ disks: [SpaceReport.Disk], turn: Int) {
+        self.turn = turn
+        var systems: [UInt64] = []
+        for disk in disks {
+            let shared = byNode[disk.id.node]?.first {
+                disk.fileSystem != 0 && systems[$0] == disk.fileSystem
+            }
+            byDisk[disk.id] = shared ?? volumes.count
+            if let shared {
+                volumes[shared].add(disk)
+            } else {
+                byNode[disk.id.node, default: []].append(volumes.count)
+                volumes.append(Volume(disk))
+                systems.append(disk.fileSystem)
+            }
+        }
+        for volume in volumes where volume.takesReplicas && !volume.isSpare {
+            emptiest = min(emptiest, volume.share(volume.used))
+        }
+    }
+
+    mutating func add(_ group: SpaceReport.Group, _ records: Footprint) {
+        let own = group.disks.compactMap { byDisk[$0] }
+        groups[group.id] = (records, own)
+        for index in own {
+            volumes[index].groups.append(group.id)
+            volumes[index].records = volumes[index].records + records
+            if group.isCounted { volumes[index].countedBytes += group.bytes }
+        }
+    }
+
+    mutating func updateVolumes(_ change: (inout Volume) -> Void) {
+        for index in volumes.indices { change(&volumes[index]) }
+    }
+
+    /// Continues as if a replica had arrived on the node.
+    mutating func assume(_ group: GroupID, from: NodeID, to: NodeID) {
+        guard let index = roomiest(on: to) else { return }
+        volumes[index] = volumes[index].adding(footprint(of: group, on: from))
+    }
+
+    // MARK: Look-up
+
+    func holds(_ group: GroupID) -> Bool { groups[group] != nil }
+    func volume(of disk: SpaceReport.DiskID) -> Volume? { byDisk[disk].map { volumes[$0] } }
+    func volumes(of group: GroupID) -> [Volume] { groups[group]?.volumes.map { volumes[$0] } ?? [] }
+    func records(of group: GroupID) -> Footprint { groups[group]?.records ?? Footprint() }
+
+    private func volume(of group: GroupID, on node: NodeID) -> Volume? {
+        groups[group]?.volumes.first { volumes[$0].node == node }.map { volumes[$0] }
+    }
+
+    private func footprint(of group: GroupID, on node: NodeID) -> Footprint {
+        volume(of: group, on: node)?.stored(records(of: group)) ?? records(of: group)
+    }
+
+    private func roomiest(on node: NodeID) -> Int? {
+        byNode[node]?.max { headroom(of: volumes[$0]) < headroom(of: volumes[$1]) }
+    }
+
+    // MARK: Room for optional moves
+
+    /// The bytes that it can take without having to give data away again. Where all volumes are about equally full,
+    /// none could relieve another, so each has some headroom.
+    private func headroom(of volume: Volume) -> Int {
+        let even = volume.total.scaled(emptiest + Volume.crowded - Volume.comfortable)
+        let limit = max(even, volume.total.scaled(Volume.comfortable) - volume.inflow.growth)
+        return max(0, limit - volume.used)
+    }
+
+    func headroom(on node: NodeID) -> Int {
+        roomiest(on: node).map { headroom(of: volumes[$0]) } ?? .max
+    }
+
+    /// The bytes of shards that the group can take without crowding one of its disks.
+    public func headroom(in group: GroupID) -> Int {
+        groups[group]?.volumes.lazy.map { headroom(of: volumes[$0]) }.min() ?? .max
+    }
+
+    /// Whether the replica could move without giving the space goal a reason to move it back.
+    public func allowsMove(of group: GroupID, from: NodeID, to: NodeID) -> Bool {
+        byNode[to] == nil || !disks(on: to, for: group, from: from).isEmpty
+    }
+
+    /// The disks of `to` on which that holds.
+    public func disks(on to: NodeID, for group: GroupID, from: NodeID) -> [Int] {
+        let data = footprint(of: group, on: from)
+        let giver = volume(of: group, on: from)?.adding(data.scaled(-1_000))
+        return (byNode[to] ?? []).map { volumes[$0] }.filter { volume in
+            let after = volume.adding(data)
+            return headroom(of: volume) > data.bytes
+                && !(after.isFilling && giver?.hasClearlyMoreFree(than: after) == true)
+        }.flatMap(\.disks)
+    }
+
+    // MARK: Disks that need relief
+
+    public var hasWork: Bool { volumes.contains(where: \.needsRelief) }
+
+    public func needsRelief(_ disk: SpaceReport.DiskID) -> Bool {
+        volume(of: disk)?.needsRelief ?? false
+    }
+
+    /// How long a filling disk will accept writes at its present growth; nil for any other.
+    public func secondsLeft(on disk: SpaceReport.DiskID) -> Int? {
+        guard let volume = volume(of: disk), !volume.isFull, volume.isFilling else { return nil }
+        return volume.room.scaled(3_600, of: volume.inflow.bytesPerHour)
+    }
+}

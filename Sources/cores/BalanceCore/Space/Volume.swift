@@ -1,0 +1,139 @@
+// The space on one file system of a node, now and in the near future. Shares are in thousandths of its size.
+
+import KVBase
+
+/// What some data takes, and will take.
+struct Footprint: Sendable {
+    var bytes = 0
+    /// Expected within the lead time, which suffices to move data away.
+    var growth = 0
+    /// Expected within hours. It is too uncertain to start a move, and only ranks them.
+    var outlook = 0
+    var bytesPerHour = 0
+
+    static func + (left: Footprint, right: Footprint) -> Footprint {
+        Footprint(
+            bytes: left.bytes + right.bytes, growth: left.growth + right.growth,
+            outlook: left.outlook + right.outlook,
+            bytesPerHour: left.bytesPerHour + right.bytesPerHour)
+    }
+
+    func scaled(_ part: Int, of whole: Int = 1_000) -> Footprint {
+        Footprint(
+            bytes: bytes.scaled(part, of: whole), growth: growth.scaled(part, of: whole),
+            outlook: outlook.scaled(part, of: whole),
+            bytesPerHour: bytesPerHour.scaled(part, of: whole))
+    }
+}
+
+struct Volume: Sendable {
+    /// Data leaves a volume above this share, just before the health check reports it.
+    static let crowded = 780
+    /// Optional moves fill a volume up to this share. The gap to `crowded` is the hysteresis.
+    static let comfortable = 740
+
+    /// Its first disk.
+    let id: SpaceReport.DiskID
+    let total: Int
+    let reportedFree: Int
+    let isSpare: Bool
+    private(set) var disks: [Int] = []
+    private(set) var dataBytes = 0
+    private(set) var isFull = false
+    private(set) var takesReplicas = true
+    private(set) var isReceiving = false
+    private(set) var isGiving = false
+    /// Once the running copies have arrived.
+    var free: Int
+    var groups: [GroupID] = []
+    /// The sum of its groups, and the part of their bytes that is no guess.
+    var records = Footprint()
+    var countedBytes = 0
+    /// Only the growth of other programs' files.
+    var foreign = Footprint()
+    /// Space that records have left. A compaction will free it, or new records will reuse it.
+    var departed = 0
+    /// They left so recently that the space may yet be freed in time.
+    var isReleasing = false
+    var staysCrowded = false
+
+    init(_ disk: SpaceReport.Disk) {
+        (id, total, isSpare) = (disk.id, disk.totalBytes, disk.isSpare)
+        (reportedFree, free) = (disk.freeBytes, disk.freeBytes)
+        add(disk)
+    }
+
+    mutating func add(_ disk: SpaceReport.Disk) {
+        disks.append(disk.id.index)
+        dataBytes += disk.dataBytes
+        free -= disk.awaitedBytes
+        isFull = isFull || disk.isFull
+        takesReplicas = takesReplicas && disk.takesReplicas && !disk.isFull
+        isReceiving = isReceiving || disk.isReceiving
+        isGiving = isGiving || disk.isGiving
+    }
+
+    // MARK: Amounts
+
+    var node: NodeID { id.node }
+    var used: Int { total - free }
+    func share(_ bytes: Int) -> Int { bytes.scaled(1_000, of: total) }
+
+    /// What records take on this volume: with the engine's overhead, between once and twice their size.
+    func stored(_ part: Footprint) -> Footprint {
+        part.scaled(
+            min(2_000, max(1_000, (dataBytes - departed).scaled(1_000, of: records.bytes))))
+    }
+
+    /// The growth of everything on it.
+    var inflow: Footprint { stored(records) + foreign }
+
+    /// Until a node refuses writes, at 1 GiB or a sixteenth of the disk. Never zero, so that it can divide.
+    var room: Int { max(1, free + (isReleasing ? departed : 0) - min(1 << 30, total / 16)) }
+
+    /// The share of its room that the lead time will use up.
+    var strain: Int { min(1 << 40, inflow.growth.scaled(1_000, of: room)) }
+
+    /// The share in use after the lead time.
+    var projected: Int { share(used + inflow.growth) }
+
+    /// The same volume with more data, whose size already includes the overhead.
+    func adding(_ data: Footprint) -> Volume {
+        var after = self
+        after.free -= data.bytes
+        after.foreign = foreign + data
+        return after
+    }
+
+    // MARK: Judgements
+
+    var isCrowded: Bool { share(used - departed) > Self.crowded }
+
+    /// It will refuse writes within the lead time, or is heading there and will first pass 90 %, near which operators
+    /// are paged.
+    var isFilling: Bool {
+        let strain = strain
+        return strain >= 1_000
+            || strain >= 200 && share(used + inflow.growth - (isReleasing ? departed : 0)) > 900
+    }
+
+    var needsRelief: Bool { !isFull && !groups.isEmpty && (staysCrowded || isFilling) }
+
+    /// Forecasts are noisy, so only a present difference justifies an urgent move. Nodes on one file system have none.
+    func hasClearlyMoreFree(than other: Volume) -> Bool {
+        free >= other.free + min(total, other.total) / 20
+    }
+
+    /// Whether moving `data` here from `source` is a clear gain, so that it has no reason to move back.
+    func relieves(_ source: Volume, of data: Footprint, isUrgent: Bool) -> Bool {
+        let after = adding(data)
+        // A copy needs half as much again while it arrives.
+        guard free >= data.bytes + data.bytes / 2 else { return false }
+        guard isUrgent else {
+            let limit = max(Self.comfortable, source.share(source.used - source.departed) - 100)
+            return after.projected <= limit && !after.isFilling
+        }
+        return hasClearlyMoreFree(than: source) && after.strain <= source.strain / 2
+            && (source.strain >= 1_000 || !after.isFilling)
+    }
+}
