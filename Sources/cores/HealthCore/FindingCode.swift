@@ -69,6 +69,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case certificateNameInUse = "RK071"
     case rotationBlocked = "RK074"
     case timestampsAhead = "RK027"
+    case clusterFilling = "RK084"
     case tableLimit = "RK085"
     case domainMajority = "RK036"
     case tooFewReplicas = "RK037"
