@@ -138,6 +138,9 @@ public struct ClusterTelemetry: Sendable {
 
     // MARK: History
 
+    /// Of all disks, summed over nodes. Nil in the first half hour, and without growth.
+    public var diskBytesPerDay: UInt64? { growth.bytesPerDay }
+
     /// How long `freeBytes` last at the recent growth of all disks. Nil in the first half hour, and if it is more
     /// than ten years.
     public func daysUntilFull(freeBytes: UInt64) -> UInt64? {

@@ -14,6 +14,15 @@ import Testing
 @Suite struct HealthMonitorTests {
     private let cluster = ClusterSimulation.withTables()
 
+    @Test func aFillingDiskSaysHowLongItLasts() throws {
+        let filling = FillingCluster(nodes: 3, room: 3 << 30)
+        func texts() throws -> [String] { try filling.simulation.findings(.diskFull).map(\.text) }
+        filling.run(seconds: 5, growth: 0)
+        #expect(try texts().count { $0.hasSuffix("% full") } == 3)
+        filling.run(seconds: 40, growth: 10 << 20)
+        #expect(try texts().count { $0.hasSuffix("will refuse writes in about 5 min") } == 3)
+    }
+
     @Test func lostNodesDegradeGroupsAndThenStopThem() throws {
         func counts() throws -> [Int] {
             try [.nodeDown, .underReplicated, .groupUnavailable].map {

@@ -29,6 +29,9 @@ public struct Detectors {
         {
             findings.append(tables)
         }
+        if let filling = views.capacityFinding(bytesPerDay: inputs.telemetry.diskBytesPerDay) {
+            findings.append(filling)
+        }
         if inputs.checksTraffic {
             let traffic = ClientTraffic(
                 inputs.telemetry, routers: routers, sustain: thresholds.sustain, now: views.now)

@@ -1,9 +1,11 @@
 // Findings about the disks of nodes.
 
+import BalanceCore
 import ControllerCore
 import HealthCore
 import KVBase
 import ShardCore
+import TelemetryCore
 
 extension ClusterViews {
     func diskFindings(noticePercent: UInt64?) -> [Finding] {
@@ -31,7 +33,7 @@ extension ClusterViews {
                             : "the cluster is slow as a whole: reduce the load, or check the storage that its nodes share"
                     ))
             }
-            for disk in node.disks {
+            for (index, disk) in node.disks.enumerated() {
                 guard
                     let severity = limits.disk(
                         freeBytes: disk.freeBytes, totalBytes: disk.totalBytes,
@@ -43,7 +45,8 @@ extension ClusterViews {
                         text: "disk \(disk.path) of \(node.record.name) is "
                             + (disk.state == .full
                                 ? "full: only deletes are accepted"
-                                : "\(100 - disk.freeBytes.percent(of: disk.totalBytes)) % full"),
+                                : "\(100 - disk.freeBytes.percent(of: disk.totalBytes)) % full"
+                                    + forecast(.init(node: node.record.id, index: index))),
                         advice: node.replicas == 0
                             ? "free space there: it holds no replicas"
                             : node.groups.contains(where: controller.canReplace)
@@ -54,5 +57,25 @@ extension ClusterViews {
             }
         }
         return findings
+    }
+
+    /// Growth is summed over nodes, so a shared file system counts for each of them.
+    func capacityFinding(bytesPerDay: UInt64?) -> Finding? {
+        guard bytesPerDay != nil else { return nil }
+        var (space, dataBytes) = (ResourceUsage(used: 0, limit: 0), UInt64(0))
+        for node in currentNodes where !isDecommissioned(node) {
+            guard let own = node.fileSystems.total else { continue }
+            space = ResourceUsage(
+                used: saturatingSum(space.used, own.used),
+                limit: saturatingSum(space.limit, own.limit))
+            dataBytes = node.disks.reduce(dataBytes) { saturatingSum($0, $1.dataBytes) }
+        }
+        return CapacityCheck.finding(space: space, dataBytes: dataBytes, bytesPerDay: bytesPerDay)
+    }
+
+    private func forecast(_ disk: SpaceReport.DiskID) -> String {
+        guard let seconds = controller.balancer.space.secondsLeft(on: disk) else { return "" }
+        return ", and will refuse writes in about "
+            + (seconds < 7_200 ? "\(seconds / 60 + 1) min" : "\(seconds / 3_600) h")
     }
 }

@@ -180,7 +180,7 @@ public struct ClusterOverview {
 
 extension NodeStatus {
     /// From heartbeats, which older nodes send too.
-    fileprivate var fileSystems: [FileSystemUsage] {
+    var fileSystems: [FileSystemUsage] {
         disks.map {
             FileSystemUsage(
                 nodeAddress: record.rpcAddress, device: $0.fileSystem, freeBytes: $0.freeBytes,
@@ -190,6 +190,6 @@ extension NodeStatus {
 }
 
 /// Some virtual file systems claim to hold exabytes.
-private func saturatingSum(_ left: UInt64, _ right: UInt64) -> UInt64 {
+func saturatingSum(_ left: UInt64, _ right: UInt64) -> UInt64 {
     left + min(right, .max - left)
 }
