@@ -3,6 +3,9 @@
 import KVBase
 
 struct SpaceGoal: Goal {
+    /// Crowded volumes mostly wait for the same running operation, so a search ends after so many have.
+    private static let waitingMax = 8
+
     let name = GoalName.space
 
     /// Relieves the volume that will fill first, and then the fullest.
@@ -15,13 +18,14 @@ struct SpaceGoal: Goal {
         // One move at a time leaves a volume, because the next may turn out to be needless.
         let pressed = layout.space.volumes.filter { $0.needsRelief && !$0.isGiving }
             .sorted { urgency($0) > urgency($1) }
-        var impasses: [Impasse] = []
-        for (position, volume) in pressed.enumerated() {
+        var (impasses, waiting) = ([Impasse](), 0)
+        for (position, volume) in pressed.enumerated() where waiting < Self.waitingMax {
             var relief = VolumeRelief(volume, layout, source)
             // Choosing a shard walks over all of them, so the volumes take turns at it.
             let mayMoveShards = position == layout.space.turn % pressed.count
             if relief.search(mayMoveShards: mayMoveShards, offer) { return [] }
             if let impasse = relief.impasse { impasses.append(impasse) }
+            if relief.isWaiting, !volume.isFilling { waiting += 1 }
         }
         return impasses
     }

@@ -5,7 +5,7 @@ import KVBase
 struct VolumeRelief {
     private typealias Candidate = (group: Layout.Group, data: Footprint, merit: Int)
 
-    /// Steps offered for each group, and shards tried.
+    /// Receivers tried for each replica, and shards tried. Twice as many replicas are.
     private static let triesMax = 4
     /// What an operation costs besides its copy, in bytes.
     private static let operationCost = 64 << 20
@@ -20,7 +20,7 @@ struct VolumeRelief {
     private let receivers: [Volume]
     private var obstacle: String?
     /// A step must wait for something that passes, so costlier means are not tried.
-    private var isWaiting = false
+    private(set) var isWaiting = false
 
     init(_ volume: Volume, _ layout: Layout, _ source: any GoalSource) {
         let isUrgent = volume.isFilling
@@ -110,13 +110,15 @@ struct VolumeRelief {
         of candidates: [Candidate], toSpare: Bool, _ offer: (GoalStep) -> StepResponse
     ) -> Bool {
         guard let from = layout.index(of: volume.node) else { return false }
-        var meritMin = 0
-        for (group, data, merit) in candidates where merit >= meritMin {
+        var (meritMin, tried) = (0, 0)
+        for (group, data, merit) in candidates where merit >= meritMin && tried < 2 * Self.triesMax
+        {
             // The layout has no spares, so the controller checks their zones.
             let fitting = receivers(of: data).filter { receiver in
                 guard let to = layout.index(of: receiver.node) else { return toSpare }
                 return !toSpare && layout.keepsSpread(group, from: from, to: to)
             }
+            if !fitting.isEmpty { tried += 1 }
             var isHeld = fitting.contains(where: \.isReceiving)
             for receiver in fitting.filter({ !$0.isReceiving }).prefix(Self.triesMax) {
                 var step = GoalStep(
