@@ -81,6 +81,8 @@ public struct LoadReport: Hashable, Sendable {
     /// Tables that recently served a transaction over several records. Reported below format version 6 too, because
     /// balancing does not wait for an upgrade to be finalized.
     public var transactionalTables: [TableID] = []
+    /// The links to other nodes. Sent only with `timings`, as the last field of the heartbeat.
+    public var links: [LinkReport] = []
     /// Nil below format version 7.
     public var timings: LoadTimings?
 

@@ -490,6 +490,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
         timings.encode(into: &writer)
         writer.write(UInt16(clamping: load?.vitals?.quotaUse ?? 0))
         writer.write(UInt16(clamping: load?.vitals?.cpuLimit ?? 1_000))
+        writer.write(list: load?.links ?? []) { writer, link in link.encode(into: &writer) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -604,6 +605,10 @@ public struct NodeHeartbeat: Hashable, Sendable {
         load?.vitals?.quotaUse = UInt32(min(quotaUse, 1_000))
         let cpuLimit = try reader.readUInt16()
         load?.vitals?.cpuLimit = UInt32(min(max(cpuLimit, 1), 1_000))
+        let links = try reader.readList(elementBytesMin: LinkReport.byteCount) {
+            (reader) throws(DatabaseError) in try LinkReport(from: &reader)
+        }
+        load?.links = links
     }
 }
 

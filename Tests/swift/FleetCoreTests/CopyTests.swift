@@ -34,6 +34,12 @@ import Testing
         copy.members[0].heartbeat.load?.vitals = NodeVitals()
         copy.members[0].heartbeat.load?.timings = LoadTimings()
         copy.members[0].heartbeat.backup = BackupReport()
+        copy.members[0].heartbeat.load?.links = [
+            LinkReport(
+                peer: NodeID(2), roundTrip: .microseconds(250), sent: 40, lost: 3,
+                interruptionAge: .milliseconds(2_500)),
+            LinkReport(peer: NodeID(3), roundTrip: nil),
+        ]
         copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
             neededBytes: 2, availableBytes: 1)
         var digest = ShardDigest(

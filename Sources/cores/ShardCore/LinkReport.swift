@@ -1,0 +1,47 @@
+// What a node measures on its connection to another node.
+
+import KVBase
+
+/// Covers the time since the previous report about the same peer, which is a second in most clusters.
+public struct LinkReport: Hashable, Sendable {
+    /// A node with more peers reports them in turn, so that its links take about 600 bytes a second at most.
+    public static let countMax = 32
+    static let byteCount = 20
+
+    public var peer: NodeID
+    /// In whole microseconds. Nil while the link is down.
+    public var roundTrip: Nanoseconds?
+    /// TCP segments with data, and how many of them did not arrive.
+    public var sent: UInt32
+    public var lost: UInt32
+    /// How long ago an interruption began that has now ended, in whole milliseconds. Zero if none has ended.
+    public var interruptionAge: Nanoseconds
+
+    public init(
+        peer: NodeID, roundTrip: Nanoseconds?, sent: UInt32 = 0, lost: UInt32 = 0,
+        interruptionAge: Nanoseconds = .zero
+    ) {
+        self.peer = peer
+        self.roundTrip = roundTrip
+        self.sent = sent
+        self.lost = lost
+        self.interruptionAge = interruptionAge
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(peer)
+        writer.write(roundTrip.map { max(1, UInt32(clamping: $0.count / 1_000)) } ?? 0)
+        writer.write(sent)
+        writer.write(lost)
+        writer.write(UInt32(clamping: interruptionAge.count / 1_000_000))
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        peer = try reader.read()
+        let microseconds = UInt64(try reader.readUInt32())
+        roundTrip = microseconds == 0 ? nil : .microseconds(microseconds)
+        sent = try reader.readUInt32()
+        lost = try reader.readUInt32()
+        interruptionAge = .milliseconds(UInt64(try reader.readUInt32()))
+    }
+}
