@@ -38,6 +38,7 @@ public struct Controller: Sendable {
     public let restoredAt: UInt64
     public internal(set) var nodes = Nodes()
     var peerComparison = PeerComparison()
+    public internal(set) var network = NetworkDiagnosis()
     public internal(set) var groups = Groups()
     public internal(set) var tables: Tables
     public internal(set) var shards: Shards
@@ -246,6 +247,7 @@ public struct Controller: Sendable {
 
     private mutating func tick(now: Instant, into effects: inout ControllerEffects) {
         checkNodes(now: now, into: &effects)
+        judgeNetwork(now: now, into: &effects)
         maybeForm(now: now, into: &effects)
         for group in groups.attention { consider(group, now: now, into: &effects) }
         for procedure in tables.procedures.elements where procedure.phase.isTelling {

@@ -25,6 +25,8 @@ private final class GrayCluster {
     var leaderQuotaUse: UInt32 = 0
     private(set) var leaders: [UInt32] = [1]
     var silent: [UInt32] = []
+    /// The links, by sender and receiver, whose interruption ends with the next reports.
+    private var interrupted: (UInt32, UInt32) -> Bool = { _, _ in false }
     private var restarts: [UInt32: UInt64] = [:]
     private var sequence: UInt64 = 1_000
 
@@ -78,6 +80,17 @@ private final class GrayCluster {
         run(seconds: 1)
         silent = []
         run(seconds: 6)
+    }
+
+    /// Interrupts the connections to a node, or also those that it dials, which include its heartbeats.
+    func flap(_ node: UInt32, isCutOff: Bool = false) {
+        silent = isCutOff ? [node] : []
+        run(seconds: 2)
+        silent = []
+        interrupted = { $1 == node || isCutOff && $0 == node }
+        run(seconds: 1)
+        interrupted = { _, _ in false }
+        run(seconds: 4)
     }
 
     func restart(_ nodes: [UInt32], isClean: Bool = false) {
@@ -145,13 +158,17 @@ private final class GrayCluster {
             logDelay: .milliseconds(logDelay[node] ?? 2))
         let replica = ControllerBench.report(
             replica: node, leads: leads, term: term, last: (term, 10))
+        var load = LoadReport(groups: [], shards: [], vitals: reportsVitals ? vitals : nil)
+        load.links = (1...4).filter { $0 != node }.map { peer in
+            LinkReport(
+                peer: NodeID(peer), roundTrip: .microseconds(200), sent: 20,
+                interruptionAge: interrupted(node, peer) ? .seconds(2) : .zero)
+        }
         return NodeHeartbeat(
             node: NodeID(node), incarnation: 1 + restarts[node, default: 0], sequence: sequence,
             mapRevision: .none, loopDelay: loopDelay, disks: [disk],
             replicas: node == 4 ? [] : [replica],
-            shards: [],
-            load: withLoad
-                ? LoadReport(groups: [], shards: [], vitals: reportsVitals ? vitals : nil) : nil)
+            shards: [], load: withLoad ? load : nil)
     }
 }
 
@@ -453,6 +470,56 @@ private final class GrayCluster {
         cluster.request(.maintenance(node: "node-1", for: .seconds(60)))
         cluster.run(seconds: 3)
         #expect(cluster.leaders == [1, 2], cluster.log)
+    }
+
+    // MARK: Links
+
+    @Test(arguments: [false, true])
+    func aFlappingNodeLeadsNothingUntilItIsStableAndKeepsItsReplicas(isCutOff: Bool) throws {
+        let cluster = try GrayCluster()
+        for _ in 0..<2 { cluster.flap(1, isCutOff: isCutOff) }
+        #expect(
+            cluster.hasDecided("1 network fault: its links to node-2, node-3, node-4"), cluster.log)
+        let leaders = cluster.leaders
+        for _ in 0..<20 { cluster.flap(1, isCutOff: isCutOff) }
+        cluster.run(seconds: 80)
+        #expect(
+            try !cluster.node(1).mayLead && leaders.last != 1 && cluster.leaders == leaders,
+            cluster.log)
+        cluster.run(seconds: 10)
+        #expect(try cluster.node(1).mayLead && cluster.replacement == nil, cluster.log)
+        cluster.flap(1)
+        #expect(cluster.hasDecided("node-1 is on probation for 2m"), cluster.log)
+    }
+
+    @Test func aNetworkProbationSurvivesAFailoverAndThenEnds() throws {
+        let cluster = try GrayCluster()
+        cluster.bench.controller.rise = FormatUpgrade(level: .seventh)
+        for _ in 0..<2 { cluster.flap(3) }
+        try cluster.changeController()
+        #expect(try cluster.node(3).probation.isActive)
+        #expect(try cluster.node(3).probation.summary == "1 network fault")
+        cluster.run(seconds: 60)
+        #expect(try cluster.node(3).mayLead, cluster.log)
+    }
+
+    @Test func anOperatorEndsANetworkProbationForGood() throws {
+        let cluster = try GrayCluster()
+        for _ in 0..<2 { cluster.flap(3) }
+        #expect(try cluster.node(3).probation.isActive)
+        cluster.request(.endProbation(node: "node-3"))
+        cluster.run(seconds: 5)
+        #expect(try cluster.node(3).mayLead, cluster.log)
+    }
+
+    @Test func linksAreMeasuredButNotJudgedWithoutDetection() throws {
+        let cluster = try GrayCluster(isDetecting: false)
+        for _ in 0..<3 { cluster.flap(1) }
+        let network = cluster.bench.controller.network
+        #expect(
+            network.matrix.link(from: NodeID(2), to: NodeID(1), now: cluster.bench.now)?
+                .interruptions == 3)
+        #expect(network.faults.isEmpty && cluster.leaders == [1])
     }
 
     // MARK: Probation

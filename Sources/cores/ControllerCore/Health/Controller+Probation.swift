@@ -7,7 +7,10 @@ extension Controller {
     /// The node lost its connection, fell silent or fell ill.
     mutating func noteFailure(of id: NodeID, now: Instant) {
         guard settings.detectsGrayFailures, let node = nodes[id] else { return }
-        guard !node.isInMaintenance else { return excuse([id], now: now) }
+        // Interruptions add up to a replacement, and a flapping network is no reason to copy intact replicas.
+        guard !node.isInMaintenance, !network.matrix.losesItsPeers(id) else {
+            return excuse([id], now: now)
+        }
         nodes.update(id) { $0.probation.noteFailure(now: now) }
         let running = nodes.pulses.elements.lazy.filter { !$0.isDown }
         let failed: [Pulse] = running.filter { pulse in
@@ -34,16 +37,43 @@ extension Controller {
         let change = probation.advance(now: now, isIll: node.isSlow) {
             peers(of: node).compactMap { nodes[$0]?.probation.score }.upperMedian ?? 0
         }
+        apply(probation, change, to: node, now: now, into: &effects)
+    }
+
+    /// Keeps the nodes whose network is at fault on probation.
+    mutating func judgeNetwork(now: Instant, into effects: inout ControllerEffects) {
+        guard settings.detectsGrayFailures else { return }
+        let pulses = nodes.pulses
+        guard network.judge(now: now, nodes: { pulses.elements.map(\.node) }) else { return }
+        for fault in network.faults.elements {
+            guard let node = nodes[fault.node], !node.isInMaintenance else { continue }
+            var probation = node.probation
+            let change = probation.noteNetworkFault(now: now)
+            apply(probation, change, to: node, now: now, into: &effects)
+        }
+    }
+
+    mutating func forgetLinks(of id: NodeID, now: Instant) {
+        let all = nodes.pulses.elements.map(\.node)
+        network.forget(id, among: all, now: now)
+    }
+
+    private mutating func apply(
+        _ probation: Probation, _ change: Probation.Change?, to node: NodeStatus, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        let id = node.record.id
         nodes.update(id) { $0.probation = probation }
         if level >= .sixth, probation.record != node.probation.record {
             store(transaction(saving: probation, of: id), then: .nothing, into: &effects)
         }
         guard let change else { return }
+        let evidence = network.faults[id].map { ": " + $0.evidence { name($0) } } ?? ""
         let text =
             switch change {
             case .imposed(let term):
                 "\(node.record.name) is on probation for \(RuntimeSetting.written(term)), "
-                    + "after \(probation.summary)"
+                    + "after \(probation.summary)\(evidence)"
             case .ended: "the probation of \(node.record.name) has ended: no further failure"
             }
         decide(
@@ -63,6 +93,7 @@ extension Controller {
                     + "repeatedly)")
         }
         nodes.update(node.record.id) { $0.probation = Probation() }
+        forgetLinks(of: node.record.id, now: now)
         decide(
             "the probation of \(name) has ended: \(OperationRecord.operatorReason)",
             event: .plain(.probationEnded),

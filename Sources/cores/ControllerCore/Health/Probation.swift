@@ -34,6 +34,8 @@ public struct Probation: Sendable {
     private var crashes: UInt64 = 0
     /// Freezes, lost connections and illnesses.
     private var interruptions: UInt64 = 0
+    /// Probations for lossy or flapping links. They score nothing, so they never lead to a replacement.
+    private var networkFaults: UInt64 = 0
     private var countedAt: Instant?
     private var cleanSince = Instant.origin
     private var term = Nanoseconds.zero
@@ -43,12 +45,14 @@ public struct Probation: Sendable {
     public var isRepeated: Bool { term > Self.firstTerm }
     var score: UInt64 { 3 * crashes + 2 * interruptions }
     /// Whether `advance` has nothing to do.
-    var isIdle: Bool { pending == nil && score == 0 }
+    var isIdle: Bool { pending == nil && score == 0 && networkFaults == 0 }
 
     /// For example `2 crashes and 1 interruption`.
     public var summary: String {
-        [(crashes, "crash", "crashes"), (interruptions, "interruption", "interruptions")]
-            .filter { $0.0 > 0 }.map { "\($0.0) \($0.0 == 1 ? $0.1 : $0.2)" }
+        [
+            (crashes, "crash", "crashes"), (interruptions, "interruption", "interruptions"),
+            (networkFaults, "network fault", "network faults"),
+        ].filter { $0.0 > 0 }.map { "\($0.0) \($0.0 == 1 ? $0.1 : $0.2)" }
             .joined(separator: " and ")
     }
 
@@ -64,6 +68,15 @@ public struct Probation: Sendable {
 
     /// The failure was planned, or is not this node's own.
     mutating func excuse(now: Instant) { pending = (.excused, now) }
+
+    /// Call for as long as the node's links are bad. The term runs from the last call.
+    mutating func noteNetworkFault(now: Instant) -> Change? {
+        defer { end = now + term }
+        guard !isActive else { return nil }
+        networkFaults += 1
+        lengthenTerm()
+        return .imposed(term)
+    }
 
     /// Call with each heartbeat. A term does not run while the node is ill. `peerScore` returns the typical score of
     /// its peers: where all nodes fail now and then, a node must be clearly worse than they are.
@@ -102,11 +115,13 @@ public struct Probation: Sendable {
     private mutating func impose(_ peerScore: UInt64, now: Instant) -> Change? {
         let excess = score - min(score, 2 * peerScore)
         guard excess >= Self.scoreForProbation else { return nil }
-        term = min(max(Self.firstTerm, term * 2), Self.termMax)
+        lengthenTerm()
         end = now + term
         isReplacementDue = excess >= Self.scoreForReplacement
         return .imposed(term)
     }
+
+    private mutating func lengthenTerm() { term = min(max(Self.firstTerm, term * 2), Self.termMax) }
 }
 
 extension Probation {
@@ -117,20 +132,24 @@ extension Probation {
         fileprivate var term = Nanoseconds.zero
         fileprivate var isActive = false
         fileprivate var isReplacementDue = false
+        /// Stored only if there are any. Nodes report their links from format version 7, so older readers never see it.
+        fileprivate var networkFaults: UInt32 = 0
 
-        var isEmpty: Bool { crashes == 0 && interruptions == 0 }
+        var isEmpty: Bool { crashes == 0 && interruptions == 0 && networkFaults == 0 }
     }
 
     var record: Record {
         Record(
             crashes: UInt32(clamping: crashes), interruptions: UInt32(clamping: interruptions),
-            term: term, isActive: isActive, isReplacementDue: isReplacementDue)
+            term: term, isActive: isActive, isReplacementDue: isReplacementDue,
+            networkFaults: UInt32(clamping: networkFaults))
     }
 
     /// A running term starts over.
     init(_ record: Record, now: Instant) {
         self.init()
         (crashes, interruptions) = (UInt64(record.crashes), UInt64(record.interruptions))
+        networkFaults = UInt64(record.networkFaults)
         term = min(record.term, Self.termMax)
         end = record.isActive ? now + term : nil
         isReplacementDue = record.isReplacementDue
@@ -145,6 +164,7 @@ extension Probation.Record {
         writer.write(term.count)
         writer.write(isActive)
         writer.write(isReplacementDue)
+        if networkFaults > 0 { writer.write(networkFaults) }
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -153,5 +173,6 @@ extension Probation.Record {
         term = Nanoseconds(try reader.readUInt64())
         isActive = try reader.readBool()
         isReplacementDue = try reader.readBool()
+        networkFaults = reader.isAtEnd ? 0 : try reader.readUInt32()
     }
 }

@@ -176,6 +176,7 @@ extension Controller {
             if isSentAway { securityStored(now: stepTime, into: &effects) }
             for replica in leftovers.retired(on: id) { leftovers.remove(replica.replica) }
             peerComparison.forget(id)
+            forgetLinks(of: id, now: now)
             outbox.publish(.nodeRemoved(id))
         }
         if let request { outbox.answer(request, .success(.none)) }

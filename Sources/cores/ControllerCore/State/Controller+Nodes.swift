@@ -56,6 +56,10 @@ extension Controller {
             node.reporters = []
         }
         if heartbeat.load != nil { compareWithPeers(id, now: now) }
+        if let links = heartbeat.load?.links, !links.isEmpty {
+            let known = links.prefix(LinkReport.countMax).filter { nodes.pulses[$0.peer] != nil }
+            network.observe(known, from: id, now: now)
+        }
         observeHealth(of: id, now: now, into: &effects)
         if !node.probation.isIdle { advanceProbation(of: id, now: now, into: &effects) }
         if isFirst { takeStock(heartbeat.replicas, of: id, now: now) }
@@ -190,6 +194,7 @@ extension Controller {
         // The new process may register before the old connection is found broken.
         if node.isLive { noteFailure(of: id, now: now) }
         peerComparison.forget(id)
+        forgetLinks(of: id, now: now)
         nodes.update(id) { node in
             node.probation.noteRestart()
             node.vitals = nil

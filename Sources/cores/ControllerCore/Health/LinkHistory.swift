@@ -1,0 +1,67 @@
+// The recent reports about one direction of a link between two nodes.
+
+import KVBase
+import ShardCore
+
+public struct LinkHistory: Sendable {
+    /// Loss is judged over this many seconds, and a link flaps for as long after its latest interruption.
+    private static let window: UInt64 = 30
+    /// A second is lossy if one in this many segments is lost. Congestion control alone loses far fewer.
+    private static let lossyShare: UInt64 = 50
+    /// A link becomes lossy with the first number of lossy seconds in the window, and recovers with the second.
+    private static let lossySeconds = (onset: 5, recovery: 1)
+    private static let interruptionMemory = Nanoseconds.seconds(300)
+    /// Keeps the fractions of the decaying sums, which an idle link feeds with one segment a second.
+    private static let scale: UInt64 = 1_024
+    /// In a large cluster, a node reports each of its links only every few seconds.
+    private static let staleAfter = Nanoseconds.seconds(30)
+    /// Segments per second. Pings are one, and a leader and its follower exchange at least twenty.
+    private static let busyRate: UInt64 = 4
+
+    /// Nil while the link is down.
+    public private(set) var roundTrip: Nanoseconds?
+    public private(set) var isLossy = false
+    /// Whether it had two interruptions in five minutes, the latest of them within the window.
+    public private(set) var isFlapping = false
+    private var reportedAt: Instant
+    /// One bit per second of the window. The lowest is the second of `reportedAt`.
+    private var lossyBits: UInt32 = 0
+    /// Sums that decay with the window as their time constant, times `scale`.
+    private var sent: UInt64 = 0
+    private var lost: UInt64 = 0
+    private var interruptedAt: [Instant] = []
+
+    init(now: Instant) { reportedAt = now }
+
+    /// In the last five minutes.
+    public var interruptions: Int { interruptedAt.count }
+    /// The share of recent segments that were lost, in thousandths.
+    public var lossPermille: UInt64 { min(1_000, lost * 1_000 / max(1, sent)) }
+    /// Whether it carries enough traffic for loss to show within the window.
+    var isBusy: Bool { sent >= Self.busyRate * Self.window * Self.scale }
+
+    func isCurrent(now: Instant) -> Bool { now - reportedAt <= Self.staleAfter }
+
+    mutating func add(_ report: LinkReport, now: Instant) {
+        let second = Nanoseconds.seconds(1).count
+        let passed = min(Self.window, now.nanoseconds / second - reportedAt.nanoseconds / second)
+        (roundTrip, reportedAt) = (report.roundTrip, now)
+        sent = sent - sent * passed / Self.window + UInt64(report.sent) * Self.scale
+        lost = lost - lost * passed / Self.window + UInt64(report.lost) * Self.scale
+        // The bound keeps the arithmetic from overflowing, whatever a node reports.
+        (sent, lost) = (min(sent, 1 << 50), min(lost, 1 << 50))
+
+        lossyBits = (lossyBits << passed) & ((1 << Self.window) - 1)
+        if report.lost > 0, UInt64(report.lost) * Self.lossyShare >= UInt64(report.sent) {
+            lossyBits |= 1
+        }
+        let seconds = lossyBits.nonzeroBitCount
+        isLossy =
+            isLossy ? seconds > Self.lossySeconds.recovery : seconds >= Self.lossySeconds.onset
+
+        interruptedAt.removeAll { now - $0 > Self.interruptionMemory }
+        if report.interruptionAge > .zero { interruptedAt.append(now) }
+        isFlapping =
+            interruptions >= 2 && now - interruptedAt[interruptions - 1] <= .seconds(Self.window)
+    }
+}

@@ -1,0 +1,95 @@
+// The measurements of all links between nodes.
+
+import KVBase
+import ShardCore
+
+public struct LinkMatrix: Sendable {
+    /// Two nodes, regardless of direction.
+    public struct Pair: Hashable, Comparable, Sendable {
+        public let low: NodeID
+        public let high: NodeID
+
+        init(_ one: NodeID, _ other: NodeID) { (low, high) = (min(one, other), max(one, other)) }
+
+        public static func < (left: Pair, right: Pair) -> Bool {
+            (left.low, left.high) < (right.low, right.high)
+        }
+    }
+
+    /// The worse of the two directions of a link. A fault often affects only the connections that one side accepts.
+    public struct Condition: Sendable {
+        public fileprivate(set) var isLossy = false
+        public fileprivate(set) var isFlapping = false
+        public fileprivate(set) var lossPermille: UInt64 = 0
+        public fileprivate(set) var interruptions = 0
+        fileprivate(set) var isUp = false
+        fileprivate(set) var isBusy = false
+
+        var isBad: Bool { isLossy || isFlapping }
+    }
+
+    private struct Row: Sendable {
+        /// When the node's history was cleared last.
+        var since = Instant.origin
+        var links = SortedRecords<NodeID, LinkHistory>()
+    }
+
+    private var rows = SortedRecords<NodeID, Row>()
+    /// Pairs that were bad at a report. It spares a healthy cluster the walk over all links. For look-up and sorting only.
+    private var troubled: Set<Pair> = []
+
+    /// Nil if `from` has not reported on it lately.
+    public func link(from: NodeID, to: NodeID, now: Instant) -> LinkHistory? {
+        rows[from]?.links[to].flatMap { $0.isCurrent(now: now) ? $0 : nil }
+    }
+
+    public func condition(of pair: Pair, now: Instant) -> Condition {
+        var condition = Condition()
+        for (from, to) in [(pair.low, pair.high), (pair.high, pair.low)] {
+            guard let link = link(from: from, to: to, now: now) else { continue }
+            condition.isLossy = condition.isLossy || link.isLossy
+            condition.isFlapping = condition.isFlapping || link.isFlapping
+            condition.lossPermille = max(condition.lossPermille, link.lossPermille)
+            condition.interruptions = max(condition.interruptions, link.interruptions)
+            condition.isUp = condition.isUp || link.roundTrip != nil
+            condition.isBusy = condition.isBusy || link.isBusy
+        }
+        return condition
+    }
+
+    /// Whether the node's own connections to several peers were interrupted repeatedly. A machine that is paused sees
+    /// no such thing: only the connections of others to it are interrupted.
+    func losesItsPeers(_ node: NodeID) -> Bool {
+        (rows[node]?.links.elements.count { $0.interruptions >= 2 } ?? 0) >= 2
+    }
+
+    mutating func add(_ reports: [LinkReport], from node: NodeID, now: Instant) {
+        // Taken out, so that it is changed in place.
+        var row = rows.remove(node) ?? Row()
+        for var report in reports where report.peer != node {
+            // A peer that has restarted since the interruption began was down. That is not the network's fault.
+            let since = max(row.since, rows[report.peer]?.since ?? .origin)
+            if report.interruptionAge > now - since { report.interruptionAge = .zero }
+            var link = row.links[report.peer] ?? LinkHistory(now: now)
+            link.add(report, now: now)
+            row.links.set(link, for: report.peer)
+            if link.isLossy || link.isFlapping { troubled.insert(Pair(node, report.peer)) }
+        }
+        rows.set(row, for: node)
+    }
+
+    /// Clears the history of the links from and to a node.
+    mutating func reset(_ node: NodeID, among nodes: [NodeID], now: Instant) {
+        for other in nodes where rows[other]?.links[node] != nil {
+            rows.update(other) { $0.links.remove(node) }
+        }
+        rows.set(Row(since: now), for: node)
+    }
+
+    /// The pairs whose link is lossy or flapping, in order.
+    mutating func badPairs(now: Instant) -> [Pair] {
+        let bad = troubled.sorted().filter { condition(of: $0, now: now).isBad }
+        troubled = Set(bad)
+        return bad
+    }
+}

@@ -1,0 +1,223 @@
+// Attributes lossy and flapping links to the node that they have in common.
+
+import KVBase
+import ShardCore
+
+/// The evidence against one node.
+public struct NetworkFault: Equatable, Sendable {
+    public let node: NodeID
+    public let since: Instant
+    /// The other ends of its bad links, in order.
+    public let peers: [NodeID]
+    /// Of the worst of those links. Each is zero unless a link is lossy, or flapping, respectively.
+    public let lossPermille: UInt64
+    public let interruptions: Int
+}
+
+/// A node is at fault if at least two, and most, of its links are bad, while their other ends get on well with other
+/// nodes. A single bad link, or a network that is bad everywhere, is therefore no node's fault.
+public struct NetworkDiagnosis: Sendable {
+    private typealias Pair = LinkMatrix.Pair
+
+    /// Segments sent and lost.
+    private struct Tally: Sendable {
+        var sent: UInt64 = 0
+        var lost: UInt64 = 0
+
+        mutating func add(_ report: LinkReport) {
+            sent += UInt64(report.sent)
+            lost += UInt64(min(report.lost, report.sent))
+        }
+
+        mutating func halve() { (sent, lost) = (sent / 2, lost / 2) }
+    }
+
+    /// Compares a suspect's lossy links with the other links of their far ends. Those may carry nothing but pings, and
+    /// then look clean for a while in a network that loses packets everywhere.
+    private struct LossComparison: Sendable {
+        var witnesses: [NodeID] = []
+        var suspect = Tally()
+        var control = Tally()
+
+        /// How many segments the control links would have lost at the suspect's rate.
+        private var expected: UInt64 {
+            control.sent * (suspect.lost * 1_000 / max(1, suspect.sent)) / 1_000
+        }
+
+        /// The control links lose a third as much at most, and chance explains that about once in a hundred times.
+        var isConclusive: Bool {
+            let shortfall = min(expected - min(expected, control.lost), 1 << 31)
+            return suspect.lost >= 5 && expected > 0 && 3 * control.lost <= expected
+                && shortfall * shortfall / 6 >= expected
+        }
+
+        /// Old evidence gives way, so that a node stands out once the rest of the network has recovered. That also
+        /// keeps the sums from overflowing.
+        mutating func age() {
+            guard expected > 60 || max(suspect.sent, control.sent) > 1 << 40 else { return }
+            suspect.halve()
+            control.halve()
+        }
+    }
+
+    private static let interval = Nanoseconds.seconds(1)
+    /// Peers examined per node, which keeps the work for one bad node linear in the size of the cluster.
+    private static let witnessesMax = 8
+
+    public private(set) var matrix = LinkMatrix()
+    public private(set) var faults = SortedRecords<NodeID, NetworkFault>()
+    /// Bad links of which neither end is at fault, in order.
+    public private(set) var unattributed: [LinkMatrix.Pair] = []
+    private var comparisons = SortedRecords<NodeID, LossComparison>()
+    /// The keys of `comparisons`.
+    private var suspects: [NodeID] = []
+    private var judgedAt = Instant.origin
+
+    mutating func observe(_ reports: [LinkReport], from node: NodeID, now: Instant) {
+        matrix.add(reports, from: node, now: now)
+        for suspect in suspects {
+            guard var comparison = comparisons[suspect] else { continue }
+            let isWitness = comparison.witnesses.contains(node)
+            for report in reports {
+                if node == suspect || report.peer == suspect {
+                    guard matrix.link(from: node, to: report.peer, now: now)?.isLossy == true
+                    else { continue }
+                    comparison.suspect.add(report)
+                } else if isWitness || comparison.witnesses.contains(report.peer),
+                    comparisons[node] == nil, comparisons[report.peer] == nil
+                {
+                    comparison.control.add(report)
+                }
+            }
+            comparison.age()
+            comparisons.set(comparison, for: suspect)
+        }
+    }
+
+    /// The node restarted or was removed, or an operator has repaired it.
+    mutating func forget(_ node: NodeID, among nodes: [NodeID], now: Instant) {
+        matrix.reset(node, among: nodes, now: now)
+        faults.remove(node)
+        comparisons.remove(node)
+        unattributed.removeAll { $0.low == node || $0.high == node }
+    }
+
+    /// Updates `faults` and `unattributed`, at most once a second. Returns whether it did.
+    mutating func judge(now: Instant, nodes: () -> [NodeID]) -> Bool {
+        guard now - judgedAt >= Self.interval else { return false }
+        judgedAt = now
+        let bad = matrix.badPairs(now: now)
+        let all = bad.isEmpty ? [] : nodes()
+        let (earlierFaults, earlierComparisons) = (faults, comparisons)
+        (faults, comparisons, suspects) = (SortedRecords(), SortedRecords(), [])
+        // For look-up only. The peers are in order, because the pairs are.
+        var badPeers: [NodeID: [NodeID]] = [:]
+        for pair in bad {
+            badPeers[pair.low, default: []].append(pair.high)
+            badPeers[pair.high, default: []].append(pair.low)
+        }
+        var survey = Survey(matrix: matrix, nodes: all, now: now)
+        for node in all {
+            guard let peers = badPeers[node] else { continue }
+            // A node stays at fault with a single bad link, because its other links fall idle when its leaders leave.
+            var isAtFault =
+                earlierFaults[node] != nil && peers.contains { earlierFaults[$0] == nil }
+            if peers.count >= 2 {
+                isAtFault = isAtFault || survey.witnesses(against: node, .flapping) != nil
+                if let witnesses = survey.witnesses(against: node, .loss) {
+                    var comparison = earlierComparisons[node] ?? LossComparison()
+                    comparison.witnesses = witnesses
+                    comparisons.set(comparison, for: node)
+                    suspects.append(node)
+                    isAtFault = isAtFault || comparison.isConclusive
+                }
+            }
+            guard isAtFault else { continue }
+            let conditions = peers.map { matrix.condition(of: Pair(node, $0), now: now) }
+            let fault = NetworkFault(
+                node: node, since: earlierFaults[node]?.since ?? now, peers: peers,
+                lossPermille: conditions.filter(\.isLossy).map(\.lossPermille).max() ?? 0,
+                interruptions: conditions.filter(\.isFlapping).map(\.interruptions).max() ?? 0)
+            faults.set(fault, for: node)
+        }
+        unattributed = bad.filter { faults[$0.low] == nil && faults[$0.high] == nil }
+        return true
+    }
+
+    /// Compares links within one judgment.
+    private struct Survey {
+        enum Symptom { case loss, flapping }
+
+        private typealias Link = (peer: NodeID, condition: LinkMatrix.Condition)
+
+        private let matrix: LinkMatrix
+        private let nodes: [NodeID]
+        private let now: Instant
+        /// A cache, for look-up only.
+        private var known: [NodeID: [Link]] = [:]
+
+        init(matrix: LinkMatrix, nodes: [NodeID], now: Instant) {
+            (self.matrix, self.nodes, self.now) = (matrix, nodes, now)
+        }
+
+        /// Peers whose link to `node` has the symptom, while most of their other links are clearly better. Nil if the
+        /// node does not stand out.
+        mutating func witnesses(against node: NodeID, _ symptom: Symptom) -> [NodeID]? {
+            let own = links(of: node)
+            let affected = own.filter {
+                symptom == .loss ? $0.condition.isLossy : $0.condition.isFlapping
+            }
+            // An idle link that looks clean says little in the node's favor.
+            let relevant = own.count { $0.condition.isBusy || $0.condition.isBad }
+            guard 2 * affected.count > relevant else { return nil }
+            let examined = affected.prefix(NetworkDiagnosis.witnessesMax)
+            var witnesses: [NodeID] = []
+            for link in examined {
+                let others = links(of: link.peer).filter { $0.peer != node }
+                let better = others.count {
+                    Self.isBetter($0.condition, than: link.condition, symptom)
+                }
+                if 2 * better > others.count { witnesses.append(link.peer) }
+            }
+            return witnesses.count >= 2 && 2 * witnesses.count > examined.count ? witnesses : nil
+        }
+
+        private static func isBetter(
+            _ one: LinkMatrix.Condition, than other: LinkMatrix.Condition, _ symptom: Symptom
+        ) -> Bool {
+            switch symptom {
+            case .loss: !one.isLossy
+            // Links recover from a shared interruption at different times, so a lead of one means nothing.
+            case .flapping: max(one.interruptions + 2, one.interruptions * 2) <= other.interruptions
+            }
+        }
+
+        /// Without those that are simply down, which are evidence of nothing.
+        private mutating func links(of node: NodeID) -> [Link] {
+            if let links = known[node] { return links }
+            let links: [Link] = nodes.map { ($0, matrix.condition(of: Pair(node, $0), now: now)) }
+                .filter { $0.1.isUp || $0.1.isBad }
+            known[node] = links
+            return links
+        }
+    }
+}
+
+extension NetworkFault {
+    /// For example `its links to node-2, node-3 show up to 9.5 % packet loss`.
+    public func evidence(name: (NodeID) -> String) -> String {
+        let named = peers.prefix(4).map(name).joined(separator: ", ")
+        let rest = peers.count > 4 ? " and \(peers.count - 4) more" : ""
+        return peers.count == 1
+            ? "its link to \(named) shows \(Self.symptoms(lossPermille, interruptions))"
+            : "its links to \(named)\(rest) show up to \(Self.symptoms(lossPermille, interruptions))"
+    }
+
+    /// For example `9.5 % packet loss and 3 interruptions in 5 minutes`.
+    public static func symptoms(_ lossPermille: UInt64, _ interruptions: Int) -> String {
+        let loss = "\(lossPermille / 10).\(lossPermille % 10) % packet loss"
+        guard interruptions > 0 else { return loss }
+        return (lossPermille > 0 ? "\(loss) and " : "")
+            + "\(interruptions) interruptions in 5 minutes"
+    }
+}
