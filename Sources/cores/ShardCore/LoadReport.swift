@@ -82,7 +82,7 @@ public struct LoadReport: Hashable, Sendable {
     /// balancing does not wait for an upgrade to be finalized.
     public var transactionalTables: [TableID] = []
     /// The links to other nodes. Sent only with `timings`, as the last field of the heartbeat.
-    public var links: [LinkReport] = []
+    public var links: [LinkMeasurement] = []
     /// Nil below format version 7.
     public var timings: LoadTimings?
 

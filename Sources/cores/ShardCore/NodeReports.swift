@@ -605,8 +605,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
         load?.vitals?.quotaUse = UInt32(min(quotaUse, 1_000))
         let cpuLimit = try reader.readUInt16()
         load?.vitals?.cpuLimit = UInt32(min(max(cpuLimit, 1), 1_000))
-        let links = try reader.readList(elementBytesMin: LinkReport.byteCount) {
-            (reader) throws(DatabaseError) in try LinkReport(from: &reader)
+        let links = try reader.readList(elementBytesMin: LinkMeasurement.byteCount) {
+            (reader) throws(DatabaseError) in try LinkMeasurement(from: &reader)
         }
         load?.links = links
     }

@@ -160,7 +160,7 @@ private final class GrayCluster {
             replica: node, leads: leads, term: term, last: (term, 10))
         var load = LoadReport(groups: [], shards: [], vitals: reportsVitals ? vitals : nil)
         load.links = (1...4).filter { $0 != node }.map { peer in
-            LinkReport(
+            LinkMeasurement(
                 peer: NodeID(peer), roundTrip: .microseconds(200), sent: 20,
                 interruptionAge: interrupted(node, peer) ? .seconds(2) : .zero)
         }

@@ -37,7 +37,7 @@ private final class Network {
                     let lost =
                         lossy(from, to)
                         ? (0..<sent).count { _ in random.below(1_000) < lossPermille } : 0
-                    return LinkReport(
+                    return LinkMeasurement(
                         peer: NodeID(to), roundTrip: .microseconds(200), sent: UInt32(sent),
                         lost: UInt32(lost),
                         interruptionAge: interrupted(from, to) ? .seconds(3) : .zero)
@@ -172,7 +172,7 @@ private final class Network {
     @Test func absurdReportsDoNotOverflow() {
         let network = Network(nodes: 3)
         network.run(seconds: 8, lossy: { $1 == 1 })
-        let report = LinkReport(peer: NodeID(1), roundTrip: nil, sent: .max, lost: .max)
+        let report = LinkMeasurement(peer: NodeID(1), roundTrip: nil, sent: .max, lost: .max)
         for _ in 0..<5_000 {
             network.diagnosis.observe([report], from: NodeID(2), now: network.now)
         }

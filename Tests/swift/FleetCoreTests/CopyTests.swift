@@ -35,10 +35,10 @@ import Testing
         copy.members[0].heartbeat.load?.timings = LoadTimings()
         copy.members[0].heartbeat.backup = BackupReport()
         copy.members[0].heartbeat.load?.links = [
-            LinkReport(
+            LinkMeasurement(
                 peer: NodeID(2), roundTrip: .microseconds(250), sent: 40, lost: 3,
                 interruptionAge: .milliseconds(2_500)),
-            LinkReport(peer: NodeID(3), roundTrip: nil),
+            LinkMeasurement(peer: NodeID(3), roundTrip: nil),
         ]
         copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
             neededBytes: 2, availableBytes: 1)

@@ -42,7 +42,7 @@ public struct LinkHistory: Sendable {
 
     func isCurrent(now: Instant) -> Bool { now - reportedAt <= Self.staleAfter }
 
-    mutating func add(_ report: LinkReport, now: Instant) {
+    mutating func add(_ report: LinkMeasurement, now: Instant) {
         let second = Nanoseconds.seconds(1).count
         let passed = min(Self.window, now.nanoseconds / second - reportedAt.nanoseconds / second)
         (roundTrip, reportedAt) = (report.roundTrip, now)

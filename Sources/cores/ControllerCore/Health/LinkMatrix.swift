@@ -63,7 +63,7 @@ public struct LinkMatrix: Sendable {
         (rows[node]?.links.elements.count { $0.interruptions >= 2 } ?? 0) >= 2
     }
 
-    mutating func add(_ reports: [LinkReport], from node: NodeID, now: Instant) {
+    mutating func add(_ reports: [LinkMeasurement], from node: NodeID, now: Instant) {
         // Taken out, so that it is changed in place.
         var row = rows.remove(node) ?? Row()
         for var report in reports where report.peer != node {

@@ -24,7 +24,7 @@ public struct NetworkDiagnosis: Sendable {
         var sent: UInt64 = 0
         var lost: UInt64 = 0
 
-        mutating func add(_ report: LinkReport) {
+        mutating func add(_ report: LinkMeasurement) {
             sent += UInt64(report.sent)
             lost += UInt64(min(report.lost, report.sent))
         }
@@ -73,7 +73,7 @@ public struct NetworkDiagnosis: Sendable {
     private var suspects: [NodeID] = []
     private var judgedAt = Instant.origin
 
-    mutating func observe(_ reports: [LinkReport], from node: NodeID, now: Instant) {
+    mutating func observe(_ reports: [LinkMeasurement], from node: NodeID, now: Instant) {
         matrix.add(reports, from: node, now: now)
         for suspect in suspects {
             guard var comparison = comparisons[suspect] else { continue }

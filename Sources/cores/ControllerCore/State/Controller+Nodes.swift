@@ -57,7 +57,9 @@ extension Controller {
         }
         if heartbeat.load != nil { compareWithPeers(id, now: now) }
         if let links = heartbeat.load?.links, !links.isEmpty {
-            let known = links.prefix(LinkReport.countMax).filter { nodes.pulses[$0.peer] != nil }
+            let known = links.prefix(LinkMeasurement.countMax).filter {
+                nodes.pulses[$0.peer] != nil
+            }
             network.observe(known, from: id, now: now)
         }
         observeHealth(of: id, now: now, into: &effects)

@@ -3,7 +3,7 @@
 import KVBase
 
 /// Covers the time since the previous report about the same peer, which is a second in most clusters.
-public struct LinkReport: Hashable, Sendable {
+public struct LinkMeasurement: Hashable, Sendable {
     /// A node with more peers reports them in turn, so that its links take about 600 bytes a second at most.
     public static let countMax = 32
     static let byteCount = 20
