@@ -68,4 +68,6 @@ public protocol TCPSocket: AnyObject {
     var remoteAddress: SocketAddress? { get }
     var localAddress: SocketAddress? { get }
     var descriptor: Int32? { get }
+    /// Costs a system call. Nil where the system keeps none.
+    var statistics: TCPStatistics? { get }
 }

@@ -430,6 +430,9 @@ public final class TCPConnection {
 
     /// The system's number for it, the lowest that was free when it was opened; nil once it is closed.
     public var descriptor: Int32? { socket.descriptor }
+
+    /// Costs a system call. Nil once it is closed, and where the system keeps none.
+    public var statistics: TCPStatistics? { socket.statistics }
 }
 
 extension TCPConnection {

@@ -28,6 +28,8 @@ public final class RPCConnection {
     public var remoteAddress: SocketAddress { tcp.remoteAddress }
     /// This side's address; nil when the connection does not stand.
     public var localAddress: SocketAddress? { tcp.localAddress }
+    /// Costs a system call.
+    public var statistics: TCPStatistics? { tcp.statistics }
     /// Free for the owner: which session this connection belongs to.
     public var tag: UInt64 = 0
     /// What the other side said last of its wall clock, in nanoseconds ahead of the active

@@ -201,6 +201,8 @@ final class UVSocket: LoopHandle, TCPSocket {
         return !isClosing && uv_fileno(uvHandle, &number) == 0 ? number : nil
     }
 
+    var statistics: TCPStatistics? { descriptor.flatMap { TCPStatistics(descriptor: $0) } }
+
     private var tcp: UnsafeMutablePointer<uv_tcp_t> { raw.assumingMemoryBound(to: uv_tcp_t.self) }
 
     private var stream: UnsafeMutablePointer<uv_stream_t> {

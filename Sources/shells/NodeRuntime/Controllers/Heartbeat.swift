@@ -78,6 +78,8 @@ extension NodeServer {
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
         if level < .seventh { report.timings = nil }
+        let links = peers.measure(now: now)
+        if level >= .seventh { report.links = links }
         return report
     }
 }

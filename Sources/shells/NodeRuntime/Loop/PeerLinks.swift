@@ -3,6 +3,7 @@
 
 import EventLoop
 import KVBase
+import NodeCore
 import RPC
 import ReplicationCore
 import ShardCore
@@ -27,6 +28,7 @@ final class PeerLink {
     fileprivate(set) var isLost = false
     /// Messages that were dropped: no connection, or too much unsent.
     fileprivate(set) var sendFailures: UInt64 = 0
+    fileprivate(set) var meter = LinkMeter()
 
     init(target: NodeID, address: SocketAddress, links: PeerLinks) {
         self.target = target
@@ -71,6 +73,15 @@ final class PeerLink {
         connection.takeFrames(from: &output)
     }
 
+    fileprivate func measure(now: Instant) {
+        guard let tcp = client?.connection?.statistics else { return }
+        let sample = LinkMeter.Sample(
+            sent: tcp.sent, retransmitted: tcp.retransmitted, duplicates: tcp.duplicates,
+            silence: tcp.isRetrying ? tcp.sinceAcknowledgment : .zero,
+            isPeerFull: tcp.peerWindow == 0)
+        meter.observe(sample, now: now)
+    }
+
     private func queue() {
         guard !isQueued else { return }
         isQueued = true
@@ -89,7 +100,11 @@ extension PeerLink: RPCConnectionDelegate {
         isLost = false
         let highest = connection.peer?.levels.highest ?? 0
         level = FormatVersion.allCases.last { $0.rawValue <= highest } ?? .first
-        connection.didMeasure = { [unowned links] in links.didMeasure($0) }
+        meter.connectionDidOpen()
+        connection.didMeasure = { [weak self, unowned links] trip in
+            self?.meter.record(ping: trip.duration)
+            links.didMeasure(trip)
+        }
         links.didConnect(target)
     }
 
@@ -102,6 +117,7 @@ extension PeerLink: RPCConnectionDelegate {
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         isLost = true
+        meter.connectionDidClose()
         links.didDisconnect(target, reason)
     }
 }
@@ -130,6 +146,8 @@ final class PeerLinks {
             let link = PeerLink(target: node, address: address, links: self)
             // Counters do not go back when a node has a new address.
             link.sendFailures = links[node]?.sendFailures ?? 0
+            link.meter = links[node]?.meter ?? LinkMeter()
+            link.meter.connectionDidClose()
             links.set(link, for: node)
             link.client = RPCClient(
                 transport: transport, address: address, hello: { [hello] in hello(node) },
@@ -157,9 +175,21 @@ final class PeerLinks {
     }
 
     /// Every other node, in order.
-    var pictures: [(node: NodeID, isOpen: Bool, sendFailures: UInt64, pendingBytes: Int)] {
+    var pictures: [NodeStatus.PeerPicture] {
         links.elements.map {
-            ($0.target, $0.isOpen, $0.sendFailures, $0.client?.connection?.pendingBytes ?? 0)
+            NodeStatus.PeerPicture(
+                node: $0.target, isOpen: $0.isOpen, sendFailures: $0.sendFailures,
+                pendingBytes: $0.client?.connection?.pendingBytes ?? 0, totals: $0.meter.totals)
+        }
+    }
+
+    /// Reads the kernel's counters of every connection. Call once a second.
+    func measure(now: Instant) -> [LinkMeasurement] {
+        let all = Array(links.elements)
+        for link in all { link.measure(now: now) }
+        return LinkMeter.due(all.map(\.meter), now: now).map { index in
+            let link = all[index]
+            return link.meter.takeReport(peer: link.target, now: now)
         }
     }
 

@@ -124,6 +124,7 @@ final class NodeStatus: Sendable {
         var isOpen: Bool
         var sendFailures: UInt64
         var pendingBytes: Int
+        var totals: LinkMeter.Totals
     }
 
     struct DiskStatus: Sendable {
@@ -279,15 +280,31 @@ final class NodeStatus: Sendable {
         registry.gauge(
             "kvnode_controllers_connected", "Controllers that this node has a connection to."
         ) { [self] in Double(read().controllersConnected) }
-        registry.collector(
-            "kvnode_peer_send_failures_total", .counter,
-            "Messages to a node that were dropped: no connection, or too much unsent."
-        ) { [self] in
-            read().peers.prefix(Self.peersMax).map {
-                MetricSample(
-                    labels: [MetricLabel("peer", "\($0.node)")], value: Double($0.sendFailures))
+        func perPeer(
+            _ name: String, _ help: String, _ count: @escaping @Sendable (PeerPicture) -> UInt64
+        ) {
+            registry.collector(name, .counter, help) { [self] in
+                read().peers.prefix(Self.peersMax).map {
+                    MetricSample(
+                        labels: [MetricLabel("peer", "\($0.node)")], value: Double(count($0)))
+                }
             }
         }
+        perPeer(
+            "kvnode_peer_send_failures_total",
+            "Messages to a node that were dropped: no connection, or too much unsent."
+        ) { $0.sendFailures }
+        perPeer("kvnode_peer_segments_sent_total", "TCP segments with data sent to a node.") {
+            $0.totals.sent
+        }
+        perPeer(
+            "kvnode_peer_segments_lost_total",
+            "TCP segments to a node that were retransmitted because they had not arrived."
+        ) { $0.totals.lost }
+        perPeer(
+            "kvnode_peer_interruptions_total",
+            "Periods of a second or more in which a node's machine acknowledged nothing."
+        ) { $0.totals.interruptions }
         registry.collector(
             "kvnode_peers", .gauge,
             "Other nodes of the cluster by the state of the connection to them."
@@ -480,11 +497,7 @@ extension NodeServer {
                 engines: disk.engineFigures, scrub: disk.scrub)
         }
         snapshot.lostDisks = lostDisks.map(\.path)
-        snapshot.peers = peers.pictures.map {
-            NodeStatus.PeerPicture(
-                node: $0.node, isOpen: $0.isOpen, sendFailures: $0.sendFailures,
-                pendingBytes: $0.pendingBytes)
-        }
+        snapshot.peers = peers.pictures
         snapshot.controllersConnected = controllers.connectedCount
         snapshot.controllers = controllers.pictures
         (snapshot.node, snapshot.nodes) = (cluster.node, cluster.nodes)

@@ -89,6 +89,7 @@ final class SimulatedSocket: TCPSocket {
     var remoteAddress: SocketAddress? { link?.address(of: side.peer) }
     var localAddress: SocketAddress? { link?.address(of: side) }
     var descriptor: Int32? { nil }
+    var statistics: TCPStatistics? { nil }
 
     // MARK: From the loop
 

@@ -1,0 +1,49 @@
+// The kernel's counters of one TCP connection.
+
+import Glibc
+import KVBase
+
+/// A part of `TCP_INFO`. The counters are in segments, and wrap around.
+public struct TCPStatistics: Sendable {
+    /// Segments with data, including retransmissions.
+    public let sent: UInt32
+    public let retransmitted: UInt32
+    /// Segments that the peer received twice (DSACK).
+    public let duplicates: UInt32
+    /// Whether a retransmission or a probe is unanswered.
+    public let isRetrying: Bool
+    public let sinceAcknowledgment: Nanoseconds
+    /// The peer's receive window in bytes.
+    public let peerWindow: UInt32
+
+    /// Byte offsets in `struct tcp_info` of linux/tcp.h, which only ever grows. glibc declares just its beginning.
+    private enum Offset {
+        static let retransmits = 2
+        static let probes = 3
+        static let lastAckRecv = 56
+        static let totalRetrans = 100
+        static let dataSegsOut = 156
+        static let dsackDups = 216
+        static let sndWnd = 228
+        static let end = 232
+    }
+
+    /// Nil before Linux 5.4, which added the last of these fields.
+    init?(descriptor: Int32) {
+        var info = Bytes(repeating: 0, count: Offset.end)
+        var length = socklen_t(info.count)
+        guard getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &length) == 0,
+            length == Offset.end
+        else { return nil }
+        func field(_ offset: Int) -> UInt32 {
+            info.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: UInt32.self) }
+        }
+        sent = field(Offset.dataSegsOut)
+        retransmitted = field(Offset.totalRetrans)
+        duplicates = field(Offset.dsackDups)
+        // What cannot even leave this machine is retried as a probe.
+        isRetrying = info[Offset.retransmits] > 0 || info[Offset.probes] > 0
+        sinceAcknowledgment = .milliseconds(UInt64(field(Offset.lastAckRecv)))
+        peerWindow = field(Offset.sndWnd)
+    }
+}
