@@ -69,7 +69,7 @@ export const badge = (text, tone) => h('span', {class: `badge ${tone ?? ''}`}, t
 const STATE_TONES = {up: 'good', active: 'good', spare: 'info', standby: 'info', down: 'bad', ill: 'bad', unreachable: 'bad', stopped: undefined, unknown: undefined};
 
 /** What a finding says about a daemon that runs. Other findings are shown by their code. */
-const PROBLEMS = {RK023: 'clock skew', RK026: 'unreachable', RK035: 'on probation', RK086: 'at a limit', RK087: 'low on memory', RK088: 'was out of memory'};
+const PROBLEMS = {RK023: 'clock skew', RK026: 'unreachable', RK029: 'bad network', RK035: 'on probation', RK086: 'at a limit', RK087: 'low on memory', RK088: 'was out of memory'};
 
 /**
  * The state of a node, router or controller. One that runs is not shown as well while the health report says otherwise.

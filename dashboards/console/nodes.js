@@ -1,11 +1,11 @@
-// The Nodes page: the cluster's zones, daemons and replication groups.
+// The Nodes page: the cluster's zones, daemons, network links and replication groups.
 
 import {call} from './api.js';
-import {card, compareNames, dataTable, memberState, pageHeader} from './components.js';
-import {h, name} from './dom.js';
+import {badge, card, compareNames, dataTable, empty, memberState, pageHeader} from './components.js';
+import {h, name, table} from './dom.js';
 import {groupColumns, groupState, worstFirst} from './groups.js';
 import {nodeTable, serviceTable} from './members.js';
-import {several} from './words.js';
+import {latency, percent, several} from './words.js';
 
 /** The zone map names at most this many nodes: all, or else those that are not simply up, or else none. */
 const NAMED_MAX = 40;
@@ -13,13 +13,13 @@ const TONES = ['bad', 'warn', 'muted', 'good', 'info'];
 
 const toneOf = (node) => memberState(node).tone ?? 'muted';
 
-const ask = () => ({overview: call('overview'), status: call('status')});
+const ask = () => ({overview: call('overview'), status: call('status'), links: call('node.links')});
 
 /**
- * @param {{overview?: Object, status?: Object}} data
+ * @param {{overview?: Object, status?: Object, links?: Object}} data
  * @param {View} view
  */
-function render({overview, status}, view) {
+function render({overview, status, links}, view) {
     const withAddress = (member) => {
         const record = status?.[member.kind === 'router' ? 'routerMembers' : 'controllers']?.find((candidate) => candidate.name === member.name);
         return {...member, address: record?.resp ?? record?.rpc};
@@ -32,6 +32,7 @@ function render({overview, status}, view) {
             card('Storage nodes', {key: 'nodes'}, nodeTable(view, members)),
             card('Routers and controllers', {key: 'services'}, serviceTable(view, members.map(withAddress))),
         ]),
+        card('Network links', {key: 'links'}, view.part(links, linkMatrix)),
         card('Replication groups', {key: 'groups'}, view.part(status, ({groups}) => dataTable(view, groupColumns(view.address), worstFirst(groups), {
             caption: 'Groups', key: ({id}) => `${id}`, emptyText: 'No groups have been formed yet.',
             filter: (group) => [group.id, groupState(group).label, ...group.replicas.map(({node}) => node)].join(' '),
@@ -58,6 +59,32 @@ function zoneMap(nodes, address) {
     return h('div', {class: 'zones', 'data-key': 'zones'}, zones.map(([zone, members]) => card(zone ? name(zone) : 'No zone', {
         key: `zone ${zone}`, actions: zone ? h('a', {href: address.to('whatif', {lose: `zone:${zone}`})}, 'Simulate failure') : undefined,
     }, h('div', {class: 'zone-nodes'}, members.toSorted((a, b) => TONES.indexOf(toneOf(a)) - TONES.indexOf(toneOf(b))).map(cell)))));
+}
+
+/** @typedef {{from: string, to: string, state: string, roundTripMicros?: number, lossPermille: number, interruptions: number}} Link */
+
+/** @param {Link} [link] */
+function linkCell(link) {
+    if (!link) return '-';
+    const text = [
+        link.roundTripMicros === undefined ? 'Down' : latency(link.roundTripMicros),
+        link.lossPermille && `${percent(link.lossPermille / 10)} lost`,
+        link.interruptions && several(link.interruptions, 'interruption'),
+    ].filter(Boolean).join(', ');
+    return link.state === 'up' ? text : badge(text, link.state === 'down' ? 'bad' : 'warn');
+}
+
+/** @param {{nodes: string[], omittedNodes: number, links: Link[]}} matrix */
+function linkMatrix({nodes, omittedNodes, links}) {
+    if (!links.length) return empty('No links are measured. That needs two running nodes and format version 7.');
+    const bySender = Map.groupBy(links, (link) => link.from);
+    const names = nodes.toSorted(compareNames);
+    const column = (to) => [name(to), (from) => linkCell(bySender.get(from)?.find((link) => link.to === to)), true];
+    return [
+        table([['From / to', name], ...names.map(column)], names, {caption: 'Network links', key: (from) => `from ${from}`}),
+        h('p', {class: 'muted'}, 'Round-trip time, packet loss in the last 30 seconds, and interruptions in the last 5 minutes.',
+            omittedNodes ? ` Not shown: ${several(omittedNodes, 'node')}. Those with bad links come first.` : ''),
+    ];
 }
 
 export default {title: 'Nodes', uses: () => [], isAlwaysNow: true, every: 5_000, ask, view: render};

@@ -6,8 +6,9 @@ extension FindingCode {
     /// What can explain a finding with this code, the most direct cause first.
     var causes: [FindingCode] {
         switch self {
-        case .nodeUnreachable, .diskFault, .nodeDegraded: Self.shortages
-        case .nodeDown: [.hostDown, .nodeDown, .nodeUnreachable]
+        case .diskFault, .nodeDegraded: Self.shortages
+        case .nodeUnreachable: Self.shortages + [.networkUnreliable]
+        case .nodeDown: [.hostDown, .nodeDown, .nodeUnreachable, .networkUnreliable]
         case .routerDown, .controllerMissing: [.hostDown]
         case .nodeOnProbation: Self.faults
         case .certificateNotRenewed: [.cannotIssueCertificates]
@@ -48,6 +49,7 @@ extension FindingCode {
         switch self {
         case .hotKey, .sequentialWrites, .sequentialScan: .seconds(15)
         case .nodeUnreachable, .diskFault, .nodeDegraded, .nodeOverloaded: .seconds(30)
+        case .networkUnreliable: .seconds(60)
         // A killed daemon reports only after its restart, and probation takes several faults.
         case .outOfMemory, .nodeOnProbation, .followersLagging: .seconds(120)
         default: .seconds(10)
@@ -69,7 +71,7 @@ extension FindingCode {
     private static let shortages: [FindingCode] = [.connectionLimit, .memoryPressure]
     private static let faults: [FindingCode] =
         [.nodeDown, .diskFault, .diskFull, .nodeUnreachable, .nodeDegraded, .outOfMemory]
-        + shortages
+        + shortages + [.networkUnreliable]
 }
 
 extension Finding {

@@ -12,6 +12,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case outOfMemory = "RK088"
     case connectionLimit = "RK086"
     case memoryPressure = "RK087"
+    case networkUnreliable = "RK029"
     case nodeUnreachable = "RK026"
     case nodeDown = "RK020"
     case diskFault = "RK021"

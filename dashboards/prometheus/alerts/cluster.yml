@@ -84,7 +84,8 @@ groups:
           summary: "{{ $labels.node }} is flapping"
           description: >-
             {{ $labels.node }} has been on probation for three minutes after repeated crashes, freezes
-            or stalls. It is avoided as a leader and will be replaced if the failures continue.
+            or stalls, or for an unreliable network. It is avoided as a leader. Unless the network is the
+            cause, it will be replaced if the failures continue.
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeFlapping.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVLeaderChurn

@@ -39,6 +39,7 @@ public struct HealthMonitor {
             ).findings
         findings += views.diskFindings(noticePercent: inputs.diskNoticePercent)
         findings += views.partitionFindings(peers: inputs.peers)
+        findings += views.networkFindings()
         findings += detectors.findings
         findings += views.groupFindings(tables: layout.tables)
         findings += views.repairFindings(unplaceable: spareCapacity.example(controller, now: now))

@@ -85,6 +85,10 @@ extension ControllerServer {
         call.succeed(NodesView(nodes: try views().nodes()))
     }
 
+    func listLinks(_ call: APICall<API.ListLinks>) throws(DatabaseError) {
+        call.succeed(try views().links(of: call.request.node))
+    }
+
     func listGroups(_ call: APICall<API.ListGroups>) throws(DatabaseError) {
         let views = try views()
         var table: Table?

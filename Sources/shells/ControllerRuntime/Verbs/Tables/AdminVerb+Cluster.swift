@@ -9,6 +9,7 @@ extension AdminVerb {
             AdminVerb(API.Status.self, ControllerServer.showStatus),
             AdminVerb(API.Overview.self, ControllerServer.showOverview),
             AdminVerb(API.ListNodes.self, ControllerServer.listNodes),
+            AdminVerb(API.ListLinks.self, ControllerServer.listLinks),
             AdminVerb(API.CheckDecommission.self, ControllerServer.checkDecommission),
             AdminVerb(API.ListGroups.self, ControllerServer.listGroups),
             AdminVerb(API.ListShards.self, ControllerServer.listShards),

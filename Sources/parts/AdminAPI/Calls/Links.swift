@@ -1,0 +1,62 @@
+// The call that lists the network links between nodes.
+
+import SecurityCore
+
+extension API {
+    public struct ListLinks: APIRequest {
+        public typealias Response = LinksView
+        public static let endpoint = Endpoint(
+            "node.links", .viewer, .reads,
+            "List the round-trip time, packet loss and interruptions between nodes")
+
+        /// All links from and to this node. Without it, the links among at most 16 nodes, those with bad links first.
+        public var node: String?
+
+        public init(node: String? = nil) {
+            self.node = node
+        }
+    }
+}
+
+public struct LinksView: Codable, Sendable {
+    /// The nodes between which `links` run, in order of their ids.
+    public var nodes: [String]
+    public var omittedNodes: Int
+    /// The nodes to which bad links are attributed.
+    public var faultyNodes: [String]
+    /// Without links that have no recent measurement.
+    public var links: [LinkView]
+
+    public init(nodes: [String], omittedNodes: Int, faultyNodes: [String], links: [LinkView]) {
+        self.nodes = nodes
+        self.omittedNodes = omittedNodes
+        self.faultyNodes = faultyNodes
+        self.links = links
+    }
+}
+
+/// The connection on which `from` sends to `to`, as `from` measures it.
+public struct LinkView: Codable, Sendable {
+    public var from: String
+    public var to: String
+    /// `up`, `lossy`, `flapping` or `down`.
+    public var state: String
+    /// Absent while the link is down.
+    public var roundTripMicros: UInt64?
+    /// Thousandths of the TCP segments of about the last 30 seconds that had to be sent again.
+    public var lossPermille: UInt64
+    /// In the last five minutes.
+    public var interruptions: Int
+
+    public init(
+        from: String, to: String, state: String, roundTripMicros: UInt64?, lossPermille: UInt64,
+        interruptions: Int
+    ) {
+        self.from = from
+        self.to = to
+        self.state = state
+        self.roundTripMicros = roundTripMicros
+        self.lossPermille = lossPermille
+        self.interruptions = interruptions
+    }
+}

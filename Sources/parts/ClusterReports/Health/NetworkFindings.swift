@@ -1,0 +1,45 @@
+// Findings about lossy and flapping links between nodes.
+
+import ControllerCore
+import HealthCore
+import KVBase
+import ShardCore
+
+extension ClusterViews {
+    func networkFindings() -> [Finding] {
+        controller.network.faults.elements.map { finding(for: $0) } + unattributedLinkFindings()
+    }
+
+    /// The peers are not among its subjects, or it would explain their findings too.
+    private func finding(for fault: NetworkFault) -> Finding {
+        let name = nodeName(fault.node)
+        let kind = fault.interruptions > 0 ? "flaps" : "loses packets"
+        var finding = Finding(
+            .networkUnreliable, .impaired, about: [.node(name)],
+            text: "the network of \(name) \(kind): \(fault.evidence(name: nodeName))",
+            advice:
+                "check its interface, cable, switch port and firewall; it gets no leaders until its links have been stable: "
+                + Shell.kvctl("node links", name))
+        finding.age = now - fault.since
+        return finding
+    }
+
+    private func unattributedLinkFindings() -> [Finding] {
+        let pairs = controller.network.unattributed
+        guard !pairs.isEmpty else { return [] }
+        let conditions = pairs.map { controller.network.matrix.condition(of: $0, now: now) }
+        let symptoms = NetworkFault.symptoms(
+            conditions.filter(\.isLossy).map(\.lossPermille).max() ?? 0,
+            conditions.filter(\.isFlapping).map(\.interruptions).max() ?? 0)
+        let names = pairs.map { "\(nodeName($0.low)) to \(nodeName($0.high))" }.abbreviated(to: 3)
+        let ends = Set(pairs.flatMap { [$0.low, $0.high] }).sorted()
+        return [
+            Finding(
+                .networkUnreliable, .risk, related: ends.map { subject($0) },
+                text: pairs.count == 1
+                    ? "the link from \(names) shows \(symptoms)"
+                    : "\(pairs.count) links show up to \(symptoms), and no node stands out: \(names)",
+                advice: "check the switches and routes between these nodes: kvctl node links")
+        ]
+    }
+}
