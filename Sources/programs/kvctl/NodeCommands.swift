@@ -40,6 +40,7 @@ extension Command {
             positionals: [node],
             flags: [.toggle("end", "end the probation; use once the cause is fixed")],
             examples: ["node probation node-2 --end --dir /tmp/rk"], run: endProbation),
+        nodeLinks,
         nodeScrub,
         Command(
             path: ["node", "remove"], summary: "remove an empty, stopped node from the cluster",
