@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 from conftest import REPOSITORY, wait_for
-from incidents import clients, clusters, faults, repairs
+from incidents import clients, clusters, faults, links, repairs
 from incidents.clusters import playground, succeed
 from incidents.monitoring import HEARTBEAT, MINUTE, PAGER, TICKETS, Monitoring, compress
 from incidents.observer import Observer, poll
@@ -81,6 +81,10 @@ INCIDENTS = [
         ticket="KVReplicationLag", prepare=repairs.route_through_proxy),
     Row("Two of five nodes die, and repair resumes after its pause", repairs.loss_of_two_nodes, "RK020", "", 0,
         "degraded", ticket="KVNodeDown", cluster=repairs.five_nodes, prepare=repairs.enable_repair),
+    Row("A leader loses 10 % of its packets", links.lossy_leader, "RK029", "node", 20, "degraded",
+        ticket="KVNodeFlapping", cluster=links.MeasuredCluster),
+    Row("A leader is unreachable for 2 s of every 7", links.flapping_leader, "RK029", "node", 12, "degraded",
+        ticket="KVNodeFlapping", cluster=links.MeasuredCluster),
     Row("A node's clock jumps by 2 s", faults.clock_skew, "RK023", "node", 0, "degraded", ticket="KVClockOffset",
         cluster=clusters.SteppedClockCluster),
     Row("One key gets 500 reads/s", faults.hot_key, "RK050", "table", 4, ticket="KVHotspot", markers=TRAFFIC),
