@@ -491,6 +491,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
         writer.write(UInt16(clamping: load?.vitals?.quotaUse ?? 0))
         writer.write(UInt16(clamping: load?.vitals?.cpuLimit ?? 1_000))
         writer.write(list: load?.blockedGroups ?? []) { writer, group in writer.write(group) }
+        writer.write(list: load?.links ?? []) { writer, link in link.encode(into: &writer) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -609,6 +610,10 @@ public struct NodeHeartbeat: Hashable, Sendable {
             try reader.read(GroupID.self)
         }
         load?.blockedGroups = blocked
+        let links = try reader.readList(elementBytesMin: LinkMeasurement.byteCount) {
+            (reader) throws(DatabaseError) in try LinkMeasurement(from: &reader)
+        }
+        load?.links = links
     }
 }
 

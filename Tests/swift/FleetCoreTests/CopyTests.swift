@@ -35,6 +35,12 @@ import Testing
         copy.members[0].heartbeat.load?.timings = LoadTimings()
         copy.members[0].heartbeat.load?.blockedGroups = [GroupID(1)]
         copy.members[0].heartbeat.backup = BackupReport()
+        copy.members[0].heartbeat.load?.links = [
+            LinkMeasurement(
+                peer: NodeID(2), roundTrip: .microseconds(250), sent: 40, lost: 3,
+                interruptionAge: .milliseconds(2_500)),
+            LinkMeasurement(peer: NodeID(3), roundTrip: nil),
+        ]
         copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
             neededBytes: 2, availableBytes: 1)
         var digest = ShardDigest(
