@@ -53,7 +53,10 @@ public struct RestoreInquiry: Sendable {
             let found = try coverage.deletion(of: table, deletion)
             var inquiry = self
             inquiry.moment = found.sequencer.previous
-            return try inquiry.plan(found.table, coverage, at: found.precedingPoints)
+            var request = try inquiry.plan(found.table, coverage, at: found.precedingPoints)
+            request.setMembers = Self.members(
+                with: found.table, in: archive.tables(at: inquiry.moment))
+            return request
         }
         let present = archive.tables(at: moment)
         guard let source = present.first(where: { $0.name == table }) else {
@@ -61,7 +64,8 @@ public struct RestoreInquiry: Sendable {
             throw noTable(
                 archive.entries(named: table), unnamed: present.filter { !named.contains($0.id) })
         }
-        let request = try plan(source, Coverage(archive))
+        var request = try plan(source, Coverage(archive))
+        request.setMembers = Self.members(with: source, in: present)
         if let moment, let clock, source.quorum == nil,
             let ahead = archive.ahead(
                 of: clock, source.id, source.partitioning == .range ? keys : .all, at: moment)
@@ -73,6 +77,11 @@ public struct RestoreInquiry: Sendable {
                     + "the first, or the second once it has passed")
         }
         return request
+    }
+
+    private static func members(with table: Table, in tables: [Table]) -> [String] {
+        guard let set = table.colocation?.set else { return [] }
+        return tables.filter { $0.colocation?.set == set }.map(\.name)
     }
 
     private func plan(
@@ -110,6 +119,7 @@ public struct RestoreInquiry: Sendable {
                 moment: plan.moments.upperBound, keys: keys), source: source, name: name,
             cuts: cuts, moments: moments, bytes: plan.bytes)
         request.uncompressedBytes = estimateSize?([plan])
+        request.wasSpread = Set(plan.pieces.map(\.owner)).subtracting([.none]).count > 1
         return request
     }
 
@@ -199,7 +209,24 @@ public struct RestoreInquiry: Sendable {
                 problems.append((table.name, error.message))
             }
         }
-        return (requests, problems)
+        return (withSets(requests), problems)
+    }
+
+    /// Tells each request about the others of its colocated set.
+    private static func withSets(_ requests: [RestoreRequest]) -> [RestoreRequest] {
+        // For look-up only.
+        let sets = Dictionary(grouping: requests) { $0.source.colocation?.set }.mapValues {
+            members in
+            (names: members.map(\.name), bytes: members.map(\.tableBytes).reduce(0, +))
+        }
+        return requests.map { request in
+            guard let number = request.source.colocation?.set, let set = sets[number] else {
+                return request
+            }
+            var request = request
+            (request.setMembers, request.setBytes) = (set.names, set.bytes)
+            return request
+        }
     }
 
     // MARK: Words

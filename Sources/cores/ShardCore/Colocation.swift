@@ -14,6 +14,9 @@ public struct Colocation: Hashable, Sendable {
     public var client = ""
     /// A transaction was refused because a rule had separated its keys, and they are not together again yet.
     public var awaitsReunion = false
+    /// A restore or swap brought the table into its set, so the reunion gathers all shards of the set, whatever their
+    /// homes. Implies `awaitsReunion`.
+    public var isDisplaced = false
 
     public init(set: UInt32) { self.set = set }
 
@@ -22,6 +25,7 @@ public struct Colocation: Hashable, Sendable {
         writer.write(isDeclared)
         writer.write(client)
         writer.write(awaitsReunion)
+        writer.write(isDisplaced)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -29,6 +33,7 @@ public struct Colocation: Hashable, Sendable {
         isDeclared = try reader.readBool()
         client = try reader.readString()
         awaitsReunion = try reader.readBool()
+        isDisplaced = try reader.readBool()
     }
 }
 

@@ -201,6 +201,18 @@ import Testing
         #expect(simulation.controller?.tables.colocated.members(with: id) == [])
     }
 
+    @Test func aSwappedInTableJoinsThePartnersOfItsName() throws {
+        report(try shard("t"), try shard("u"))
+        simulation.request(1_002, ControllerSimulationTests.create("v"))
+        simulation.run(for: .seconds(1))
+        if try shard("v").group == shard("t").group { ask(.move(try shard("v").id, to: .any)) }
+        try #require(try shard("v").group != shard("t").group, log)
+        try #require(ask(.swapTables("u", "v")) == nil)
+        simulation.run(for: .seconds(20))
+        #expect(try shard("u").group == shard("t").group, log)
+        #expect(try stored("u").colocation == stored("t").colocation, log)
+    }
+
     @Test func impossibleDeclarationsAreRefused() {
         simulation.request(1_002, ControllerSimulationTests.create("b", engine: .btree))
         simulation.run(for: .seconds(3))

@@ -69,6 +69,26 @@ import Testing
         #expect(all.requests.first?.keepsID == true)
     }
 
+    @Test func requestsNameTheMembersOfTheirSet() throws {
+        var archive = Self.archive
+        archive.tables[0].table.colocation = Colocation(set: 1)
+        for (id, name, set) in [(8, "u", 1), (9, "v", 2)] as [(UInt32, String, UInt32)] {
+            var (entry, page) = (archive.tables[0], archive.pages[0])
+            (entry.table.id, entry.table.name) = (TableID(id), name)
+            entry.table.colocation = Colocation(set: set)
+            (page.name, page.header.table, page.header.range) = (name, TableID(id), .all)
+            archive.tables.append(entry)
+            archive.pages.append(page)
+        }
+        #expect(try Self.inquiry(Self.at(40)).plan(in: archive).setMembers == ["t", "u"])
+        let requests = RestoreInquiry.all(
+            from: RestoreSource(cluster: 5), RestoreAssessment(archive, at: nil), at: nil, groups: 2
+        ).requests
+        #expect(requests.map(\.setMembers) == [["t", "u"], ["t", "u"], ["v"]])
+        #expect(requests.map(\.setBytes) == [300, 300, 100])
+        #expect(requests.map(\.wasSpread) == [true, false, false])
+    }
+
     @Test func aLargeKeyspaceIsCutOnlyBetweenItsFormerGroups() throws {
         var archive = Self.archive
         for index in archive.pages.indices { archive.pages[index].bytes = 1 << 30 }

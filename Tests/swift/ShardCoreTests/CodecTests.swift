@@ -383,6 +383,7 @@ import Testing
         var colocated = table(.majority)
         colocated.colocation = Colocation(set: 4)
         colocated.colocation?.client = "shop"
+        colocated.colocation?.isDisplaced = true
         try roundTrip(colocated, { $0.encode(into: &$1) }, decode)
         var newest = swapped
         newest.transactionScope = .shard

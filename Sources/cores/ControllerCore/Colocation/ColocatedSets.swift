@@ -11,7 +11,26 @@ public struct ColocatedSets: Sendable {
     private var tables = SortedRecords<TableID, Table>()
     /// Tables with `awaitsReunion`, in order of ID.
     private var separated: [TableID] = []
+    /// Counts tables that are still being restored too.
     private var highestSet: UInt32 = 0
+    /// Of restored tables whose first record is on its way to the store. For look-up only.
+    private var reservations: [TableID: (set: UInt32, group: GroupID?)] = [:]
+
+    var unusedSet: UInt32 { highestSet + 1 }
+
+    func reservation(of id: TableID) -> (set: UInt32, group: GroupID?)? { reservations[id] }
+
+    /// Lets partners find the table until it is passed to `update`. `group`: nil if it has several.
+    mutating func reserve(_ table: Table, in group: GroupID?) {
+        guard let set = table.colocation?.set else { return }
+        reservations[table.id] = (set, group)
+        highestSet = max(highestSet, set)
+    }
+
+    /// Whether a restore or swap has left the set of this table to be gathered.
+    public func isDisplaced(_ id: TableID) -> Bool {
+        members(with: id).contains { $0.colocation?.isDisplaced == true }
+    }
 
     /// The tables that stay with this one, itself included. Empty if it is in no set.
     public func members(with id: TableID) -> [Table] {
@@ -36,6 +55,8 @@ public struct ColocatedSets: Sendable {
     }
 
     mutating func update(_ table: Table) {
+        reservations[table.id] = nil
+        highestSet = max(highestSet, table.colocation?.set ?? 0)
         guard let colocation = table.colocation, table.state == .active else {
             return remove(table.id)
         }
@@ -44,7 +65,6 @@ public struct ColocatedSets: Sendable {
             members[colocation.set, default: []].insert(inOrder: table.id)
         }
         tables.set(table, for: table.id)
-        highestSet = max(highestSet, colocation.set)
         separated.removeAll { $0 == table.id }
         if colocation.awaitsReunion { separated.insert(inOrder: table.id) }
     }
@@ -64,7 +84,7 @@ public struct ColocatedSets: Sendable {
     func joining(_ joined: [Table], client: String, mark: (inout Colocation) -> Void) -> [Table] {
         // The largest set keeps its number, so that the fewest records change.
         let largest = joined.max { memberIDs(with: $0.id).count < memberIDs(with: $1.id).count }
-        let number = largest?.colocation?.set ?? highestSet + 1
+        let number = largest?.colocation?.set ?? unusedSet
         var changed = SortedRecords<TableID, Table>()
         var absorbed: Set<UInt32?> = [number, nil]
         for table in joined where absorbed.insert(set(of: table.id)).inserted {
@@ -89,6 +109,7 @@ public struct ColocatedSets: Sendable {
         members(with: id).filter { $0.colocation?.awaitsReunion == true }.map { member in
             var table = member
             table.colocation?.awaitsReunion = false
+            table.colocation?.isDisplaced = false
             return table
         }
     }

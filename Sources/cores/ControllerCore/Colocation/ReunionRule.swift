@@ -62,12 +62,13 @@ struct ReunionRule: Rule {
             isMember($0.record.work?.table) && (!$0.isProposed || $0.record.rule == .repair)
         }
         guard !isBusy else { return nil }
+        let isDisplaced = sets.isDisplaced(table.id)
         let parts = cluster.shards.elements.filter { isMember($0.table) }.map {
-            // The shards of declared tables all belong together, as if they had the home `.none` too.
+            // The shards of declared tables and displaced sets all belong together, as if they had the home `.none` too.
             let isDeclared = cluster.tables[$0.table]?.colocation?.isDeclared == true
             return Reunion.Part(
                 shard: $0.id, group: $0.group,
-                homes: [cluster.home(of: $0)] + (isDeclared ? [.none] : []),
+                homes: [cluster.home(of: $0)] + (isDeclared || isDisplaced ? [.none] : []),
                 bytes: cluster.shards.size(of: $0.id)?.bytes ?? 0)
         }
         guard let (shard, target) = Reunion.nextMove(among: parts) else {

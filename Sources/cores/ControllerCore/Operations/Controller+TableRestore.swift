@@ -79,7 +79,8 @@ extension Controller {
         change.record.restore?.needsSecrets = wanted.secrets != .empty
         change.record.restore?.skipsGaps = wanted.skipsGaps
         do throws(DatabaseError) {
-            try hide(table, ranges, in: &change)
+            try hide(
+                table, ranges, joining: RestoredColocation(wanted, tables, shards), in: &change)
         } catch {
             // The cluster is as empty as it was.
             ids.table = nextTable
@@ -130,7 +131,8 @@ extension Controller {
 
     /// Adds a hidden table and its shards to the change that begins to fill it.
     mutating func hide(
-        _ table: Table, _ ranges: [KeyRange], in change: inout OperationChange
+        _ table: Table, _ ranges: [KeyRange], joining set: RestoredColocation? = nil,
+        in change: inout OperationChange
     ) throws(DatabaseError) {
         try requireFormatVersion(.fourth, for: "restores")
         guard tables.total < settings.tablesMax else {
@@ -142,8 +144,7 @@ extension Controller {
         table.state = .restoring
         let servesTransactions =
             table.colocation != nil || table.name == Table.ofNames && runtime[.splitKeys] == 0
-        // The number of its set may mean other tables by now.
-        table.colocation = nil
+        table.colocation = level >= .seventh ? set?.colocation : nil
         if level < .seventh { table.transactionScope = .block }
         var takers = takers(of: GroupKind(table))
         if takers.isEmpty {
@@ -152,10 +153,10 @@ extension Controller {
         }
         // Transactions need their shards in one group. Above `split.bytes` they may not fit there.
         let fitsOneGroup = (change.record.restore?.bytes ?? 0) <= runtime[.splitBytes]
-        if servesTransactions, fitsOneGroup,
-            let emptiest = takers.min(by: { shards.count(in: $0) < shards.count(in: $1) })
-        {
-            takers = [emptiest]
+        if let set, let group = group(for: set, among: takers) {
+            takers = [group]
+        } else if servesTransactions, fitsOneGroup, let group = emptiest(of: takers) {
+            takers = [group]
         }
         change.hidden = try newShards(of: table, ranges, on: takers)
         if table.quorum != nil {
@@ -163,7 +164,22 @@ extension Controller {
             change.owners = firstOwners(of: change.hidden, in: change.newGroups, epoch: Epoch(2))
         }
         change.hiddenTable = table
-        tables.reserve(table)
+        let groups = Set(change.hidden.map(\.group))
+        tables.reserve(table, in: groups.count == 1 ? groups.first : nil)
+    }
+
+    /// Nil if the set needs no common group, or none has room for it. The records are then restored wherever they fit,
+    /// and health reports a set that stays apart.
+    private func group(for set: RestoredColocation, among takers: [GroupID]) -> GroupID? {
+        guard set.needsOneGroup else { return nil }
+        let roomy = takers.filter {
+            capacity(of: $0)?.hasRoom(for: set.bytes) ?? (set.bytes <= runtime[.splitBytes])
+        }
+        return roomy.first { $0 == set.preferredGroup } ?? emptiest(of: roomy)
+    }
+
+    private func emptiest(of groups: [GroupID]) -> GroupID? {
+        groups.min { shards.count(in: $0) < shards.count(in: $1) }
     }
 
     // MARK: Driving

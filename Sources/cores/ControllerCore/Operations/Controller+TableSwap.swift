@@ -58,7 +58,12 @@ extension Controller {
             tables.claims.expect(swap.first.id, underNameOf: swap.second.id)
             tables.claims.expect(swap.second.id, underNameOf: swap.first.id)
             var change = OperationChange(record: record, shards: unpublishedShards(of: swap))
-            change.swappedTables = swap.exchanged(at: wallClock(now))
+            change.swappedTables = swap.exchanged(at: wallClock(now)) { id in
+                let members = tables.colocated.memberIDs(with: id)
+                return members.count > 1
+                    && (tables.colocated.awaitsReunion(id)
+                        || shards.onlyGroup(of: Set(members)) != nil)
+            }
             save(change, now: now, into: &effects)
         case (.naming, nil):
             finish(

@@ -33,6 +33,12 @@ public struct RestoreRequest: Hashable, Sendable {
     public var skipsGaps = false
     /// An empty table of the same name, which is dropped as the restore starts.
     public var replaces: TableID?
+    /// The names of the tables in the colocated set of `source`, which may include its own.
+    public var setMembers: [String] = []
+    /// The `tableBytes` of all members, if they are restored together.
+    public var setBytes: UInt64 = 0
+    /// The shards of `source` were in several groups.
+    public var wasSpread = false
 
     public init(
         records: ArchivedRecords, source: Table, name: String, cuts: [Bytes] = [],

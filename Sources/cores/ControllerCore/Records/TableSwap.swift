@@ -14,8 +14,9 @@ public struct TableSwap: Hashable, Sendable {
 
     func includes(_ table: TableID) -> Bool { table == first.id || table == second.id }
 
-    /// The two tables after the swap. `time`: Unix milliseconds.
-    func exchanged(at time: UInt64) -> [Table] {
+    /// The two tables after the swap. `time`: Unix milliseconds. `isWithPartners`: whether a table shares one group
+    /// with the other members of its set, or is on its way there. The table that takes its name must then join them.
+    func exchanged(at time: UInt64, isWithPartners: (TableID) -> Bool) -> [Table] {
         [(first, second), (second, first)].map { own, other in
             var table = own
             table.name = other.name
@@ -24,6 +25,10 @@ public struct TableSwap: Hashable, Sendable {
             // They serve the application, which goes on using the name.
             (table.colocation, table.transactionScope) = (other.colocation, other.transactionScope)
             if table.colocation?.isDeclared == true { table.colocation?.awaitsReunion = true }
+            if isWithPartners(other.id) {
+                table.colocation?.awaitsReunion = true
+                table.colocation?.isDisplaced = true
+            }
             table.renamedAt = max(time, first.renamedAt + 1, second.renamedAt + 1)
             return table
         }

@@ -143,6 +143,12 @@ public struct Tables: RecordOwner, Sendable {
     /// Keeps a name for a table that is on its way to the store and has no procedure.
     mutating func reserve(_ table: Table) { names[table.name] = table.id }
 
+    /// The same for a restored table, which also keeps its place in its set. `group`: nil if it has several.
+    mutating func reserve(_ table: Table, in group: GroupID?) {
+        reserve(table)
+        colocated.reserve(table, in: group)
+    }
+
     /// Whether the name is that of a table which is being restored.
     func isHidden(_ id: TableID) -> Bool {
         procedures[id] == nil && records[id]?.state != .active

@@ -8,8 +8,22 @@ import ShardCore
 extension ClusterViews {
     func colocationFindings() -> [Finding] {
         let sets = controller.tables.colocated
-        return sets.awaitingReunion.map { table in
-            let names = Controller.list(sets.members(with: table.id))
+        return sets.awaitingReunion.compactMap { table -> Finding? in
+            let members = sets.members(with: table.id)
+            let names = Controller.list(members)
+            let advice =
+                "repair moves them together; if that does not end, see: "
+                + Shell.kvctl("why table", table.name)
+            if sets.isDisplaced(table.id) {
+                guard controller.shards.onlyGroup(of: Set(members.map(\.id))) == nil else {
+                    return nil
+                }
+                return Finding(
+                    .tablesSeparated, .warning, about: [.table(table.name)],
+                    text:
+                        "transactions may fail, because a restore or swap left the shards of \(names) in different groups",
+                    advice: advice)
+            }
             let client = table.colocation?.client ?? ""
             // A declaration alone does not mean that a transaction has failed.
             let hasFailed = table.colocation?.isDeclared == false
@@ -18,8 +32,7 @@ extension ClusterViews {
                 text: hasFailed
                     ? "transactions of client \(client) fail, because a rule moved the shards of \(names) to different groups"
                     : "the shards of \(names) are declared colocated, but are not in one group yet",
-                advice: "repair moves them together; if that does not end, see: "
-                    + Shell.kvctl("why table", table.name))
+                advice: advice)
         }
     }
 
