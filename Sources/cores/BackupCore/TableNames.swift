@@ -13,7 +13,7 @@ extension Table {
 
 extension Archive {
     /// Records the tables that exist at `moment`, and ends the lifetime of dropped or renamed ones.
-    /// Returns false if nothing changed.
+    /// An entry has the latest transaction options that the table had under that name. Returns false if nothing changed.
     public mutating func recordTables(_ present: [Table], at moment: Sequencer) -> Bool {
         // What was there when the backup began was there before.
         let since = tables.isEmpty ? .zero : moment
@@ -22,8 +22,11 @@ extension Archive {
         let current = Dictionary(present.map { ($0.id, $0) }, uniquingKeysWith: { $1 })
         for place in tables.indices where tables[place].until == nil {
             let entry = tables[place].table
-            if current[entry.id]?.name == entry.name {
+            if let table = current[entry.id], table.name == entry.name {
                 known.insert(entry.id)
+                tables[place].table.colocation = table.colocation
+                tables[place].table.transactionScope = table.transactionScope
+                isNew = isNew || tables[place].table != entry
             } else {
                 tables[place].until = current[entry.id]?.swapTime ?? moment
                 isNew = true

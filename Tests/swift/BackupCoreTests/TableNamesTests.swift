@@ -39,6 +39,17 @@ import Testing
         #expect(archive.tables(at: nil).map(\.id) == [TableID(2), TableID(3)])
     }
 
+    @Test func transactionOptionsFollowTheTable() {
+        var archive = Archive()
+        var table = Self.table(1, "a")
+        _ = archive.recordTables([table], at: Self.moment(100))
+        (table.transactionScope, table.colocation) = (.shard, Colocation(set: 3))
+        let isNew = [200, 300].map { archive.recordTables([table], at: Self.moment($0)) }
+        #expect(isNew == [true, false])
+        _ = archive.recordTables([], at: Self.moment(400))
+        #expect([150, 350].map { archive.tables(at: Self.moment($0)) } == [[table], [table]])
+    }
+
     @Test func pagesAloneAreOfAnUnfinishedRestore() {
         var archive = Archive()
         let header = PageHeader(
