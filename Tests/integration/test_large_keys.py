@@ -35,6 +35,7 @@ def test_a_script_executes_and_a_plain_write_only_waits(cluster):
     slow = wait_for(entries, what="the script in the slow log")
     assert slow["eval"]["executed_ms"] > 0 and slow["set"]["executed_ms"] == 0
     assert slow["eval"]["executed_ms"] + slow["eval"]["waited_ms"] == pytest.approx(slow["eval"]["took_ms"], abs=1)
+    assert (slow["eval"]["key"], slow["eval"]["script"]) == ("report", client.script_load(SCRIPT))
     assert "executed for 0 ms, waited for" in cluster.kvctl("slow").stdout
 
 

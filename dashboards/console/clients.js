@@ -121,6 +121,7 @@ function slowRequest(request, longest, address) {
             h('span', {class: 'muted'}, name(clientOf({...request, name: request.client}))), badge(request.result, request.result === 'ok' ? undefined : 'warn')),
         h('div', {class: 'more'},
             properties([['Router', name(request.router)], ['User', name(request.user || '-')], ['Client address', name(request.address)], ['Size', bytes(request.bytes)],
+                ...request.script ? [['Script', name(request.script)]] : [],
                 ...request.executed_ms === undefined ? [] : [['Executing', duration(request.executed_ms)], ['Waiting', duration(request.waited_ms)]]]),
             stages(request),
             FULL_SCANS.includes(request.command.toLowerCase()) ? h('p', {}, 'This command reads the whole table and delays other requests. Use HSCAN to read it in pages.') : [],

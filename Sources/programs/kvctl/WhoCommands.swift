@@ -219,10 +219,11 @@ enum SlowReport {
             }
             let what = [request.command, request.table, request.key].filter { !$0.isEmpty }
                 .map(TextTable.shortened).joined(separator: " ")
+            let script = request.script.map { " (script \($0))" } ?? ""
             let who = [request.client, request.user, request.address]
                 .filter { !$0.isEmpty }.joined(separator: " ")
             lines.append(
-                "\(time.clock)  \(Quantity.milliseconds(request.tookMillis))  \(what): "
+                "\(time.clock)  \(Quantity.milliseconds(request.tookMillis))  \(what)\(script): "
                     + "\(request.result), \(Quantity.bytes(request.bytes)), for \(who)"
                     + " by \(request.router)" + stages(request) + execution(request))
         }

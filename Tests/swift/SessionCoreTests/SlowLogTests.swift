@@ -27,7 +27,7 @@ import WireProtocol
 
     // MARK: Executing and waiting
 
-    private let host = TestHost(level: .seventh) { $0.slowRequest = .milliseconds(50) }
+    private var host = TestHost(level: .seventh) { $0.slowRequest = .milliseconds(50) }
 
     /// The executed and waited milliseconds of each entry, after its command.
     private var times: [String] {
@@ -94,5 +94,34 @@ import WireProtocol
         try report(80, isExecution: true, for: token)
         try answerProgram(token, replyCount: 2)
         #expect(times.sorted() == ["exec 80 20", "scard 80 20", "sintercard 80 20"])
+    }
+
+    // MARK: Keys and scripts
+
+    @Test func evaluatedCommandsShowTheirFirstKeyAndScriptsTheirDigest() throws {
+        let digest = Bytes("return".utf8).withUnsafeBytes {
+            String(decoding: ScriptCommands.text(ofDigest: host.sha1($0)), as: UTF8.self)
+        }
+        let long = String(repeating: "k", count: 100)
+        let token = try hold(
+            "LLEN \(long)", "SUNIONSTORE d a b", "EVAL return 1 e",
+            "EVALSHA \(digest.uppercased()) 1 f", "EVAL return 0")
+        try answerProgram(token, replyCount: 5)
+        let entries = host.router.slowLog.entries
+        #expect(
+            entries.map(\.key)
+                == [String(long.prefix(64)), "d", "e", "f", ""].map { Bytes($0.utf8) })
+        #expect(entries.map(\.script) == ["", "", digest, digest, digest])
+        #expect(
+            host.exchange(host.connect(), "SLOWLOG GET 2").last?.contains("f script \(digest)")
+                == true)
+    }
+
+    @Test mutating func theKeysOfEvaluatedCommandsAreRedactedToo() throws {
+        host = TestHost(level: .seventh) {
+            ($0.slowRequest, $0.redactsKeys) = (.milliseconds(50), true)
+        }
+        try answerProgram(try hold("SADD secret a"), replyCount: 1)
+        #expect(host.router.slowLog.entries.map(\.key) == [Bytes("(redacted)".utf8)])
     }
 }

@@ -263,6 +263,8 @@ public struct SlowRequestView: Codable, Sendable {
     /// The parts of `took_ms`: CPU time on nodes, and the rest. Absent below format version 7, and for quorum tables.
     public var executedMillis: Int?
     public var waitedMillis: Int?
+    /// The SHA-1 digest of a script. Absent for other commands.
+    public var script: String?
     public var node: Nullable<String>
     public var tried: [Attempt]
 
@@ -291,6 +293,7 @@ public struct SlowRequestView: Codable, Sendable {
 
     private enum CodingKeys: String, CodingKey {
         case at, command, result, table, key, bytes, client, user, address, router, node, tried
+        case script
         case tookMillis = "took_ms"
         case queueMillis = "queue_ms"
         case upstreamMillis = "upstream_ms"

@@ -47,10 +47,11 @@ struct CollectionCopy {
     }
 
     private func finish(_ result: Result<Bytes, DatabaseError>, in session: ClientSession) {
+        let subject = SlowLog.Subject(key: destination)
         switch result {
-        case .success(let reply): session.programSender.finish(slot, with: reply)
+        case .success(let reply): session.programSender.finish(slot, with: reply, about: subject)
         case .failure(let error):
-            session.count(.put, error.code, slot: slot)
+            session.count(.put, error.code, slot: slot, about: subject)
             session.finish(slot) { $0.error(error) }
         }
     }

@@ -154,13 +154,14 @@ struct ProgramSender: SessionComponent {
         guard session.admitsValue(of: reply.count) || command.isWrite else {
             return finish(command, .outputBufferFull)
         }
-        finish(command.slot, with: reply)
+        finish(command.slot, with: reply, about: command.subject)
     }
 
-    func finish(_ slot: UInt32, with reply: Bytes) {
+    func finish(_ slot: UInt32, with reply: Bytes, about subject: SlowLog.Subject) {
         let isError = reply.first == UInt8(ascii: "-")
         session.count(
-            commandID(slot).traits.operationClass, isError ? .invalidRequest : nil, slot: slot)
+            commandID(slot).traits.operationClass, isError ? .invalidRequest : nil, slot: slot,
+            about: subject)
         session.finish(slot) { writer in
             reply.withUnsafeBytes { writer.append(encoded: $0) }
         }
@@ -170,7 +171,9 @@ struct ProgramSender: SessionComponent {
         guard command.lookup == nil else { return scripts.lookUpDidFail(error, command.slot) }
         var error = error
         if error.code == .unknownOutcome, !command.isWrite { error.code = .unavailable }
-        session.count(commandID(command.slot).traits.operationClass, error.code, slot: command.slot)
+        session.count(
+            commandID(command.slot).traits.operationClass, error.code, slot: command.slot,
+            about: command.subject)
         session.finish(command.slot) { $0.error(error) }
     }
 }

@@ -21,6 +21,8 @@ struct QueuedCommand {
     private(set) var needsAllReplicas = false
     /// The router itself asks for the script with this digest.
     let lookup: Bytes?
+    /// For EVAL and EVALSHA, in hexadecimal.
+    var scriptDigest: Bytes?
     /// Set if its user has lost a permission for it since it was queued.
     var denial: Denial?
     private(set) var encoded: Bytes = []
@@ -56,6 +58,8 @@ struct QueuedCommand {
         (key, additionalKeyCount, isWrite, isScript, lookup) = (nil, 0, false, false, digest)
         replace(with: ScriptCommands.lookup(digest))
     }
+
+    var subject: SlowLog.Subject { SlowLog.Subject(key: key, scriptDigest: scriptDigest) }
 
     var byteCount: Int {
         encoded.count + (script.map { $0.head.count + $0.source.count + 16 } ?? 0)

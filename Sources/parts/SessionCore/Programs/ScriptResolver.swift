@@ -52,12 +52,13 @@ struct ScriptResolver: SessionComponent {
         case nil, .command: return true
         case .script:
             _ = try ScriptCommands.keys(of: command)
-            remember(command[1])
+            queued.scriptDigest = remember(command[1])
             return true
         case .scriptByDigest:
             _ = try ScriptCommands.keys(of: command)
             guard let source = source(for: command) else { return false }
             queued.substitute(source, in: command)
+            queued.scriptDigest = ScriptCommands.digest(command[1])
             return true
         case .scriptLoad:
             let digest = remember(command[2])
@@ -77,7 +78,6 @@ struct ScriptResolver: SessionComponent {
         return true
     }
 
-    @discardableResult
     private func remember(_ source: UnsafeRawBufferPointer) -> Bytes {
         let digest = ScriptCommands.text(ofDigest: router.host.sha1(source))
         if router.scriptCache.source(of: digest) == nil {

@@ -77,7 +77,10 @@ extension CommandTable {
 
 extension ClientSession {
     /// Tells the log of the command of a slot, which took long, and keeps it for SLOWLOG.
-    func noteSlow(_ operation: OperationClass, _ result: CommandResult, _ serial: UInt32) {
+    func noteSlow(
+        _ operation: OperationClass, _ result: CommandResult, _ serial: UInt32,
+        about subject: SlowLog.Subject?
+    ) {
         let slot = replies[serial]
         let map = router.core.map
         let id = CommandID(rawValue: slot.kind)
@@ -98,6 +101,10 @@ extension ClientSession {
                     node: $0.node == .none ? "" : map.nodes[$0.node]?.name ?? "\($0.node)",
                     took: $0.took, reason: $0.reason)
             }
+        }
+        if let subject {
+            entry.key = Bytes((subject.key ?? []).prefix(RequestRouter.keyBytesMax))
+            entry.script = String(decoding: subject.scriptDigest ?? [], as: UTF8.self)
         }
         if let (node, submitted) = router.answering {
             entry.node = map.nodes[node]?.name ?? "\(node)"
@@ -133,7 +140,10 @@ extension ClientSession {
                 writer.integer(Int64(entry.number))
                 writer.integer(Int64(entry.endedAt / 1_000))
                 writer.integer(Int64(entry.took.count / 1_000))
-                let words = [Bytes(entry.table.utf8), entry.key].filter { !$0.isEmpty }
+                var words = [Bytes(entry.table.utf8), entry.key].filter { !$0.isEmpty }
+                if !entry.script.isEmpty {
+                    words += [Bytes("script".utf8), Bytes(entry.script.utf8)]
+                }
                 writer.array(count: 1 + words.count)
                 writer.bulk(entry.command)
                 for word in words { writer.bulk(word) }

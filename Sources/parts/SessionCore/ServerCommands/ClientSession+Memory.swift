@@ -95,16 +95,18 @@ extension ClientSession {
         let request = StandaloneProgram.Request(
             command: KeySize.measure(command.bytes(2), samples: samples), database: database,
             isWrite: false)
+        let subject = SlowLog.Subject(key: command.bytes(2))
         standalone.run(request, slot: slot) { session, result in
             switch result {
             // The reply is in RESP2, whose null differs from that of RESP3.
             case .success(let reply) where (try? RESPReply(parsing: reply)) == .null:
-                session.count(id.traits.operationClass, nil, slot: slot)
+                session.count(id.traits.operationClass, nil, slot: slot, about: subject)
                 session.finish(slot) { $0.null() }
-            case .success(let reply): session.programSender.finish(slot, with: reply)
+            case .success(let reply):
+                session.programSender.finish(slot, with: reply, about: subject)
             case .failure(var error):
                 if error.code == .unknownOutcome { error.code = .unavailable }
-                session.count(id.traits.operationClass, error.code, slot: slot)
+                session.count(id.traits.operationClass, error.code, slot: slot, about: subject)
                 session.finish(slot) { $0.error(error) }
             }
         }

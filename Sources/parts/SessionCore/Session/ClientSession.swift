@@ -445,12 +445,15 @@ public final class ClientSession {
     }
 
     /// Counts a command that has ended.
-    func count(_ operation: OperationClass, _ error: ErrorCode?, slot: UInt32) {
+    func count(
+        _ operation: OperationClass, _ error: ErrorCode?, slot: UInt32,
+        about subject: SlowLog.Subject? = nil
+    ) {
         let result = error.map { CommandResult($0) } ?? .ok
         lifecycle.didServe()
         router.statistics.count(operation, result)
         if router.observe(operation, since: replies[slot].opened) {
-            noteSlow(operation, result, slot)
+            noteSlow(operation, result, slot, about: subject)
         }
     }
 

@@ -22,8 +22,11 @@ public struct SlowLog {
         public var result = CommandResult.ok
         /// Empty for plain keys, and where there is none.
         public var table = ""
-        /// The beginning of a long one; of a command with several that of the last. Empty for lists.
+        /// The beginning of a long one; of a command with several that of the last, or the first if a leader evaluates
+        /// the command. Empty for scans.
         public var key: Bytes = []
+        /// The SHA-1 digest of a script in hexadecimal, as in `kvctl who`. Empty for other commands.
+        public var script = ""
         /// That nodes have answered.
         public var bytes = 0
         public var address: String
@@ -43,6 +46,12 @@ public struct SlowLog {
 
         /// The rest of `took`: for other requests, disks, replication and the network.
         public var waited: Nanoseconds? { executed.map { Nanoseconds(took.count - $0.count) } }
+    }
+
+    /// What only the sender of a program knows about one of its commands, since the operation has no key.
+    struct Subject {
+        var key: Bytes?
+        var scriptDigest: Bytes?
     }
 
     static let entriesMax = 128

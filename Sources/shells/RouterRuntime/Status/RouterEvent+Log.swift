@@ -78,6 +78,7 @@ extension RouterEvent {
             LogField("client", String(decoding: slow.clientName, as: UTF8.self)),
             LogField("user", slow.user), LogField("address", slow.address),
         ]
+        if !slow.script.isEmpty { fields.append(LogField("script", slow.script)) }
         return fields
     }
 }

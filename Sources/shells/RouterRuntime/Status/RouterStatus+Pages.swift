@@ -97,10 +97,11 @@ extension SlowLog.Entry {
                 + ",\"took_ms\":\(milliseconds(stay.took))"
                 + ",\"reason\":\(stay.reason.map { JSONText.quoted($0.name) } ?? "null")}"
         }
+        let digest = script.isEmpty ? "" : ",\"script\":\(JSONText.quoted(script))"
         return "{\"at\":\(endedAt),\"took_ms\":\(milliseconds(took))"
             + ",\"command\":\(JSONText.quoted(command)),\"result\":\"\(result.name)\""
             + ",\"table\":\(JSONText.quoted(table))"
-            + ",\"key\":\(JSONText.quoted(EscapedText.text(key))),\"bytes\":\(bytes)"
+            + ",\"key\":\(JSONText.quoted(EscapedText.text(key))),\"bytes\":\(bytes)\(digest)"
             + ",\"client\":\(JSONText.quoted(String(decoding: clientName, as: UTF8.self)))"
             + ",\"user\":\(JSONText.quoted(user)),\"address\":\(JSONText.quoted(address))"
             + ",\"queue_ms\":\(milliseconds(queued)),\"upstream_ms\":\(milliseconds(upstream))"
