@@ -157,6 +157,46 @@ import Testing
         #expect(calls("echo", "incr", "exec") == [nil, [0, 1, 0], [2, 0, 1]])
     }
 
+    private var errors: [String: String] {
+        fields(host.exchange(host.connect(), "INFO errorstats").last)
+    }
+
+    @Test func errorsCountOnceUnderTheirFirstWord() {
+        #expect(errors.isEmpty)
+        let user = User(
+            name: "app", passwords: [Bytes("one".utf8)], role: nil,
+            rules: [AccessRule(GlobPattern(Bytes("a*".utf8)), .read)])
+        host.router.setSecurity(
+            SecurityState(number: 1, mode: .accept, users: [user]), formerAuthorities: [])
+        _ = host.exchange(host.connect(), "AUTH app one", "GET b", "AUTH app two")
+        #expect(errors["errorstat_NOPERM"] == "count=1" && errors["errorstat_ERR"] == "count=0")
+        let client = host.connect()
+        _ = host.exchange(
+            client, "SET a x", "HGET a f", "EVALSHA nonsense 0", "MULTI", "GET", "EXEC")
+        _ = host.exchange(
+            client, "WATCH a", "SET a 1", "MULTI", "SET a x EX never", "INCR a", "EXEC")
+        _ = host.exchange(client, "MULTI", "SET a x EX never", "HSET newer a 1", "EXEC")
+        #expect(
+            errors.map { "\($0.key.dropFirst("errorstat_".count)) \($0.value.dropFirst(6))" }
+                .sorted() == [
+                    "CONDITION 1", "ERR 2", "EXECABORT 1", "NOPERM 1", "NOSCRIPT 1", "WRONGPASS 1",
+                    "WRONGTYPE 1",
+                ])
+        #expect(fields(host.exchange(client, "INFO stats").last)["total_error_replies"] == "8")
+    }
+
+    @Test func scriptsCannotAddWordsWithoutLimit() {
+        var statistics = ErrorStatistics()
+        let odd = ["a:b c", " x", String(repeating: "A", count: 33)]
+        for line in odd + (0..<1_000).map({ "E\($0) text" }) + ["NOPERM no"] {
+            statistics.record(ErrorStatistics.word(of: Bytes("\(line)\r\n".utf8)[...]))
+        }
+        let totals = statistics.totals
+        #expect(
+            totals.count <= ErrorStatistics.wordsMax && totals.map(\.count).reduce(0, +) == 1_004)
+        #expect(totals.filter { !$0.word.hasPrefix("E") }.map(\.word) == ["NOPERM"])
+    }
+
     @Test func timeRunsUntilTheReply() {
         let client = host.connect()
         host.isHolding = true

@@ -66,6 +66,7 @@ public final class Router {
 
     @exclusivity(unchecked) public internal(set) var statistics = RouterStatistics()
     @exclusivity(unchecked) var commandStatistics = CommandStatistics()
+    var errorStatistics = ErrorStatistics()
     @exclusivity(unchecked) public var meter = ClientMeter()
     /// Whether nodes report the CPU time of requests. Until the first report, the router estimates it from counts.
     @exclusivity(unchecked) private(set) var receivesCosts = false

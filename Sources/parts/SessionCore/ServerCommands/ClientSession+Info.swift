@@ -196,7 +196,7 @@ extension Router {
 
     fileprivate var statsInfo: [(String, String)] {
         let counters = core.counters
-        let errors = errorCounts.reduce(0) { $0 + $1.count }
+        let errors = errorStatistics.totals.reduce(0) { $0 + $1.count }
         return [
             ("total_connections_received", String(statistics.acceptedClients)),
             ("rejected_connections", String(statistics.refusedClients)),
@@ -241,21 +241,7 @@ extension Router {
             failed: calls - refused - statistics[operation, .ok])
     }
 
-    /// By the word that an error begins with.
-    private var errorCounts: [(word: String, count: UInt64)] {
-        let words: [(String, [CommandResult])] = [
-            ("ERR", [.invalid, .failed]), ("CONDITION", [.condition]), ("TRYAGAIN", [.overloaded]),
-            ("UNAVAILABLE", [.unavailable]), ("UNKNOWN", [.unknown]),
-        ]
-        return words.map { word, results in
-            let counts = OperationClass.allCases.flatMap { operation in
-                results.map { statistics[operation, $0] }
-            }
-            return (word, counts.reduce(0, +))
-        }
-    }
-
     fileprivate var errorInfo: [(String, String)] {
-        errorCounts.filter { $0.count > 0 }.map { ("errorstat_\($0.word)", "count=\($0.count)") }
+        errorStatistics.totals.map { ("errorstat_\($0.word)", "count=\($0.count)") }
     }
 }

@@ -1,4 +1,4 @@
-// Attributes each reply of a connection to its command in `CommandStatistics`.
+// Attributes each reply of a connection to its command in `CommandStatistics`, and each error to its word.
 
 import KVBase
 import RouterCore
@@ -12,6 +12,8 @@ struct CallRecorder: SessionComponent {
         fileprivate var planned = Call()
         /// Commands that were answered during planning. They count only if the transaction commits.
         fileprivate var uncommitted: [(id: CommandID, outcome: CommandStatistics.Outcome)] = []
+        /// The first words of their errors.
+        fileprivate var uncommittedErrors: [String] = []
     }
 
     fileprivate struct Call {
@@ -62,7 +64,16 @@ struct CallRecorder: SessionComponent {
         }
     }
 
+    func didWriteError(_ word: String) {
+        if session.transaction.isPlanning {
+            session.recorderState.uncommittedErrors.append(word)
+        } else {
+            router.errorStatistics.record(word)
+        }
+    }
+
     func transactionDidCommit() {
+        for word in session.recorderState.uncommittedErrors { router.errorStatistics.record(word) }
         for (id, outcome) in session.recorderState.uncommitted {
             router.commandStatistics.record(id, outcome, took: .zero)
         }
@@ -70,7 +81,10 @@ struct CallRecorder: SessionComponent {
     }
 
     /// For when all slots are dropped.
-    func reset() { session.recorderState.uncommitted = [] }
+    func reset() {
+        session.recorderState.uncommitted = []
+        session.recorderState.uncommittedErrors = []
+    }
 
     private func record(_ id: CommandID, _ outcome: CommandStatistics.Outcome, since: Instant) {
         if session.transaction.isPlanning {

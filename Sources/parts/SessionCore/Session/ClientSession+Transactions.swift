@@ -194,6 +194,7 @@ extension ClientSession {
         guard !transaction.hasFailedWatch else {
             transaction.reset()
             router.statistics.count(.other, CommandResult(.conditionFailed))
+            router.errorStatistics.recordWatchConflict()
             return reply { $0.nullArray() }
         }
         guard databases.admitsTransaction() else { return }
@@ -361,6 +362,7 @@ extension ClientSession {
     /// Nothing was done, or nobody knows; nil: since a watched key has changed.
     func endTransaction(_ error: DatabaseError?) {
         count(.other, error?.code ?? .conditionFailed, slot: replies.ring.head)
+        if error == nil { router.errorStatistics.recordWatchConflict() }
         takeBack()
         transaction.reset()
         reply { writer in

@@ -460,9 +460,10 @@ public final class ClientSession {
     /// Writes the slot's reply, which is sent after those of earlier slots.
     func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
         let (id, opened) = (commandID(slot), replies[slot].opened)
-        var isError = false
-        let isReady = replies.finish(slot) { isError = $0.writesError(body) }
-        recorder.didFinish(id, opened: opened, isError: isError)
+        var error: String?
+        let isReady = replies.finish(slot) { error = $0.errorWord(writtenBy: body) }
+        if let error { recorder.didWriteError(error) }
+        recorder.didFinish(id, opened: opened, isError: error != nil)
         guard isReady else { return }
         scheduleFlush()
         if mode != .open || replay.isPending || programs.isPending { maybeResume() }
@@ -479,9 +480,10 @@ public final class ClientSession {
         if let reopened = replay.slot {
             finish(reopened, body)
         } else if replies.ring.isEmpty {
-            var isError = false
-            writePart { isError = $0.writesError(body) }
-            recorder.didReply(isError: isError)
+            var error: String?
+            writePart { error = $0.errorWord(writtenBy: body) }
+            if let error { recorder.didWriteError(error) }
+            recorder.didReply(isError: error != nil)
         } else {
             finish(replies.open(kind: CommandID.other.rawValue, now: router.now), body)
         }
@@ -596,11 +598,12 @@ public final class ClientSession {
 }
 
 extension RESPWriter {
-    /// Runs `body`, and returns whether what it wrote begins with an error.
+    /// Runs `body`, and returns the first word of the error that it wrote; nil if it wrote another reply.
     @inline(__always)
-    fileprivate mutating func writesError(_ body: (inout RESPWriter) -> Void) -> Bool {
+    fileprivate mutating func errorWord(writtenBy body: (inout RESPWriter) -> Void) -> String? {
         let start = count
         body(&self)
-        return count > start && bytes[start] == UInt8(ascii: "-")
+        guard count > start, bytes[start] == UInt8(ascii: "-") else { return nil }
+        return ErrorStatistics.word(of: bytes[(start + 1)...])
     }
 }
