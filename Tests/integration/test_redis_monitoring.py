@@ -19,6 +19,8 @@ def test_memory_usage_finds_a_long_queue(cluster, database):
     for samples in (None, 0):
         assert client.memory_usage("queue:mail", samples=samples) == pytest.approx(500 * JOB_BYTES, rel=0.02)
         assert client.memory_usage("jobs:by-id", samples=samples) == pytest.approx(50 * JOB_BYTES, rel=0.02)
+    client.rpush("queue:skewed", *[b"j"] * 3_000, b"j" * 900_000, *[b"j"] * 3_000)
+    assert 900_000 < client.memory_usage("queue:skewed") == client.memory_usage("queue:skewed", samples=0) < 950_000
     assert client.memory_usage("queue:missing") is None
 
 

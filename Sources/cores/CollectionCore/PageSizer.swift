@@ -11,6 +11,8 @@ struct PageSizer {
     private static let sampleBudget = Limits.programReadBytesMax * 3 / 16
     /// 2^32 divided by the golden ratio. Any number of its multiples is spread evenly, so sampling can end at any time.
     private static let sampleStep: UInt32 = 0x9E37_79B9
+    /// Among this many samples, one that outweighs all others together is taken for a single large element.
+    private static let outlierSamplesMin = 32
 
     private let pages: PageCache
     private let trees: [CountedTree]
@@ -48,20 +50,29 @@ struct PageSizer {
         // `shares` is in bytes, with 32 fractional bits.
         var (shares, taken, cost) = (Int128(0), 0, 0)
         var fraction: UInt32 = 1 << 31
+        var heaviest = (share: Int128(0), leafBytes: 0)
         while taken < samples, cost < Self.sampleBudget {
             var (page, position) = (tree.root, Int((UInt64(fraction) * UInt64(tree.count)) >> 32))
+            var share = Int128(0)
             while !page.isLeaf {
                 let (slot, before) = try page.child(holding: position)
                 let elementCount = try page.child(slot).count
                 page = try pages.child(slot, of: page, keepsLeaf: false)
                 position -= before
-                shares += (Int128(page.size) << 32) / Int128(max(1, elementCount))
+                share += (Int128(page.size) << 32) / Int128(max(1, elementCount))
                 cost += page.size + Self.lookupBytes
             }
+            shares += share
+            if share > heaviest.share { heaviest = (share, page.size) }
             taken += 1
             fraction &+= Self.sampleStep
         }
-        return Int(clamping: (shares * Int128(tree.count) / Int128(max(1, taken))) >> 32)
+        var outlierBytes = 0
+        if taken >= Self.outlierSamplesMin, heaviest.share > shares / 2 {
+            (shares, taken, outlierBytes) = (shares - heaviest.share, taken - 1, heaviest.leafBytes)
+        }
+        return outlierBytes
+            + Int(clamping: (shares * Int128(tree.count) / Int128(max(1, taken))) >> 32)
     }
 }
 

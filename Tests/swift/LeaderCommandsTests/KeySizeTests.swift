@@ -48,6 +48,14 @@ import ValueCore
         #expect(try size(samples: .max) == storedBytes)
     }
 
+    /// The first sample is the middle element.
+    @Test func oneLargeElementAmongManySamplesIsNotExtrapolated() throws {
+        try fill("RPUSH k", count: 300, bytes: 30)
+        try fill("RPUSH k", count: 1, bytes: 900_000)
+        try fill("RPUSH k", count: 300, bytes: 30)
+        #expect(abs(try size(samples: 100) - storedBytes) <= storedBytes / 100)
+    }
+
     @Test func aCollectionAboveTheLimitOnWorkIsExtrapolated() throws {
         try fill("RPUSH k", count: 80, bytes: 500_000)
         #expect(storedBytes > Limits.programReadBytesMax)

@@ -72,7 +72,8 @@ extension CommandTable {
 
 extension ClientSession {
     fileprivate func measure(_ command: ParsedCommand) {
-        var samples = 5
+        // Unlike Redis, which takes 5: a few samples can be wrong by any factor, and the work is bounded anyway.
+        var samples = Int.max
         if command.count > 3 {
             guard command.count == 5, command.argument(3, is: "SAMPLES"),
                 let wanted = command.integer(4), wanted >= 0
