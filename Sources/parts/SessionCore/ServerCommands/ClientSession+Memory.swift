@@ -72,7 +72,8 @@ extension CommandTable {
 
 extension ClientSession {
     fileprivate func measure(_ command: ParsedCommand) {
-        var samples = 5
+        // Unlike Redis, which takes 5: a few samples can be wrong by any factor, and the work is bounded anyway.
+        var samples = Int.max
         if command.count > 3 {
             guard command.count == 5, command.argument(3, is: "SAMPLES"),
                 let wanted = command.integer(4), wanted >= 0
@@ -95,16 +96,18 @@ extension ClientSession {
         let request = StandaloneProgram.Request(
             command: KeySize.measure(command.bytes(2), samples: samples), database: database,
             isWrite: false)
+        let subject = SlowLog.Subject(key: command.bytes(2))
         standalone.run(request, slot: slot) { session, result in
             switch result {
             // The reply is in RESP2, whose null differs from that of RESP3.
             case .success(let reply) where (try? RESPReply(parsing: reply)) == .null:
-                session.count(id.traits.operationClass, nil, slot: slot)
+                session.count(id.traits.operationClass, nil, slot: slot, about: subject)
                 session.finish(slot) { $0.null() }
-            case .success(let reply): session.programSender.finish(slot, with: reply)
+            case .success(let reply):
+                session.programSender.finish(slot, with: reply, about: subject)
             case .failure(var error):
                 if error.code == .unknownOutcome { error.code = .unavailable }
-                session.count(id.traits.operationClass, error.code, slot: slot)
+                session.count(id.traits.operationClass, error.code, slot: slot, about: subject)
                 session.finish(slot) { $0.error(error) }
             }
         }
