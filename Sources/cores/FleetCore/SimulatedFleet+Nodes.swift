@@ -21,6 +21,35 @@ extension SimulatedFleet {
         }
     }
 
+    /// The node hands over its leaders where it can, announces its shutdown, and exits.
+    public mutating func shutDown(_ place: Int) {
+        guard model.nodes[place].isRunning else { return }
+        for successor in model.nodes[place].leads.compactMap({ model.transferToAnyFollower($0) }) {
+            beat(successor, "heartbeat of a new leader")
+        }
+        step("a node stops", .nodeStops(model.nodes[place].link))
+        kill(place)
+    }
+
+    /// The machine loses power, so nothing closes its connections.
+    public mutating func powerOff(_ place: Int) {
+        model.stop(place)
+        model.checkQuorums(of: place)
+    }
+
+    /// The node keeps running, and reports the failure with its next heartbeat.
+    public mutating func failDisks(_ place: Int) {
+        model.nodes[place].hasFailedDisks = true
+        model.stepDown(node: place)
+        model.checkQuorums(of: place)
+    }
+
+    /// While a node is cut off, it reaches neither other nodes nor the controller. Its connections stay open.
+    public mutating func setCutOff(_ place: Int, _ isCutOff: Bool) {
+        model.nodes[place].side = isCutOff ? place + 1 : 0
+        model.checkQuorums(of: place)
+    }
+
     /// It runs again, with all that it had.
     public mutating func revive(_ place: Int) {
         guard !model.nodes[place].isRunning else { return }
@@ -39,4 +68,7 @@ extension SimulatedFleet {
 extension SimulatedNode {
     /// In a `SimulatedFleet`, each process has one connection, numbered by its incarnation.
     var link: ConnectionID { ConnectionID(incarnation) }
+
+    /// In a `SimulatedFleet`, the controller is on side 0 of the network.
+    var isCutOff: Bool { side != 0 }
 }

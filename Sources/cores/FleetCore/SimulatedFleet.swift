@@ -8,7 +8,7 @@ import KVBase
 import ShardCore
 
 public struct SimulatedFleet {
-    public internal(set) var model: Fleet
+    public var model: Fleet
     public private(set) var controller: Controller
     /// What the controller's steps cost, by what caused them; nothing without a `meter`.
     public var costs: [String: [UInt64]] = [:]
@@ -77,21 +77,25 @@ public struct SimulatedFleet {
         takeOver()
     }
 
-    /// Starts an empty node, which registers with the controller.
-    public mutating func startNode(isSpare: Bool = false) {
-        addNumberedNode(isSpare: isSpare, rpcAddress: "node-\(model.nodes.count):7400")
+    /// Starts an empty node, which registers with the controller. Without `diskBytes`, its disk is half full.
+    public mutating func startNode(isSpare: Bool = false, diskBytes: UInt64? = nil) {
+        addNumberedNode(
+            isSpare: isSpare, rpcAddress: "node-\(model.nodes.count):7400", diskBytes: diskBytes)
         register(model.nodes.count - 1)
     }
 
-    private mutating func addNumberedNode(isSpare: Bool, rpcAddress: String) {
+    private mutating func addNumberedNode(
+        isSpare: Bool, rpcAddress: String, diskBytes: UInt64? = nil
+    ) {
         add(
             name: "node-\(model.nodes.count)", zone: "zone-\(model.nodes.count % 20)",
             isSpare: isSpare,
             rpcAddress: rpcAddress,
             disks: [
                 DiskReport(
-                    path: "/var/lib/rangekeeper/disk-0", state: .healthy, totalBytes: 1 << 40,
-                    freeBytes: 1 << 39, dataBytes: 1 << 30)
+                    path: "/var/lib/rangekeeper/disk-0", state: .healthy,
+                    totalBytes: diskBytes ?? 1 << 40,
+                    freeBytes: diskBytes ?? 1 << 39, dataBytes: diskBytes == nil ? 1 << 30 : 0)
             ])
     }
 
@@ -215,7 +219,7 @@ public struct SimulatedFleet {
     }
 
     mutating func beat(_ place: Int, _ name: String, shards: [ShardReport] = []) {
-        guard isControlled else { return }
+        guard isControlled, !model.nodes[place].isCutOff else { return }
         var heartbeat = model.heartbeat(of: place)
         heartbeat.shards += shards
         step(name, .heartbeat(model.nodes[place].link, heartbeat))
@@ -243,6 +247,29 @@ public struct SimulatedFleet {
         step("tick" + during, .tick)
     }
 
+    /// Like `pass`, for minutes at a time. Every node reports before the tick, so none seems silent.
+    ///
+    /// A new replica's report makes the controller check the progress that the group's leader has reported. That must
+    /// not be the leader's report from before the leap, or the copy would seem stalled, so new replicas report last.
+    public mutating func leap(_ time: Nanoseconds) {
+        model.advance(by: time)
+        tellClock()
+        while let winner = model.nextWinner() { beat(winner, "heartbeat of a new leader") }
+        beatenAt = now
+        var receivers: [Int] = []
+        for place in model.nodes.indices
+        where model.nodes[place].isRunning && !model.nodes[place].isCutOff {
+            var heartbeat = model.heartbeat(of: place)
+            if heartbeat.replicas.contains(where: { $0.role == .learner }) {
+                receivers.append(place)
+            }
+            heartbeat.replicas.removeAll { $0.role == .learner }
+            step("heartbeat", .heartbeat(model.nodes[place].link, heartbeat))
+        }
+        for place in receivers { beat(place, "heartbeat") }
+        step("tick", .tick)
+    }
+
     mutating func tellClock() {
         guard clockOrigin != nil else { return }
         clockToldAt = now
@@ -250,7 +277,7 @@ public struct SimulatedFleet {
     }
 
     /// The wall clock at a moment of this run, in milliseconds since 1970.
-    func wallClock(_ moment: Instant) -> UInt64 {
+    public func wallClock(_ moment: Instant) -> UInt64 {
         (clockOrigin ?? 0) + moment.nanoseconds / 1_000_000
     }
 
@@ -319,7 +346,8 @@ public struct SimulatedFleet {
             model.admit(place, as: admission.node, cluster: admission.cluster)
         case .send(let connection, let commands):
             guard let place = placeOfConnection[connection], model.nodes[place].isRunning,
-                !commands.commands.isEmpty, model.accept(commands, on: place)
+                !model.nodes[place].isCutOff, !commands.commands.isEmpty,
+                model.accept(commands, on: place)
             else { return }
             let outcomes = commands.commands.map { command in
                 var outcome = model.execute(command, on: place)

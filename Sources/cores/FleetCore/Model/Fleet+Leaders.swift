@@ -35,6 +35,10 @@ extension Fleet {
         stepDown(id)
     }
 
+    mutating func checkQuorums(of node: Int) {
+        for replica in nodes[node].replicas { checkQuorum(replica.group) }
+    }
+
     func leader(of group: SimulatedGroup, seenFrom node: Int) -> ReplicaID {
         guard let leader = group.leaderNode, nodes[leader].side == nodes[node].side else {
             return .none
@@ -140,20 +144,27 @@ extension Fleet {
 
     /// A leader that is no longer a voter hands over to the first voter that can win.
     mutating func handOver(_ id: GroupID) {
-        guard let group = groups[id] else { return }
-        for voter in group.voters {
+        if groups[id] != nil, transferToAnyFollower(id) == nil { stepDown(id) }
+    }
+
+    /// The leader hands over to the first follower that can win. Returns that follower's node.
+    mutating func transferToAnyFollower(_ id: GroupID) -> Int? {
+        guard let group = groups[id] else { return nil }
+        for voter in group.voters where voter.replica != group.leader {
             guard let node = locate(voter, of: id)?.node else { continue }
             let hasWon = try? elect(voter.replica, of: id, term: group.term.next(), on: node)
-            if hasWon == true { return }
+            if hasWon == true { return node }
         }
-        stepDown(id)
+        return nil
     }
 
     // MARK: Leadership
 
     mutating func setLeader(_ replica: ReplicaID, of id: GroupID, on node: Int) {
         clearLeader(of: id)
-        groups.update(id) { ($0.leader, $0.leaderNode) = (replica, node) }
+        groups.update(id) {
+            ($0.leader, $0.leaderNode, $0.backlogs[replica]) = (replica, node, nil)
+        }
         nodes[node].leads.append(id)
         nodes[node].leads.sort()
         for index in outages.indices where outages[index].group == id && outages[index].to == nil {

@@ -6,11 +6,13 @@ import ShardCore
 extension Fleet {
     public mutating func heartbeat(of index: Int) -> NodeHeartbeat {
         nodes[index].sequence += 1
+        nodes[index].latestDisks = disks(of: index)
         let led = nodes[index].leads
         var heartbeat = NodeHeartbeat(
             node: nodes[index].id, incarnation: nodes[index].incarnation,
             sequence: nodes[index].sequence, mapRevision: .none, loopDelay: .zero,
-            disks: disks(of: index), replicas: [], shards: traffic?.takeSizes(of: led) ?? [],
+            disks: nodes[index].latestDisks, replicas: [],
+            shards: traffic?.takeSizes(of: led) ?? [],
             silentFollowers: [])
         heartbeat.load = traffic?.load(of: heartbeat.node, leading: led)
         addReplicas(of: index, to: &heartbeat)
@@ -30,10 +32,12 @@ extension Fleet {
                         heartbeat.silentFollowers?.append(voter.replica)
                     }
                     let isDeaf = host.map { $0 != node && nodes[$0].isDeaf } ?? false
+                    let match =
+                        report.lastIndex.rawValue - group.backlogs[voter.replica, default: 0]
                     report.members.append(
                         MemberReport(
                             replica: voter.replica, role: .voter,
-                            match: isDeaf ? .none : report.lastIndex, snapshotBytes: nil))
+                            match: isDeaf ? .none : LogIndex(match), snapshotBytes: nil))
                 }
                 for learner in group.learners {
                     report.members.append(learner.report(last: report.lastIndex, now: now))
@@ -58,12 +62,13 @@ extension Fleet {
         }
         let log = log(of: replica, in: group)
         let isLeader = group.leader == replica.id
+        let isRestoring = group.learner(replica.id)?.snapshotBytes(now) != nil
         return ReplicaReport(
             group: group.id, replica: replica.id,
             role: isLeader ? .leader : group.isVoter(replica.id) ? .follower : .learner,
-            state: group.learner(replica.id)?.snapshotBytes(now) == nil ? .active : .restoring,
+            state: nodes[node].hasFailedDisks ? .failed : isRestoring ? .restoring : .active,
             term: log.term, lastTerm: log.lastTerm, lastIndex: log.lastIndex, commit: log.lastIndex,
-            applied: group.hasData(replica.id, now: now) ? group.index : .none,
+            applied: group.hasData(replica.id, now: now) ? group.lastIndex(of: replica.id) : .none,
             leader: leader(of: group, seenFrom: node), isServing: isLeader)
     }
 

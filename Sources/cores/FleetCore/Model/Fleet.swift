@@ -35,7 +35,7 @@ public struct Fleet {
     /// Excludes the groups of quorum tables, which have no log.
     public internal(set) var groups = SortedRecords<GroupID, SimulatedGroup>()
     /// For look-up only.
-    private(set) var indexOfNode: [NodeID: Int] = [:]
+    public private(set) var indexOfNode: [NodeID: Int] = [:]
     var elections: [Election] = []
     /// When timed copies end.
     private(set) var copiesEnd: [Instant] = []
@@ -72,11 +72,17 @@ public struct Fleet {
         nodes[node].sequence = 0
     }
 
+    /// The node's link carries this percentage of its traffic from now on.
+    public mutating func setLink(of node: Int, percent: UInt64) {
+        nodes[node].linkPercent = percent
+    }
+
     func isLive(_ id: NodeID) -> Bool { indexOfNode[id].map { nodes[$0].isRunning } ?? false }
 
-    /// Where a member's replica is, or nil if it does not exist or its node is stopped.
+    /// Where a member's replica is, or nil if it does not exist, has failed, or its node is stopped.
     func locate(_ member: Placement, of group: GroupID) -> (node: Int, slot: Int)? {
         guard let node = indexOfNode[member.node], nodes[node].isRunning,
+            !nodes[node].hasFailedDisks,
             let slot = nodes[node].slot(of: group), nodes[node].replicas[slot].id == member.replica
         else { return nil }
         return (node, slot)
@@ -85,7 +91,8 @@ public struct Fleet {
     func log(of replica: SimulatedReplica, in group: SimulatedGroup) -> SimulatedLog {
         guard timings != nil else { return replica.log }
         return group.hasData(replica.id, now: now)
-            ? SimulatedLog(term: group.term, lastTerm: group.term, lastIndex: group.index)
+            ? SimulatedLog(
+                term: group.term, lastTerm: group.term, lastIndex: group.lastIndex(of: replica.id))
             : SimulatedLog(term: group.term)
     }
 

@@ -21,6 +21,10 @@ struct SimulatedCopy: Sendable {
     func bytes(_ now: Instant) -> UInt64 {
         isWhole(now) ? bytes : bytes.share((now - begunAt).count, of: (endsAt - begunAt).count)
     }
+
+    mutating func delay(by time: Nanoseconds) {
+        (begunAt, endsAt) = (begunAt + time, endsAt + time)
+    }
 }
 
 /// A shard that a group has taken over, and whose records still come.
@@ -64,6 +68,8 @@ public struct SimulatedGroup: Sendable {
     /// Of the last applied entry.
     public internal(set) var index = LogIndex.none
     var imports: [ShardCopy] = []
+    /// The entries that followers lack; see `Fleet.replicate`. For look-up only.
+    var backlogs: [ReplicaID: UInt64] = [:]
 
     init(_ id: GroupID, voters: [Placement]) {
         self.id = id
@@ -76,6 +82,10 @@ public struct SimulatedGroup: Sendable {
     var sequencer: Sequencer { Sequencer(time: index.rawValue, counter: 0, node: NodeID(1)) }
 
     mutating func append() { index = index.next() }
+
+    func lastIndex(of replica: ReplicaID) -> LogIndex {
+        LogIndex(index.rawValue - backlogs[replica, default: 0])
+    }
 
     func isVoter(_ replica: ReplicaID) -> Bool { voters.contains { $0.replica == replica } }
 

@@ -24,6 +24,12 @@ public struct SimulatedNode: Sendable {
     public var isDeaf = false
     /// Its disks take nothing more.
     public var isFull = false
+    /// Its disks have failed, and all its replicas with them. The process still runs.
+    public internal(set) var hasFailedDisks = false
+    /// The percentage of its traffic that its network link can carry.
+    var linkPercent: UInt64 = 100
+    /// Its disks as of its latest heartbeat.
+    public internal(set) var latestDisks: [DiskReport] = []
 
     /// At most one of each group, in order of groups.
     public var replicas: [SimulatedReplica] = []
@@ -119,6 +125,7 @@ public struct SimulatedNode: Sendable {
             disk.freeBytes = isFull ? 0 : min(before - min(taken, before), disk.totalBytes)
             let data = disk.dataBytes + bytes[place]
             disk.dataBytes = data - min(data, bytesBefore[place])
+            if hasFailedDisks { disk.state = .failed }
             if disk.state == .healthy, disk.totalBytes > 0,
                 disk.freeBytes < min(Self.roomMin, disk.totalBytes / 32)
             {
