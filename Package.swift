@@ -308,7 +308,10 @@ package.targets += libraries(
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
             "NodeCore", "ControllerCore", "FleetCore",
         ],
-        "Scoreboard": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore", "FleetCore"],
+        "Scoreboard": [
+            "KVBase", "ShardCore", "BalanceCore", "ControllerCore", "FleetCore", "HealthCore",
+            "ClusterReports",
+        ],
         "ClientModel": ["KVBase"],
         "TestKit": ["KVBase"],
         "StorageKit": ["KVBase", "StorageAPI"],
