@@ -215,6 +215,10 @@ scale: kvsim ## memory and time of a map of 1,000,000 shards and of a controller
 scoreboard: kvsim ## how well the controller balances simulated workloads; ARGS="--only zipf --nodes 6 --trace"
 	.build/release/kvsim scoreboard $(ARGS)
 
+.PHONY: unattended
+unattended: kvsim ## a simulated month of growth and failures without an operator; ARGS="--nodes 6 --trace"
+	.build/release/kvsim unattended $(ARGS)
+
 .PHONY: scale-metadata
 scale-metadata: deps build kvsim ## controllers taking over, and a restore, at 1,000,000 shards; ARGS="--kills 3"
 	scripts/metadata-scale.py embedded --binaries .build/release $(ARGS)

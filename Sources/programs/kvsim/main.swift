@@ -13,6 +13,7 @@ let usage = """
                          [--keep-going]
            kvsim quorum [--seeds N] [--seed S] [--seconds T] [--canary NAME]
            kvsim scoreboard [--only NAMES] [--nodes SIZES] [--seeds N] [--seed S] [--trace]
+           kvsim unattended [--nodes N] [--days N] [--seeds N] [--seed S] [--trace]
            kvsim compare [--records N] [--differing N]
            kvsim map [--shards N] [--key-bytes N] [--tables N] [--lookups N]
            kvsim controller [--groups N] [--nodes N] [--spares N] [--shards N] [--failures N]
@@ -62,6 +63,15 @@ let usage = """
       --seeds N      how many seeds to run, from --seed on (default 1, and 5 of the workload mix)
       --seed S       the first seed (default 1); alone, runs only this one
       --trace        print the controller's decisions and the true load of the nodes
+
+    kvsim unattended runs the real controller through weeks of growth and failures without an operator, and
+    prints client errors, time under-replicated, bytes moved and pages. A run fails if it misses a target.
+
+      --nodes N  the cluster size (default: 6, then 100)
+      --days N   simulated days (default 30)
+      --seeds N  how many seeds to run, from --seed on (default 1)
+      --seed S   the first seed (default 1)
+      --trace    print the incidents and the controller's decisions
 
     kvsim compare has three replicas of a virtual range find and repair the few records that they hold differently,
     and counts the bytes that they send for it (default: 100 of 10000000).
@@ -195,6 +205,7 @@ case "moves": exit(MoveRuns(words.dropFirst()).run())
 case "cluster": exit(ClusterRuns(words.dropFirst()).run())
 case "controller": ControllerMeasurement(words.dropFirst()).run()
 case "scoreboard": exit(ScoreboardRuns(words.dropFirst()).run())
+case "unattended": exit(UnattendedRuns(words.dropFirst()).run())
 case "metadata": MetadataMaker(words.dropFirst()).run()
 case "fleet": ServedFleet(words.dropFirst()).run()
 case "map": MapMeasurement(words.dropFirst()).run()

@@ -32,6 +32,8 @@ final class GeneratedTraffic: FleetTraffic {
     private var tableIndex: [TableID: Int] = [:]
     private var shardIndex: [ShardID: Int] = [:]
     private var shardsOfGroup: [GroupID: [Int]] = [:]
+    /// A cache, valid until time passes or the map changes.
+    private var bytesOfGroup: [GroupID: UInt64] = [:]
     private var leaders: [GroupID: NodeID] = [:]
     /// Of upper halves that the map does not have yet.
     private var splitMeters: [ShardID: ShardMeter] = [:]
@@ -55,27 +57,34 @@ final class GeneratedTraffic: FleetTraffic {
         for node in nodes { vitals[node] = NodeVitals() }
     }
 
-    /// Counts one second of requests. The next heartbeat of each node reports them.
-    func serve(intensity: Double, vitals: [NodeID: NodeVitals]) {
-        second += 1
+    /// Counts the requests of `seconds`. The next heartbeat of each node reports them.
+    func serve(intensity: Double, vitals: [NodeID: NodeVitals], seconds: Int = 1) {
+        second += seconds
         self.vitals = vitals
+        bytesOfGroup.removeAll(keepingCapacity: true)
+        // Only the seconds that a report covers reduce its noise.
+        let span = Double(min(seconds, ShardMeter.window))
         recentIntensity = max(intensity, recentIntensity * 0.9)
         for index in shards.indices {
             var counted = Requests()
             for stream in tables[shards[index].table].streams {
                 let share = stream.keys.share(of: shards[index].keys, at: second) * intensity
                 guard share > 0 else { continue }
-                let events = draw.events(mean: stream.requests.count * share)
+                let events = draw.events(mean: stream.requests.count * share * span) / span
                 counted += stream.requests * (events / stream.requests.count)
             }
             if !timesScripts { counted.evaluation = 0 }
-            shards[index].meter.count(second: counted)
+            shards[index].meter.count(counted, seconds: seconds)
+            if seconds > 1, !tables[shards[index].table].isAppendedTo {
+                shards[index].meter.prolongSample(by: seconds - 1)
+            }
         }
     }
 
     // MARK: Changes
 
     func follow(_ changes: [MapChange]) {
+        bytesOfGroup.removeAll(keepingCapacity: true)
         for case .table(let table) in changes {
             tableIndex[table.id] = tables.firstIndex { $0.name == table.name }
         }
@@ -175,7 +184,10 @@ final class GeneratedTraffic: FleetTraffic {
     }
 
     func bytes(of group: GroupID) -> UInt64 {
-        shardsOfGroup[group, default: []].reduce(0) { $0 + bytes(at: $1) }
+        if let known = bytesOfGroup[group] { return known }
+        let total = shardsOfGroup[group, default: []].reduce(0) { $0 + bytes(at: $1) }
+        bytesOfGroup[group] = total
+        return total
     }
 
     func bytes(of shard: ShardID) -> UInt64 { shardIndex[shard].map(bytes(at:)) ?? 0 }
@@ -186,6 +198,6 @@ final class GeneratedTraffic: FleetTraffic {
     }
 
     private func records(at index: Int) -> UInt64 {
-        UInt64(tables[shards[index].table].stored(in: shards[index].keys, at: second).count)
+        UInt64(tables[shards[index].table].recordCount(in: shards[index].keys, at: second))
     }
 }

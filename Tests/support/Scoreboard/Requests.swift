@@ -55,7 +55,10 @@ struct Requests {
     ///
     /// A batch collects writes for 0.3 ms and costs 15 µs. Three saturated nodes then put about 0.7 times as
     /// fast in 20 groups as in 3, which is close to what real processes do.
-    var batchCost: Double { writes / (1 + writes * 0.0003) * 15 / 1e6 }
+    var batchCost: Double { batches * 15 / 1e6 }
+
+    /// Log entries, if these are the requests of one group.
+    var batches: Double { writes / (1 + writes * 0.0003) }
 
     static func + (left: Requests, right: Requests) -> Requests {
         Requests(

@@ -5,7 +5,7 @@ import ShardCore
 
 /// Like NodeCore's `LoadMeter`, it reports the average of the last ten seconds.
 struct ShardMeter {
-    private static let window = 10
+    static let window = 10
     /// Seconds that a sample of keys covers, and after which it is replaced.
     private static let sampleSpan = 15
     private static let sampleLife = 10
@@ -24,12 +24,17 @@ struct ShardMeter {
         return meter
     }
 
-    mutating func count(second requests: Requests) {
-        if history.count == Self.window { history.removeFirst() }
-        history.append(requests)
-        if requests.count > 0 { countedSeconds += 1 }
+    /// Counts `seconds` seconds with `requests` in each.
+    mutating func count(_ requests: Requests, seconds: Int) {
+        let kept = min(seconds, Self.window)
+        history.removeFirst(max(0, history.count + kept - Self.window))
+        history.append(contentsOf: repeatElement(requests, count: kept))
+        if requests.count > 0 { countedSeconds += seconds }
         rate = history.reduce(Requests(), +) * (1 / Double(history.count))
     }
+
+    /// Sampling is slow, so a sample of keys that do not drift is kept while time is skipped.
+    mutating func prolongSample(by seconds: Int) { sampleExpiry += sampleExpiry > 0 ? seconds : 0 }
 
     /// The meter of one side of a split.
     func part(_ share: Double) -> ShardMeter {

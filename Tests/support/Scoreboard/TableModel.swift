@@ -21,6 +21,12 @@ struct TableModel {
     var streams: [Stream] = []
     /// False for a table that the settings keep in one group.
     var isDivisible = true
+    /// The share of the keys that have a record. It rises in a table that grows everywhere.
+    var density = (start: 1.0, perSecond: 0.0)
+
+    var isAppendedTo: Bool {
+        streams.contains { if case .appending = $0.keys { true } else { false } }
+    }
 
     /// Adds a stream, by default uniform over the initial records.
     func serving(_ requests: Requests, _ keys: KeyDistribution? = nil) -> TableModel {
@@ -37,6 +43,11 @@ struct TableModel {
     func stored(in range: Range<Int>, at second: Int) -> Range<Int> {
         let end = streams.reduce(records) { max($0, $1.keys.window(at: second).upperBound) }
         return range.clamped(to: 0..<end)
+    }
+
+    func recordCount(in range: Range<Int>, at second: Int) -> Int {
+        let share = density.start + density.perSecond * Double(second)
+        return Int(Double(stored(in: range, at: second).count) * share)
     }
 
     /// The routed key in a RANGE table.
@@ -60,15 +71,16 @@ struct TableModel {
 
     func size(of shard: Shard, at second: Int) -> ShardReport {
         let keys = stored(in: keys(in: shard.range), at: second)
+        let count = recordCount(in: keys, at: second)
         var size = ShardReport(
-            shard: shard.id, epoch: shard.epoch, bytes: UInt64(keys.count * recordBytes),
-            records: UInt64(keys.count))
+            shard: shard.id, epoch: shard.epoch, bytes: UInt64(count * recordBytes),
+            records: UInt64(count))
         guard partitioning == .range, keys.count > 1 else { return size }
         size.middle = Self.encode(keys.lowerBound + keys.count / 2)
         let offsets = (1...3).map { min(keys.count - 1, (keys.count * $0 + 3) / 4) }
         size.spread = KeySpread(
             offsets.map { (Self.encode(keys.lowerBound + $0), UInt64($0)) },
-            greatest: Self.encode(keys.upperBound - 1), own: 1, of: size.records)
+            greatest: Self.encode(keys.upperBound - 1), own: 1, of: UInt64(keys.count))
         return size
     }
 }

@@ -6,9 +6,10 @@ import KVBase
 import ShardCore
 
 final class Testbed {
-    /// Copies run at the rate to which busy nodes throttle them.
+    /// In bytes per second: the rate to which busy nodes throttle a copy.
+    static let copyRate: UInt64 = 24 << 20
     private static let paces = FleetTimings(
-        election: .milliseconds(235), replica: 24 << 20, shard: 24 << 20)
+        election: .milliseconds(235), replica: copyRate, shard: copyRate)
     /// A step's commands can take a few rounds of heartbeats.
     private static let alertSeconds = 3
 
@@ -23,6 +24,7 @@ final class Testbed {
     private(set) var activeAt = 0
 
     private let weights: [UInt8]
+    private let diskBytes: UInt64?
     private let trace: ((String) -> Void)?
     private var draw: SeededRandom
     private var nodeNumbers: [NodeID: Int] = [:]
@@ -38,6 +40,7 @@ final class Testbed {
     init(_ workload: Workload, seed: UInt64, trace: ((String) -> Void)?) throws(DatabaseError) {
         self.trace = trace
         weights = workload.weights
+        diskBytes = workload.diskBytes
         intensity = workload.intensity
         draw = SeededRandom(seed: seed)
         traffic = GeneratedTraffic(tables: workload.tables, seed: draw.next())
@@ -65,7 +68,7 @@ final class Testbed {
 
     func addNodes(_ count: Int, areSpares: Bool = false) throws(DatabaseError) {
         for number in fleet.nodes.count..<fleet.nodes.count + count {
-            fleet.startNode(isSpare: areSpares)
+            fleet.startNode(isSpare: areSpares, diskBytes: diskBytes)
             nodeNumbers[fleet.nodes[number].id] = number
             let weight = weights[number % weights.count]
             layout.capacities.append(Double(weight) / 10)
@@ -92,14 +95,7 @@ final class Testbed {
 
     /// One second passes. It has four ticks and heartbeats, or one while nothing happens, to save time.
     func advance() throws(DatabaseError) {
-        let served = layout.servedIntensity(offered: intensity(second))
-        var vitals: [NodeID: NodeVitals] = [:]
-        for (number, used) in layout.utilizations(at: served).enumerated() {
-            vitals[fleet.nodes[number].id] = NodeVitals(
-                cpu: UInt32(min(1_000, 5 + used * (950 + 100 * draw.fraction()))),
-                stalled: stalled[number] ?? 0)
-        }
-        traffic.serve(intensity: served, vitals: vitals)
+        serve(seconds: 1)
         let before = operationCount
         let isCalm =
             second - activeAt > Self.alertSeconds && stalled.isEmpty
@@ -108,6 +104,26 @@ final class Testbed {
         for _ in 0..<steps { fleet.pass(.milliseconds(1_000 / steps)) }
         followOperations()
         if operationCount != before || isOperating { activeAt = second }
+        try review()
+    }
+
+    /// Counts the requests of the next `seconds`, which the caller must then let pass in the fleet. Returns the factor
+    /// on all rates.
+    @discardableResult
+    func serve(seconds: Int) -> Double {
+        let served = layout.servedIntensity(offered: intensity(second))
+        var vitals: [NodeID: NodeVitals] = [:]
+        for (number, used) in layout.utilizations(at: served).enumerated() {
+            vitals[fleet.nodes[number].id] = NodeVitals(
+                cpu: UInt32(min(1_000, 5 + used * (950 + 100 * draw.fraction()))),
+                stalled: stalled[number] ?? 0)
+        }
+        traffic.serve(intensity: served, vitals: vitals, seconds: seconds)
+        return served
+    }
+
+    /// Call after time has passed in the fleet.
+    func review() throws(DatabaseError) {
         measure()
         traceDecisions()
         try checkFleet()

@@ -12,6 +12,8 @@ struct Workload {
     private(set) var weights: [UInt8] = [10]
     /// Nil for the default.
     private(set) var groups: Int?
+    /// Nil for disks that never fill up.
+    private(set) var diskBytes: UInt64?
     var settings: [(name: String, value: String)] = []
     private(set) var tables: [TableModel] = []
     /// Multiplies all rates, by the second. Its average is 1.
@@ -21,6 +23,18 @@ struct Workload {
     private var records: Int { 100_000 * nodes }
     /// The default, or more in a large cluster.
     private var hashing: Partitioning { .hash(virtualRanges: UInt16(max(64, 10 * nodes))) }
+
+    /// With default settings.
+    init(
+        nodes: Int, spares: Int, diskBytes: UInt64, tables: [TableModel],
+        intensity: @escaping (Int) -> Double
+    ) {
+        self.nodes = nodes
+        self.spares = spares
+        self.diskBytes = diskBytes
+        self.tables = tables
+        self.intensity = intensity
+    }
 
     init(_ scenario: Scenario, nodes: Int, seed: UInt64) {
         self.nodes = nodes
