@@ -47,6 +47,7 @@ extension SimulatedFleet {
     /// While a node is cut off, it reaches neither other nodes nor the controller. Its connections stay open.
     public mutating func setCutOff(_ place: Int, _ isCutOff: Bool) {
         model.nodes[place].side = isCutOff ? place + 1 : 0
+        model.links.setDown(place, isCutOff, now: now)
         model.checkQuorums(of: place)
     }
 

@@ -76,6 +76,49 @@ import Testing
         #expect(fleet.outages == [SimulatedOutage(group: Self.id, from: fleet.now, to: nil)])
     }
 
+    @Test func aFollowerOnASlowLinkFallsBehindAndCatchesUp() {
+        var fleet = Self.fleet(.atOnce)
+        func backlogs() -> [UInt64] {
+            let report = fleet.heartbeat(of: 0).replicas[0]
+            return report.members.map { report.lastIndex.rawValue - $0.match.rawValue }
+        }
+        fleet.setLink(of: 2, percent: 25)
+        fleet.replicate(100, in: Self.id, catchUp: 50)
+        #expect(backlogs() == [0, 0, 75])
+        fleet.expect(.transferLeadership(Self.id, to: ReplicaID(3)), on: 0)
+        #expect(fleet.groups[Self.id]?.leaderNode == 0)
+
+        // Without the other follower, the group commits only what the slow link carries.
+        fleet.stop(1)
+        fleet.replicate(100, in: Self.id, catchUp: 50)
+        #expect(backlogs() == [0, 25, 75])
+        fleet.setLink(of: 2, percent: 100)
+        fleet.replicate(100, in: Self.id, catchUp: 50)
+        #expect(backlogs() == [0, 125, 25])
+    }
+
+    @Test func linksReportLossAndEachInterruptionOnce() {
+        var fleet = Self.fleet(.atOnce)
+        func report(after seconds: UInt64) -> [LinkMeasurement] {
+            fleet.advance(by: .seconds(seconds))
+            guard let since = fleet.links.beginReport(of: 0, now: fleet.now) else { return [] }
+            return fleet.links.report(
+                of: 0, since: since, partners: [1, 2], among: fleet.nodes, now: fleet.now)
+        }
+        #expect(report(after: 1) == [])
+        fleet.setLink(of: 1, percent: 25)
+        fleet.links.setDown(2, true, now: fleet.now)
+        let during = report(after: 3)
+        #expect(
+            during.map(\.lost) == [150, 0, 0]
+                && during.map { $0.roundTrip != nil } == [true, false, true])
+        fleet.setLink(of: 1, percent: 100)
+        fleet.links.setDown(2, false, now: fleet.now)
+        #expect(report(after: 1).map(\.interruptionAge) == [.zero, .seconds(4), .zero])
+        #expect(report(after: 1).map(\.interruptionAge) == [.zero, .zero, .zero])
+        #expect(report(after: 300) == [])
+    }
+
     @Test func aFailedReplicaDoesNotVoteInAForecast() throws {
         var copy = SampleCluster.copy(of: SampleCluster.fleet(spares: 0))
         for slot in copy.members[2].heartbeat.replicas.indices {

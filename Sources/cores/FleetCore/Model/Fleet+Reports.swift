@@ -15,8 +15,20 @@ extension Fleet {
             shards: traffic?.takeSizes(of: led) ?? [],
             silentFollowers: [])
         heartbeat.load = traffic?.load(of: heartbeat.node, leading: led)
+        if heartbeat.load != nil, let since = links.beginReport(of: index, now: now) {
+            heartbeat.load?.links = links.report(
+                of: index, since: since, partners: partners(of: index), among: nodes, now: now)
+        }
         addReplicas(of: index, to: &heartbeat)
         return heartbeat
+    }
+
+    /// The nodes that lead its groups, and the members of the groups that it leads.
+    private func partners(of node: Int) -> [Int] {
+        nodes[node].replicas.compactMap { groups[$0.group] }.flatMap { group -> [Int] in
+            guard let leader = group.leaderNode else { return [] }
+            return leader == node ? group.members.compactMap { indexOfNode[$0.node] } : [leader]
+        }
     }
 
     private func addReplicas(of node: Int, to heartbeat: inout NodeHeartbeat) {

@@ -37,6 +37,7 @@ public struct Fleet {
     /// For look-up only.
     public private(set) var indexOfNode: [NodeID: Int] = [:]
     var elections: [Election] = []
+    var links = SimulatedLinks()
     /// When timed copies end.
     private(set) var copiesEnd: [Instant] = []
 
@@ -75,6 +76,7 @@ public struct Fleet {
     /// The node's link carries this percentage of its traffic from now on.
     public mutating func setLink(of node: Int, percent: UInt64) {
         nodes[node].linkPercent = percent
+        links.setSlow(node, percent < 100, now: now)
     }
 
     func isLive(_ id: NodeID) -> Bool { indexOfNode[id].map { nodes[$0].isRunning } ?? false }
