@@ -27,7 +27,8 @@ public struct UnattendedRun {
     private var activity: [UInt64] = []
     private var report: UnattendedReport
 
-    /// The same arguments give the same report. `trace` receives the incidents and the controller's decisions.
+    /// The same arguments give the same report. `trace` receives the incidents, the controller's decisions, and the
+    /// figures after each day.
     public static func run(nodes: Int, days: Int, seed: UInt64, trace: ((String) -> Void)? = nil)
         -> UnattendedReport
     {
@@ -52,7 +53,7 @@ public struct UnattendedRun {
             var run = UnattendedRun(
                 cluster: cluster, bed: bed,
                 faults: Faults(schedule, bed: bed, seed: draw.next(), trace: trace), report: report)
-            return try run.finish(at: days * GrowingCluster.secondsPerDay)
+            return try run.finish(at: days * GrowingCluster.secondsPerDay, trace: trace)
         } catch {
             report.failure = error.message
             return report
@@ -69,11 +70,22 @@ public struct UnattendedRun {
         bed.fleet.step("routers", .routers(.connected([ConnectedRouter(router, version: "")])))
     }
 
-    private mutating func finish(at end: Int) throws(DatabaseError) -> UnattendedReport {
+    private mutating func finish(at end: Int, trace: ((String) -> Void)?) throws(DatabaseError)
+        -> UnattendedReport
+    {
         while bed.second < end {
+            let day = bed.second / GrowingCluster.secondsPerDay
             try disturb()
             try pass(seconds: min(nextStep(), end - bed.second))
+            if let trace, bed.second / GrowingCluster.secondsPerDay > day, bed.second < end {
+                trace("after day \(day + 1) of \(summarize())")
+            }
         }
+        return summarize()
+    }
+
+    private func summarize() -> UnattendedReport {
+        var report = report
         report.fill = NodeState.all(in: bed, faults: faults.kinds).fill
         report.groups = GroupState.all(in: bed, intensity: 1).count
         report.shards = bed.traffic.shards.count
