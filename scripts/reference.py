@@ -35,6 +35,7 @@ class Command(TypedDict):
     name: str
     summary: str
     aliases: list[str]
+    replacedBy: str | None
     arguments: list[Argument]
     flags: list[Flag]
 
@@ -86,10 +87,10 @@ def command_row(command: Command) -> list[str]:
 
 
 def without_aliases(commands: list[Command]) -> list[Command]:
-    """An alias has an entry of its own, after that of the preferred name."""
+    """A short form has an entry of its own, after that of the full name. So has a former name."""
     kept: list[Command] = []
     for command in commands:
-        if not any(command["name"] in earlier["aliases"] for earlier in kept):
+        if not command["replacedBy"] and not any(command["name"] in earlier["aliases"] for earlier in kept):
             kept.append(command)
     return kept
 

@@ -26,7 +26,7 @@ HEADINGS = ["## Meaning", "## Impact", "## Diagnosis", "## Mitigation", "## Esca
 STAND_INS = Path(__file__).with_name("stand_ins")
 #: What these commands find may be that something is not well.
 MAY_FIND_FAULTS = ("kvctl status", "kvctl doctor", "kvctl controller list", "kvctl backup verify",
-                   "kvctl data-backup status")
+                   "kvctl backup status --scope data", "kvctl data-backup status")
 
 
 class Shell:

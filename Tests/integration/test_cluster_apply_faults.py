@@ -122,7 +122,7 @@ def test_creation_through_a_jump_host(lab):
     for host in THREE:
         lab[host].block(f"ip saddr {lab.operator.ipv4}")
     lab.operator.write(".ssh/config", "Host 10.0.0.*\n    ProxyJump db4\n" + SSH_CONFIG)
-    login = re.search(r"kvctl (login .*)", lab.apply().stdout)[1]
+    login = re.search(r"kvctl (user login .*)", lab.apply().stdout)[1]
     lab.assert_converged()
     for host in THREE:
         lab[host].block()

@@ -1,6 +1,7 @@
 """Programs, settings and boards written against a release go on working: what its programs tell of
 themselves, today's tell too. What kvctl answers on a cluster is compared by test_upgrade.py."""
 
+import json
 import re
 import shlex
 
@@ -14,13 +15,14 @@ DAEMONS = {"kvnode": "node-1", "kvrouter": "router", "kvcontrollerd": "controlle
 
 def flags(text):
     """{flag: whether it takes a value} of a help text."""
-    found = re.findall(r"^  (?:-\w, )?--([a-z-]+)( [A-Z][^ ]*)?", text, re.MULTILINE)
+    found = re.findall(r"^  (?:-\w, )?--([a-z0-9-]+)( [^ \n]+)?", text, re.MULTILINE)
     return {flag: bool(value) for flag, value in found}
 
 
-def words(text):
-    """How many words a command must have, and may."""
-    usage = re.search(r"^usage: (.*?) \[FLAGS\]", text, re.MULTILINE)[1].split()
+def arguments(text):
+    """How many arguments a command must have, and may. `text` is its help, whose first line names it."""
+    name = text.partition(" - ")[0]
+    usage = re.search(rf"^usage: {name}(.*?) \[FLAGS\]", text, re.MULTILINE)[1].split()
     return sum(not word.startswith("[") for word in usage), len(usage)
 
 
@@ -29,16 +31,20 @@ def test_commands_and_flags(released):
     # From 0.4 on, `--help` gives only an overview.
     listing = ("help", "--all") if FORMATS[released.name] >= 6 else ("--help",)
     listed = run("kvctl", *listing, binaries=programs).stdout
-    commands = [line.split() for line in re.findall(r"^  ((?:[a-z]+ )+)", listed.split("\n\n")[2], re.MULTILINE)]
+    commands = [line.split() for line in re.findall(r"^  ((?:[a-z-]+ )+)", listed.split("\n\n")[2], re.MULTILINE)]
     assert len(commands) > 50
+    # Unlike the text of the help, its JSON includes the former names.
+    told = json.loads(run("kvctl", "help", "-o", "json").stdout)
+    table = {command["name"]: command for command in told["commands"]}
     for command in commands:
         before = run("kvctl", *command, "--help", binaries=programs).stdout
-        today = run("kvctl", *command, "--help")
-        assert today.returncode == 0, f"{command}: {today.stderr}"
-        lost = flags(before).items() - flags(today.stdout).items()
+        result = run("kvctl", *command, "--help")
+        assert result.returncode == 0, f"{command}: {result.stderr}"
+        today = table[" ".join(command)]
+        lost = flags(before).items() - {(flag["name"], bool(flag["value"])) for flag in today["flags"] + told["flags"]}
         assert not lost, f"kvctl {' '.join(command)}: {lost}"
-        (least, most), (least_now, most_now) = words(before), words(today.stdout)
-        assert least_now <= least and most <= most_now, command
+        least, most = arguments(before)
+        assert sum(one["isRequired"] for one in today["arguments"]) <= least and most <= len(today["arguments"]), command
 
 
 def test_completion_offers_what_it_offered(released):
@@ -51,13 +57,13 @@ def test_completion_offers_what_it_offered(released):
         assert before and set(before) <= set(run("kvctl", "__complete", *words).stdout.split()), words
 
 
-@pytest.mark.parametrize("arguments", [
+@pytest.mark.parametrize("words", [
     (), ("nonsense",), ("table", "create"), ("status", "--nonsense"), ("status", "-o", "xml"),
     ("status",), ("status", "--controllers", "nonsense"), ("playground", "status", "--dir", "/nowhere"),
     ("playground", "down", "--dir", "/nowhere"), ("apply", "/nowhere"), ("version",)], ids=shlex.join)
-def test_exit_codes(released, arguments):
-    before = run("kvctl", *arguments, binaries=released / "programs")
-    today = run("kvctl", *arguments)
+def test_exit_codes(released, words):
+    before = run("kvctl", *words, binaries=released / "programs")
+    today = run("kvctl", *words)
     assert today.returncode == before.returncode, before.stderr + today.stderr
 
 

@@ -17,7 +17,7 @@ def test_every_command_has_one_row_with_all_its_current_flags():
             if line.startswith("| `")]
     commands = json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]
     assert len(commands) > 50
-    for command in commands:
+    for command in (command for command in commands if command["replacedBy"] is None):
         # Only arguments may follow the name, so that `certs` does not match the row of `certs rotate`.
         found = [row for row in rows if re.search(rf"`{command['name']}(`| (?![a-z-]+[ `]))", row[0])]
         assert len(found) == 1, command["name"]

@@ -29,7 +29,7 @@ def members(cluster):
 
 @pytest.mark.parametrize("typed, suggested", [
     ("decommission node-1", "node decommission"), ("cordon", "node weight"), ("node status", "node describe"),
-    ("pitr", "restore-table"), ("help mTLS", "security require"), ("rollback", "upgrade hold")])
+    ("pitr", "table restore"), ("help mTLS", "security require"), ("rollback", "upgrade hold")])
 def test_familiar_terms_lead_to_commands(typed, suggested):
     result = run("kvctl", *typed.split())
     assert result.returncode == USAGE and suggested in result.stderr, result

@@ -7,6 +7,7 @@ import re
 import pytest
 from conftest import REPOSITORY, run
 from runbooks import check_existence
+from spellings import command_of
 from test_metrics import documented
 
 # The shared cluster must report the production defaults.
@@ -227,6 +228,9 @@ def test_flags_in_sentences_exist():
         for command, rest in re.findall(r"`kvctl((?: [a-z][a-z-]*)+)([^`]* --[^`]*| --[^`]*)`", prose(page)):
             words = command.split()
             text = next(filter(None, (help_of(*words[:count]) for count in range(len(words), 0, -1))), "")
+            if page == CHANGELOG and (known := command_of(words)):
+                # It describes each release in that release's spellings, which help omits.
+                text += "".join(f" --{flag['name']}" for flag in known["flags"])
             unknown += [f"{name(page)}: kvctl{command} {flag}" for flag in re.findall(r" (--[a-z-]+)", rest)
                         if not re.search(rf"{flag}(?![a-z-])", text)]
     assert not unknown

@@ -35,7 +35,8 @@ def operation(step="copying", **changes):
 def test_every_command_has_its_row_in_the_manual():
     page = (REPOSITORY / "docs/reference/commands.md").read_text()
     rows = " ".join(re.findall(r"^\| (`.*?) \| ", page, re.M))
-    commands = [one["name"] for one in json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]]
+    commands = [one["name"] for one in json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]
+                if one["replacedBy"] is None]
     missing = [one for one in commands if f"`{one}" not in rows and not one.startswith("playground")]
     assert len(commands) > 50 and not missing, missing
 

@@ -26,7 +26,8 @@ USAGE, REFUSED = 2, 7
 WRONG = ["", "-1", "0", "99999999999999999999", "ä", "a b", "\\", "x" * 200, "1e3", "١",
          *(str(most + 1) for most in accepted_limits().values())]
 #: They print what belongs in a file, whatever is asked for.
-NO_JSON = {"backup key", "completion", "data-backup key", "debug page", "export", "keys export"}
+NO_JSON = {"backup key", "completion", "debug page", "table export", "keys export"}
+OVER_SSH = {f"cluster {verb}" for verb in ("init", "check", "apply", "upgrade", "restart", "rollback")}
 #: Whoever runs them waits no longer.
 PATIENCE = 3
 #: The most that integers hold, widest first.
@@ -42,7 +43,8 @@ class Table:
     """The commands of kvctl, each with its examples as words, and what stands for the values of flags."""
 
     def __init__(self, told, shown, directory, controller, node, page):
-        self.commands = told["commands"]
+        # test_spellings.py covers the former names.
+        self.commands = [command for command in told["commands"] if command["replacedBy"] is None]
         self.global_flags = told["flags"]
         self.directory, self.controller, self.node, self.page = directory, controller, node, page
         #: Files that examples write, which others read.
@@ -207,9 +209,9 @@ class Judge:
 
     def follow(self, name, words):
         match name, words:
-            case "put", [table, key, value, *_]:
+            case "record put", [table, key, value, *_]:
                 self.records.setdefault(table, {})[key] = self.input if value == "-" else value
-            case "del", [table, key, *_]:
+            case "record delete", [table, key, *_]:
                 self.records.get(table, {}).pop(key, None)
             case "table drop", [table, *_]:
                 self.records.pop(table, None)
@@ -267,7 +269,7 @@ def test_every_command_and_flag_ends_as_documented(cluster, tmp_path):
             if not missing:
                 break
         # These need a topology file and its hosts, which the tests of `cluster apply` provide.
-        if not command["name"].startswith("cluster "):
+        if command["name"] not in OVER_SSH:
             never += [(command["name"], flag) for flag in missing]
     judge.end()
     assert not never, "\n".join([f"never taken, seed {SEED}: {never}", *operator.story])

@@ -10,6 +10,7 @@ import pytest
 from conftest import REPOSITORY, Cluster, preloadable, wait_for
 from console_blocks import Command
 from runbooks import FOLDER, HEADINGS, Shell, blocks, check_existence, help_of
+from spellings import check_accepted, current_spelling
 from test_clocks import restart
 from test_disk_faults import flip_byte
 
@@ -331,14 +332,6 @@ def test_diagnosis(page, request):
                 assert {gist(line) for line in command.shown} <= printed, f"{command.text}\n{output}"
 
 
-def current_spelling(command):
-    """test_kvctl_commands.py checks that both names of a command or flag make the same call."""
-    for old, new in {"certs authority": "certs ca", "group revive": "group unsafe-recover", "--new-seal": "--new-root-secret",
-                     "--if-missing": "--if-not-exists", "--beside": "--keep-old", "--end-old": "--revoke-old"}.items():
-        command = command.replace(old, new)
-    return command
-
-
 def test_commands_of_the_released_pages(calm_cluster, released):
     """Scripts were made of them. Those of console blocks are today's too, which are run here."""
     run_here = {command.text for page in PAGES for _, commands in blocks(page) for command in commands}
@@ -352,7 +345,7 @@ def test_commands_of_the_released_pages(calm_cluster, released):
         check_existence(command)
     run_here |= looks | by_time
     for page in (released / "usr/share/rangekeeper/Runbooks").glob("*.md"):
-        gone = {current_spelling(command.text) for _, commands in blocks(page) for command in commands} - run_here
+        gone = {current_spelling(command.text) for _, commands in blocks(page) for command in commands} - set(map(current_spelling, run_here))
         assert not gone, f"{page.name}: no page of today has these any more, so run them here: {gone}"
         text = re.sub(r"^```\w.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
         for block in re.findall(r"^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
@@ -363,7 +356,7 @@ def test_commands_of_the_released_pages(calm_cluster, released):
     for look in sorted(looks):
         if look.startswith(("kvctl restore --data ", "kvctl cluster ")) or "HOST:PORT" in look:
             # Needs an empty cluster and the backup of a lost one, or hosts.
-            check_existence(look)
+            check_accepted(look)
             continue
         named = re.sub(r"\b(group|shard) ID", lambda match: f"{match[1]} {match[1].upper()}", look)
         shell.check(Command(named.replace(" ID", " OPERATION")))

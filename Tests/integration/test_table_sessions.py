@@ -21,7 +21,8 @@ LARGE = 2 << 20
 #: A screen of 80 by 25: sentences are not broken, and some name several keys.
 WIDTH_MAX = 2000
 #: Last words of commands. Not `audit`, which quotes requests as they came, nor `list`, which prints records.
-VIEWS = {"status", "list", "show", "describe", "nodes", "groups", "shards", "top", "who", "slow", "heat", "doctor", "story", "why"}
+VIEWS = {"status", "list", "show", "describe", "nodes", "groups", "shards", "top", "who", "slow", "heat", "doctor", "story", "events",
+         "why"}
 REFUSED = 7
 
 
@@ -93,7 +94,7 @@ def views(cluster, tables):
     names = {"table": [table.name for table in tables], "operation": [str(one["id"]) for one in cluster.json("ops", "list")["operations"]]}
     for command in cluster.json("help")["commands"]:
         words = command["name"].split()
-        if words[-1] in VIEWS and words != ["list"]:
+        if words[-1] in VIEWS and words not in (["list"], ["record", "list"], ["audit", "list"]):
             words += ["--once"] * any(flag["name"] == "once" for flag in command["flags"])
             yield words
             for argument in command["arguments"][:1]:

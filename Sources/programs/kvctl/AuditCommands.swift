@@ -6,13 +6,13 @@ import OperatorClient
 extension Command {
     static let auditCommands: [Command] = [
         Command(
-            path: ["audit"], summary: "show the audit log of admin requests, newest last",
+            path: ["audit", "list"], summary: "show the audit log of admin requests, newest last",
             flags: [
                 .option(
                     "limit", "COUNT", "maximum number of entries; default: 50, or all with --since"),
                 sinceFlag,
             ],
-            examples: ["audit --dir /tmp/rk", "audit --limit 500 --dir /tmp/rk -o json"],
+            examples: ["audit list --dir /tmp/rk", "audit list --limit 500 --dir /tmp/rk -o json"],
             run: audit),
         Command(
             path: ["audit", "verify"],

@@ -11,7 +11,8 @@ extension Command {
             path: ["backup", "status"], summary: "show the recovery point and errors of the backup",
             details: """
                 Shows the backups of data and metadata. Exits 5 if one within --scope is failing, is about
-                10 s behind, or has no current recovery point.
+                10 s behind, or has no current recovery point; with --scope data, only for the first two.
+                The line 'at risk' is the current RPO: the writes that would be lost with all nodes.
                 """,
             flags: [BackupScope.flag],
             examples: ["backup status --dir /tmp/rk"], run: backupStatus),
@@ -27,7 +28,8 @@ extension Command {
             path: ["backup", "key"], summary: "generate an encryption key for the backup",
             details: """
                 Put the key in the backup.key file of every node and controller, and keep a copy off-site.
-                The last line of the file encrypts, and all lines decrypt.
+                The last line of the file encrypts, and all lines decrypt. To rotate keys, add the new line
+                above the old ones everywhere and restart each daemon; then make it the last line, and restart again.
                 """,
             examples: ["backup key > backup.key"],
             run: { _ in
@@ -36,10 +38,16 @@ extension Command {
             }),
         Command(
             path: ["backup", "kit"], summary: "list what to keep off-site for disaster recovery",
+            flags: [
+                .option(
+                    "scope", "all|data", choices: ["all", "data"],
+                    "the backups that -o json describes; default: all")
+            ],
             examples: ["backup kit --dir /tmp/rk"],
-            run: { invocation throws(Failure) in try showKit(invocation, document: \.json) }),
+            run: showKit),
         Command(
             path: ["backup", "list"], summary: "list metadata snapshots and restorable revisions",
+            details: "For the recovery windows of tables, see kvctl backup points.",
             flags: BackupSource.flags,
             examples: [
                 "backup list --dir /tmp/rk", "backup list --from /var/backups/rangekeeper",
@@ -60,31 +68,39 @@ extension Command {
             details: """
                 Without --from, the active controller reads every object as an operation (kvctl ops list),
                 which restarts after a failover. Exits 5 if an object is damaged or missing,
-                and 1 if nothing can be restored.
+                and 1 if no metadata can be restored. With --from, it needs no cluster and only read access.
                 """,
             flags: BackupSource.flags + [
                 BackupSource.dataFlag, BackupScope.flag,
+                .option(
+                    "cluster", "ID",
+                    "with --from: the cluster's ID, if the data backup holds several"),
                 .toggle("no-wait", "without --from: return once the operation has started"),
             ],
             examples: [
                 "backup verify --dir /tmp/rk", "backup verify --from /var/backups/rangekeeper",
+                "backup verify --scope data --from /var/backups/rangekeeper",
             ], run: verifyBackup),
     ]
 
     private static func backupStatus(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
+        guard BackupScope.requested(invocation) != .data else {
+            let status = try cluster.call(API.DataBackupStatus())
+            print(status, invocation, DataBackupReport.status)
+            return status.body.isHealthy ? .ok : .unhealthy
+        }
         let overview = try BackupOverview(BackupScope(invocation, cluster), cluster)
         print(overview.json, invocation) { _, palette in overview.status(palette) }
         return overview.isHealthy ? .ok : .unhealthy
     }
 
-    static func showKit(_ invocation: Invocation, document: (BackupOverview) -> JSONValue)
-        throws(Failure) -> ExitCode
-    {
+    private static func showKit(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        let overview = try BackupOverview(
-            BackupScope(invocation, cluster, includesData: true), cluster)
-        print(document(overview), invocation) { _, palette in overview.kit(palette) }
+        let isDataOnly = BackupScope.requested(invocation) == .data
+        let data = isDataOnly ? try cluster.call(API.DataBackupStatus()) : nil
+        let overview = try BackupOverview(BackupScope(.all, cluster), cluster)
+        print(data?.json ?? overview.json, invocation) { _, palette in overview.kit(palette) }
         return .ok
     }
 
@@ -132,6 +148,12 @@ extension Command {
 
     private static func verifyBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         if let source = try BackupSource(invocation) { return try verifyBackup(source, invocation) }
+        // In the other scopes, releases have ignored the credentials and the key without --from.
+        let isDataOnly = BackupScope.requested(invocation) == .data
+        let sourceFlags = (isDataOnly ? ["credentials", "key"] : []) + ["cluster"]
+        if let flag = sourceFlags.first(where: invocation.has) {
+            throw invocation.usage("--\(flag) requires --from")
+        }
         return try BackupScope(invocation, Cluster(invocation)).run(invocation) {
             () throws(Failure) in
             try verify(
@@ -156,7 +178,7 @@ extension Command {
             guard source.hasMetadata else {
                 throw Failure(
                     .failure,
-                    "\(source.place) holds only a data backup; to check that alone, use kvctl data-backup verify"
+                    "\(source.place) holds only a data backup; to check that alone, use kvctl backup verify --scope data"
                 )
             }
             let result = try source.verify(BackupJob.showProgress)
@@ -166,7 +188,7 @@ extension Command {
                 lines: BackupReport.verification(result, palette),
                 code: result.exitCode)
         } data: { () throws(Failure) in
-            let result = try verifyData(source, cluster: nil)
+            let result = try verifyData(source, cluster: invocation.string("cluster"))
             return BackupScope.Part(
                 json: JSONValue(encoding: result),
                 lines: DataBackupReport.verification(result, palette),
@@ -177,7 +199,7 @@ extension Command {
     // MARK: Helpers
 
     /// Has the controller verify a backup.
-    static func verify<Start: APIRequest, Fetch: APIRequest>(
+    private static func verify<Start: APIRequest, Fetch: APIRequest>(
         _ request: Start, result fetch: (UInt32) -> Fetch, _ invocation: Invocation,
         _ render: (Fetch.Response, Palette) -> [String], exitCode: (Fetch.Response) -> ExitCode
     ) throws(Failure) -> BackupScope.Part where Start.Response == StartedView {

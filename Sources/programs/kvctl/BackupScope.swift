@@ -3,11 +3,13 @@
 import AdminAPI
 import OperatorClient
 
-/// With separate destinations the default is the metadata alone: existing scripts run
-/// `kvctl data-backup` beside these commands, and a second operation of one kind is refused.
+/// With separate destinations the default is the metadata alone: existing scripts run a command
+/// for the data beside these commands, and a second operation of one kind is refused.
 struct BackupScope {
+    enum Coverage: String, CaseIterable { case all, metadata, data }
+
     static let flag = Flag.option(
-        "scope", "all|metadata", choices: ["all", "metadata"],
+        "scope", "all|metadata|data", choices: Coverage.allCases.map(\.rawValue),
         "the backups to cover; default: all with backup.destination, metadata with backup.to")
 
     /// The result of a command for one of the backups.
@@ -22,30 +24,34 @@ struct BackupScope {
         }
     }
 
-    /// The status of the metadata backup; nil if it has none, or no cluster was asked.
+    /// The status of the metadata backup; nil if it has none, is out of scope, or no cluster was asked.
     let metadata: APIReply<BackupStatusView>?
-    let includesData: Bool
+    private let coverage: Coverage
 
-    /// `includesData` overrides the flag.
-    init(_ invocation: Invocation, _ cluster: Cluster, includesData: Bool? = nil) throws(Failure) {
-        let requested = Self.requestsData(invocation)
+    var includesData: Bool { coverage != .metadata }
+
+    static func requested(_ invocation: Invocation) -> Coverage? { invocation.choice("scope") }
+
+    init(_ invocation: Invocation, _ cluster: Cluster) throws(Failure) {
+        try self.init(Self.requested(invocation), cluster)
+    }
+
+    init(_ requested: Coverage?, _ cluster: Cluster) throws(Failure) {
         var status: APIReply<BackupStatusView>?
         do throws(Failure) {
-            status = try cluster.callOutlastingElection(API.BackupStatus())
+            if requested != .data {
+                status = try cluster.callOutlastingElection(API.BackupStatus())
+            }
         } catch {
             guard error.code == .refused else { throw error }
         }
         metadata = status
-        self.includesData = includesData ?? requested ?? (status?.body.sharedDestination != nil)
+        coverage = requested ?? (status?.body.sharedDestination != nil ? .all : .metadata)
     }
 
     init(_ invocation: Invocation, _ source: BackupSource) {
         metadata = nil
-        includesData = Self.requestsData(invocation) ?? (source.dataLocation != nil)
-    }
-
-    private static func requestsData(_ invocation: Invocation) -> Bool? {
-        invocation.string("scope").map { $0 == "all" }
+        coverage = Self.requested(invocation) ?? (source.dataLocation != nil ? .all : .metadata)
     }
 
     /// The metadata's document with one more key.
@@ -60,6 +66,7 @@ struct BackupScope {
         _ invocation: Invocation, metadata: () throws(Failure) -> Part,
         data: () throws(Failure) -> Part
     ) throws(Failure) -> ExitCode {
+        guard coverage != .data else { return try data().print(invocation) }
         guard includesData else {
             var part = try metadata()
             if !invocation.has("scope") {

@@ -23,7 +23,7 @@ func failing<Result>(
 
 struct BackupSource {
     static let flags: [Flag] = [
-        .option("from", "PLACE", "read the backup directly from this directory or s3:// URL"),
+        .option("from", "LOCATION", "read the backup directly from this directory or s3:// URL"),
         .option(
             "credentials", "FILE",
             "S3 credentials file (access keys or credential_process); default: the environment"
@@ -32,7 +32,7 @@ struct BackupSource {
     ]
     /// For commands that read both backups.
     static let dataFlag = Flag.option(
-        "data-from", "PLACE", "the data backup, if it has its own destination (data-backup.to)")
+        "data-from", "LOCATION", "the data backup, if it has its own destination (data-backup.to)")
     static let momentFlag = Flag.option(
         "at", "REVISION|TIME",
         "a revision, a point in time (2026-03-01T12:00:00Z, 2026-03-01) or an age (10m, 7d)"

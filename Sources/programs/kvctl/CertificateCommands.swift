@@ -12,7 +12,7 @@ extension Command {
 
     static let certificateCommands: [Command] = [
         Command(
-            path: ["join-token"],
+            path: ["join-token", "create"],
             summary: "create a token that lets one new daemon join the cluster",
             details: """
                 Put the token in the file named by join.token, or in the daemon's systemd credentials.
@@ -22,41 +22,45 @@ extension Command {
             flags: [
                 .option("role", "ROLE", choices: roles, "the kind of daemon that may join"),
                 .option("name", "NAME", "restrict the token to the daemon with this name"),
-                .option("for", "TIME", "time until the token expires; default: 30m"),
-                .option(
-                    "end", "NUMBER", "revoke an unused token; kvctl certs lists the token IDs"
-                ),
+                .option("ttl", "TIME", "time until the token expires; default: 30m"),
             ],
             examples: [
-                "join-token --role node --dir /tmp/rk",
-                "join-token --role node --name node-3 --for 2h --dir /tmp/rk",
-                "join-token --end 1f0a9c3e5b7d2846 --dir /tmp/rk",
+                "join-token create --role node --dir /tmp/rk",
+                "join-token create --role node --name node-3 --ttl 2h --dir /tmp/rk",
             ],
             run: makeToken),
         Command(
-            path: ["certs"],
+            path: ["join-token", "revoke"], summary: "revoke an unused join token",
+            details: "kvctl certs list shows the numbers of the tokens.",
+            positionals: [Positional(name: "NUMBER")],
+            examples: ["join-token revoke 1f0a9c3e5b7d2846 --dir /tmp/rk"],
+            run: { (invocation) throws(Failure) in
+                try revokeToken(invocation.positionals[0], invocation)
+            }),
+        Command(
+            path: ["certs", "list"],
             summary:
                 "list mTLS certificates, join tokens and CA rotation progress",
-            examples: ["certs --dir /tmp/rk", "certs --dir /tmp/rk -o json"],
+            examples: ["certs list --dir /tmp/rk", "certs list --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
                 try show(API.ListCertificates(), invocation, CertificateReport.lines)
             }),
         Command(
-            path: ["certs", "authority"],
+            path: ["certs", "ca"],
             summary: "print the CA certificate (PEM) for clients and Prometheus",
             details: "During a CA rotation there are two certificates: clients must trust both.",
             flags: [
                 .toggle("next", "include the next CA; distribute it to clients before certs rotate")
             ],
             examples: [
-                "certs authority --dir /tmp/rk > rangekeeper.pem",
-                "certs authority --next --dir /tmp/rk > rangekeeper.pem",
+                "certs ca --dir /tmp/rk > rangekeeper.pem",
+                "certs ca --next --dir /tmp/rk > rangekeeper.pem",
             ], run: showCAs),
         Command(
             path: ["certs", "revoke"],
             summary: "revoke all certificates of a daemon or user immediately",
             details:
-                "To regain access, a daemon needs kvctl join-token --name; a user logs in again.",
+                "To regain access, a daemon needs kvctl join-token create --name; a user logs in again.",
             positionals: [
                 Positional(name: "KIND|NAME"), Positional(name: "NAME", isRequired: false),
             ],
@@ -69,11 +73,11 @@ extension Command {
             path: ["certs", "rotate"], summary: "rotate the CA without downtime",
             details: """
                 Daemons first trust both CAs, then renew their certificates; then the old CA is
-                removed. kvctl certs shows which are pending. If a controller or the CA root secret
+                removed. kvctl certs list shows which are pending. If a controller or the CA root secret
                 was compromised, use --new-root-secret, then --finish once the daemons have renewed.
                 """,
             flags: [
-                .toggle("new-seal", "derive the new CA from a new CA root secret"),
+                .toggle("new-root-secret", "derive the new CA from a new CA root secret"),
                 .toggle(
                     "finish",
                     "stop trusting the old CA now, even if its certificates are in use"),
@@ -85,12 +89,21 @@ extension Command {
             run: rotate),
     ]
 
-    private static func endToken(
+    /// The bare `join-token` also revokes, if it is given a token's number.
+    static func addTokenRevocation(to command: inout Command) {
+        command.flags.append(.option("revoke", "NUMBER", "revoke an unused token"))
+        command.run = { (invocation) throws(Failure) in
+            guard let number = invocation.string("revoke") else { return try makeToken(invocation) }
+            return try revokeToken(number, invocation)
+        }
+    }
+
+    private static func revokeToken(
         _ text: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         guard let number = UInt64(hex: text) else {
             throw invocation.usage(
-                "--revoke (--end) takes a token ID of 16 hexadecimal digits, not '\(text)'")
+                "the number of a token has 16 hexadecimal digits, not '\(text)'")
         }
         try Cluster(invocation).call(API.RevokeJoinToken(number: number))
         print(["number": .string(text), "ended": true], invocation) { _, _ in
@@ -100,11 +113,10 @@ extension Command {
     }
 
     private static func makeToken(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        if let number = invocation.string("end") { return try endToken(number, invocation) }
         guard let role = invocation.string("role") else {
             throw invocation.usage("--role is missing: one of \(roles.joined(separator: ", "))")
         }
-        let seconds = try invocation.seconds("for") ?? 1_800
+        let seconds = try invocation.seconds("ttl") ?? 1_800
         let cluster = try Cluster(invocation)
         let authorities = try cluster.call(API.SecurityStatus()).authorities
         guard let signing = authorities.first(where: { $0.phase == "signing" }),
@@ -167,7 +179,7 @@ extension Command {
             throw Failure(
                 .refused,
                 known.isEmpty
-                    ? "no daemon or user named \(name) has a certificate; see: kvctl certs"
+                    ? "no daemon or user named \(name) has a certificate; see: kvctl certs list"
                     : "\(name) is both a \(kinds.joined(separator: " and a ")); specify which: "
                         + Shell.kvctl("certs revoke", kinds[0], name))
         }
@@ -201,7 +213,7 @@ extension Command {
     private static func rotate(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         if invocation.has("finish") {
-            guard !invocation.has("new-seal") else {
+            guard !invocation.has("new-root-secret") else {
                 throw invocation.usage("--finish and --new-root-secret cannot be used together")
             }
             let missing = try cluster.call(API.ListCertificates()).missing
@@ -213,7 +225,7 @@ extension Command {
             try cluster.call(API.FinishCARotation())
         } else {
             try cluster.call(
-                API.RotateCA(to: invocation.has("new-seal") ? "new-seal" : nil))
+                API.RotateCA(to: invocation.has("new-root-secret") ? "new-seal" : nil))
         }
         print(try cluster.call(API.ListCertificates()), invocation, CertificateReport.lines)
         return .ok

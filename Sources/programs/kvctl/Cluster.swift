@@ -152,7 +152,7 @@ enum ClusterAddress {
             """
             no cluster specified: use --dir DIR (a playground), \
             --controllers HOST:PORT,... or the environment variable KVCTL_CONTROLLERS.
-            If the cluster requires authentication: kvctl login USER --controllers HOST:PORT,...
+            If the cluster requires authentication: kvctl user login USER --controllers HOST:PORT,...
             To start a local cluster: kvctl playground up --dir DIR --detach
             """)
     }

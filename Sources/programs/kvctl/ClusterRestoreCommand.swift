@@ -1,4 +1,4 @@
-// `backup restore` and `restore --data`: a lost cluster's tables, users and settings into a running one.
+// `backup restore`: a lost cluster's tables, users and settings into a running one.
 
 import AdminAPI
 import BackupCore
@@ -11,13 +11,6 @@ import SecurityCore
 import ShardCore
 
 extension Command {
-    static let dataFlags: [Flag] =
-        [
-            .toggle(
-                "data",
-                "restore a whole lost cluster into a running one, like `kvctl backup restore`")
-        ] + siteFlags
-
     static let siteFlags: [Flag] = [
         BackupSource.dataFlag,
         .option("cluster", "ID", "the lost cluster's ID, if the data backup holds several"),

@@ -11,9 +11,7 @@ struct Flag {
     var help: String
     /// The values it takes, when they are few; for errors and completion.
     var choices: [String] = []
-    /// Set for an alias: the name under which the handler reads the flag.
-    var declaredName: String?
-    /// Set for a released name that still works, but has a better one.
+    /// Set for a former name, which help omits: the name under which the handler reads the flag.
     var replacedBy: String?
 
     static func option(
@@ -70,11 +68,34 @@ struct Command: Sendable {
     var flags: [Flag] = []
     /// Complete command lines, without the leading `kvctl `.
     var examples: [String]
-    /// Its other names; set by `Aliases`.
+    /// A stray argument may be part of a password, so errors must not quote it.
+    var mayContainPassword = false
+    /// Its other current names. This and the next three properties are set by `Spellings`.
     var aliases: [String] = []
+    var isShortForm = false
+    /// Set for a former name, which help omits: the name of the command that it runs.
+    var replacedBy: String?
+    /// The values of flags that a former name stands for.
+    var impliedFlags: [String: String] = [:]
     var run: @Sendable (Invocation) throws(Failure) -> ExitCode
 
     var name: String { path.joined(separator: " ") }
+
+    var verb: String { path[path.count - 1] }
+
+    /// The name for help and messages.
+    var currentName: String { replacedBy ?? name }
+
+    /// `currentName`, and the implied flags.
+    var currentWords: [String] {
+        currentName.split(separator: " ").map(String.init)
+            + impliedFlags.sorted { $0.key < $1.key }.flatMap { ["--" + $0.key, $0.value] }
+    }
+
+    /// Lists show each command once, under its full current name.
+    var isListed: Bool { replacedBy == nil && !isShortForm }
+
+    var currentFlags: [Flag] { flags.filter { $0.replacedBy == nil } }
 
     /// `table create NAME`: the words of the synopsis.
     var synopsis: String {
@@ -100,7 +121,7 @@ struct Command: Sendable {
             "output", "FORMAT", short: "o", choices: ["table", "json"], "table (default) or json"),
         .option("dir", "DIR", "connect to the playground in DIR"),
         .option("controllers", "HOST:PORT,...", "connect to these controllers"),
-        .option("context", "NAME", "connect to a cluster saved by kvctl login"),
+        .option("context", "NAME", "connect to a cluster saved by kvctl user login"),
         .option("identity", "DIR", "authenticate with the client certificate in DIR"),
         .option(
             "request-timeout", "TIME", "timeout of each request, such as 500ms or 1m; default: 5s"),

@@ -18,14 +18,14 @@ enum CommandHints {
         ),
         (
             ["node status", "node show", "node get"],
-            "for all nodes: kvctl nodes\nfor one node: kvctl node describe NODE"
+            "for all nodes: kvctl node list\nfor one node: kvctl node describe NODE"
         ),
         (
-            ["pitr", "rpo", "snapshot", "table restore", "data-backup restore"],
+            ["pitr", "rpo", "snapshot", "data-backup restore"],
             """
-            for point-in-time recovery: kvctl restore-table TABLE --at TIME --as NEW
-            for the available recovery points: kvctl data-backup list
-            for the backup lag (RPO): kvctl data-backup status
+            for point-in-time recovery: kvctl table restore TABLE --at TIME --as NEW
+            for the available recovery points: kvctl backup points
+            for the backup lag (RPO): kvctl backup status
             """
         ),
         (
@@ -41,7 +41,7 @@ enum CommandHints {
             to roll back an upgrade that is not finalized: kvctl cluster rollback
             to do that by hand: kvctl upgrade hold, then install the previous version
             to undo an operation: kvctl ops reverse ID
-            to recover earlier data: kvctl restore-table TABLE --at TIME --as NEW
+            to recover earlier data: kvctl table restore TABLE --at TIME --as NEW
             """
         ),
         (
@@ -51,22 +51,19 @@ enum CommandHints {
             to add it to a playground: kvctl playground add
             """
         ),
-        (["cas"], "for compare-and-set: kvctl put TABLE KEY VALUE --if SEQUENCER"),
+        (["join-token list"], "for the unused tokens: kvctl certs list"),
+        (["cas"], "for compare-and-set: kvctl record put TABLE KEY VALUE --if SEQUENCER"),
     ]
 
-    /// For each noun, the commands that act on it but are outside its family. A list, because the
-    /// word alone would mislead: `user del` must not suggest deleting a record.
+    /// For each noun, the commands that act on it but belong to another noun. A list, because the
+    /// verb alone would mislead: `user del` must not suggest deleting a record.
     static let related: [String: [String]] = [
-        "cluster": [
-            "status", "health", "doctor", "wait", "events", "top", "rebalance", "verify",
-            "restore", "recover", "version",
-        ],
-        "group": ["replace", "rebalance"],
-        "node": ["replace", "rebalance"],
-        "record": ["get", "put", "del", "list"],
-        "replica": ["replace", "verify"],
-        "shard": ["shards", "split", "move", "merge"],
-        "table": ["shards", "split", "move", "merge", "import", "export", "verify", "heat"],
+        "backup": ["table restore", "keys restore", "metadata restore"],
+        "cluster": ["load top", "table verify", "backup restore", "metadata recover", "version"],
+        "group": ["node replace", "cluster rebalance"],
+        "node": ["cluster rebalance"],
+        "replica": ["node replace", "table verify"],
+        "table": ["shard list", "shard split", "shard move", "shard merge", "load heat"],
     ]
 
     /// Verbs that different families use for the same job.
@@ -78,9 +75,9 @@ enum CommandHints {
     /// The error for `words`: an unknown first word, or a family and an unknown verb.
     static func unknown(_ words: [String], among commands: [Command]) -> Failure {
         let isFamily = words.count > 1 && commands.contains { $0.path[0] == words[0] }
-        let meant = meant(by: words, among: commands.map(\.name))
+        let meant = meant(by: words, among: commands)
         let path = Array(words.prefix(isFamily || meant != nil ? 2 : 1))
-        let help = (["kvctl"] + words.prefix(isFamily ? 1 : 0) + ["--help"]).joined(separator: " ")
+        let help = isFamily ? "kvctl \(Spellings.currentNoun(words[0])) --help" : "kvctl --help"
         let hint = hint(path, meant: meant, commands)
         return Failure(
             .usage, "unknown command '\(path.joined(separator: " "))'\(hint)\nsee: \(help)")
@@ -88,17 +85,22 @@ enum CommandHints {
 
     /// The command for a noun and a verb in either order, of which the noun may be a plural and the
     /// verb a synonym.
-    private static func meant(by words: [String], among names: [String]) -> String? {
+    private static func meant(by words: [String], among commands: [Command]) -> String? {
         guard words.count > 1 else { return nil }
         let (first, second) = (words[0].lowercased(), words[1].lowercased())
         for (word, verb) in [(first, second), (second, first)] {
             let verbs = [verb] + (synonyms.first { $0.contains(verb) } ?? [])
-            for noun in [word, word.hasSuffix("s") ? String(word.dropLast()) : word] {
-                if related[noun]?.contains(verb) == true { return verb }
-                if noun == "shard", verbs.contains("list") { return "shards" }
-                if let name = verbs.map({ "\(noun) \($0)" }).first(where: names.contains) {
-                    return name
-                }
+            let singular = word.hasSuffix("s") ? String(word.dropLast()) : word
+            let nouns = [word, singular, Spellings.currentNoun(word)]
+            for path in verbs.flatMap({ verb in nouns.map { [$0, verb] } }) {
+                if let own = commands.first(where: { $0.path == path }) { return own.currentName }
+            }
+            // A verb that was once a command, as in `table shards`, stands for its successor.
+            let successor = commands.first { $0.path == [verb] }?.currentName
+            for noun in nouns {
+                let other = related[noun]?.first { $0 == successor || $0.hasSuffix(" " + verb) }
+                if let other { return other }
+                if let successor, successor.hasPrefix(noun + " ") { return successor }
             }
         }
         return nil
@@ -108,10 +110,24 @@ enum CommandHints {
         let term = path.joined(separator: " ").lowercased()
         if let hint = hints.first(where: { $0.terms.contains(term) }) { return "\n" + hint.text }
         if let meant { return "; did you mean kvctl \(meant)?" }
-        let withFamily = commands.filter { $0.path.dropFirst().first == term }.map(\.name)
-        if !withFamily.isEmpty { return "; did you mean \(withFamily.joined(separator: " or "))?" }
-        let siblings = commands.filter { $0.path.starts(with: path.dropLast()) }
-            .compactMap { $0.path.dropFirst(path.count - 1).first }
-        return Suggestion.text(for: path[path.count - 1], in: siblings)
+        let withNoun = commands.filter { $0.isListed && $0.path.dropFirst().first == term }
+        if !withNoun.isEmpty {
+            return "; did you mean \(withNoun.map(\.name).joined(separator: " or "))?"
+        }
+        return spellingHint(path, commands)
+    }
+
+    /// Suggests the word that the last of `path` misspells, or its successor if it is a former name.
+    private static func spellingHint(_ path: [String], _ commands: [Command]) -> String {
+        let (place, noun) = (path.count - 1, path.dropLast().map(Spellings.currentNoun))
+        let siblings = commands.filter { $0.path.count > place && $0.path.starts(with: noun) }
+        let text = Suggestion.text(for: path[place], in: siblings.map { $0.path[place] })
+        let found = siblings.filter { text.hasSuffix(" \($0.path[place])?") }
+        guard let former = found.first, found.allSatisfy({ $0.replacedBy != nil }) else {
+            return text
+        }
+        let isNoun = former.path.count > path.count
+        return
+            "; did you mean \(isNoun ? Spellings.currentNoun(former.path[0]) : former.currentName)?"
     }
 }

@@ -1,4 +1,4 @@
-// `contexts.json`: saved clusters and the identity for each. `kvctl login` writes it.
+// `contexts.json`: saved clusters and the identity for each. `kvctl user login` writes it.
 
 import FoundationEssentials
 import Glibc
@@ -32,7 +32,8 @@ struct Contexts: Codable {
     static func read() throws(Failure) -> Contexts {
         guard let data = FileManager.default.contents(atPath: path) else { return Contexts() }
         do { return try JSONDecoder().decode(Contexts.self, from: data) } catch {
-            throw Failure(.refused, "\(path) is damaged: fix it, or delete it and run kvctl login")
+            throw Failure(
+                .refused, "\(path) is damaged: fix it, or delete it and run kvctl user login")
         }
     }
 
@@ -77,7 +78,7 @@ struct Contexts: Codable {
             throw Failure(
                 .refused,
                 "there is no context \(name)"
-                    + (known.isEmpty ? "; kvctl login creates one" : "; available: \(known)"))
+                    + (known.isEmpty ? "; kvctl user login creates one" : "; available: \(known)"))
         }
         return (name, context)
     }

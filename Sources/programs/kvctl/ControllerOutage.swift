@@ -1,4 +1,4 @@
-// What `doctor` and `health` report when no controller is active.
+// What `doctor` and `cluster health` report when no controller is active.
 
 import HealthCore
 import OperatorClient

@@ -1,8 +1,7 @@
-// `data-backup status|now|list|verify|drill|keep|kit` and `restore-table`: the backup of the data.
+// `backup points|drill|keep` and `table restore`: the recovery points of the data.
 
 import AdminAPI
 import BackupCore
-import DataBackup
 import FoundationEssentials
 import KVBase
 import MetadataBackup
@@ -11,30 +10,12 @@ import OperatorClient
 extension Command {
     static let dataBackupCommands: [Command] = [
         Command(
-            path: ["data-backup", "status"],
-            summary: "show the lag (current RPO) and errors of the data backup",
-            details: """
-                The data backup is continuous and provides point-in-time recovery (kvctl restore-table).
-                The line 'at risk' is the current RPO: the writes that would be lost with all nodes.
-                Exits 5 if it exceeds data-backup.interval by 9 s, or the backup is failing.
-                """,
-            examples: ["data-backup status --dir /tmp/rk"], run: dataBackupStatus),
-        Command(
-            path: ["data-backup", "now"],
-            summary: "wait until all earlier writes are in the data backup",
-            flags: [.toggle("no-wait", "return once the operation has started")],
-            examples: ["data-backup now --dir /tmp/rk"],
-            run: { invocation throws(Failure) in
-                try start(API.BackUpData(), invocation, waitsUnlessTold: true)
-            }),
-        Command(
-            path: ["data-backup", "list"],
+            path: ["backup", "points"],
             summary: "list the recovery window of each table, and the flushes and drops",
-            examples: ["data-backup list --dir /tmp/rk", "data-backup list --dir /tmp/rk -o json"],
+            examples: ["backup points --dir /tmp/rk", "backup points --dir /tmp/rk -o json"],
             run: listDataBackup),
-        dataVerify,
         Command(
-            path: ["data-backup", "drill"],
+            path: ["backup", "drill"],
             summary: "test the backup: restore a table, compare it, and drop the copy",
             details: """
                 Without TABLE, tests the least recently tested table. The restored copy is hidden from clients.
@@ -43,47 +24,31 @@ extension Command {
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             flags: waitFlags,
             examples: [
-                "data-backup drill --dir /tmp/rk", "data-backup drill stocks --dir /tmp/rk",
+                "backup drill --dir /tmp/rk", "backup drill stocks --dir /tmp/rk",
             ],
             run: { invocation throws(Failure) in
                 try start(API.StartDrill(table: invocation.positionals.first), invocation)
             }),
         Command(
-            path: ["data-backup", "keep"],
+            path: ["backup", "keep"],
             summary: "keep a recovery point beyond the retention period",
             flags: [
-                momentFlag, .option("note", "TEXT", "a reason, shown by kvctl data-backup list"),
+                momentFlag, .option("note", "TEXT", "a reason, shown by kvctl backup points"),
                 .toggle(
                     "end",
-                    "release the recovery point; pass --at as kvctl data-backup list shows it"),
+                    "release the recovery point; pass --at as kvctl backup points shows it"),
             ],
             examples: [
-                "data-backup keep --at 10m --note 'before the release' --dir /tmp/rk",
-                "data-backup keep --at 189d8a3c5e1f0000-ffffffff-ffffffff --end --dir /tmp/rk",
+                "backup keep --at 10m --note 'before the release' --dir /tmp/rk",
+                "backup keep --at 189d8a3c5e1f0000-ffffffff-ffffffff --end --dir /tmp/rk",
             ], run: pinRecoveryPoint),
         Command(
-            path: ["data-backup", "kit"],
-            summary: "list what to keep off-site for disaster recovery",
-            examples: ["data-backup kit --dir /tmp/rk"], run: showKit),
-        Command(
-            path: ["data-backup", "key"], summary: "generate an encryption key for the data backup",
-            details: """
-                Put the key in the data-backup.key file of every node and controller. The last line is used to encrypt.
-                To rotate keys, add the new line above the old ones everywhere and restart each daemon;
-                then make it the last line, and restart again.
-                """,
-            examples: ["data-backup key > backup.key"],
-            run: { _ in
-                Terminal.data(ArchiveKeys.generate())
-                return .ok
-            }),
-        Command(
-            path: ["restore-table"],
+            path: ["table", "restore"],
             summary: "point-in-time recovery: restore a table under a new name",
             details: """
                 The restored table appears once it is complete. The original table, if it exists, is not changed.
                 Cancel with kvctl ops cancel. --dry-run estimates the bytes to read and the duration.
-                kvctl data-backup list shows the recovery window, and kvctl data-backup status the RPO.
+                kvctl backup points shows the recovery window, and kvctl backup status the RPO.
                 """,
             positionals: [Positional(name: "TABLE")],
             flags: [
@@ -93,10 +58,10 @@ extension Command {
                 .toggle("dry-run", "show the plan without restoring"),
             ] + deletionFlags + waitFlags,
             examples: [
-                "restore-table stocks --at 10m --as stocks-before --dir /tmp/rk",
-                "restore-table stocks --before-drop --as stocks --dir /tmp/rk",
-                "restore-table stocks --at 2026-03-01T12:00:00Z --as old --dry-run --dir /tmp/rk",
-                "restore-table logs --at 1h --as march --from 2026-03 --to 2026-04 --dir /tmp/rk",
+                "table restore stocks --at 10m --as stocks-before --dir /tmp/rk",
+                "table restore stocks --before-drop --as stocks --dir /tmp/rk",
+                "table restore stocks --at 2026-03-01T12:00:00Z --as old --dry-run --dir /tmp/rk",
+                "table restore logs --at 1h --as march --from 2026-03 --to 2026-04 --dir /tmp/rk",
             ], run: restoreTable),
     ]
 
@@ -109,26 +74,13 @@ extension Command {
         .toggle($0.pointName, "just before the last \($0.rawValue), or the last one up to --at")
     }
 
-    // MARK: Status
-
-    private static func dataBackupStatus(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call(API.DataBackupStatus())
-        print(status, invocation, DataBackupReport.status)
-        return status.body.isHealthy ? .ok : .unhealthy
-    }
+    // MARK: Recovery points
 
     private static func listDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let list = try BackupJob.onData(API.ListDataBackup(), Cluster(invocation)).result
         print(list, invocation, DataBackupReport.list)
         return .ok
     }
-
-    private static func showKit(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call(API.DataBackupStatus())
-        return try showKit(invocation) { _ in status.json }
-    }
-
-    // MARK: Recovery points
 
     private static func pinRecoveryPoint(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let request = API.KeepRecoveryPoint(
@@ -138,7 +90,7 @@ extension Command {
         let done =
             invocation.has("end")
             ? "recovery point released; the retention period (data-backup.keep) applies again"
-            : "recovery point kept until released with --end; see kvctl data-backup list"
+            : "recovery point kept until released with --end; see kvctl backup points"
         Terminal.data(invocation.wantsJSON ? "{}" : done)
         return .ok
     }
@@ -194,7 +146,7 @@ extension Invocation {
             throw usage("--before-flush cannot be used with --before-drop")
         }
         if let name = given.first { return has("at") ? "\(name):\(try dataMoment())" : name }
-        // As kvctl data-backup list shows it.
+        // As kvctl backup points shows it.
         if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {
             return text
         }

@@ -1,4 +1,4 @@
-// `data-backup verify`, through a controller or directly at the backup's destination.
+// Verifies the data backup directly at its destination, and reports the result of a verification.
 
 import AdminAPI
 import BackupCore
@@ -10,42 +10,6 @@ import ObjectStore
 import OperatorClient
 
 extension Command {
-    static let dataVerify = Command(
-        path: ["data-backup", "verify"],
-        summary: "check the data backup for damaged or missing objects",
-        details: """
-            Reads every object, and shows the latest restorable time of each table.
-            With --from, needs no cluster and only read access.
-            Exits 5 if an object is damaged or missing, or a restore would be incomplete.
-            """,
-        flags: [.toggle("no-wait", "return once the operation has started")] + BackupSource.flags
-            + [
-                BackupSource.dataFlag,
-                .option(
-                    "cluster", "ID", "with --from: the cluster's ID, if the backup holds several"),
-            ],
-        examples: ["data-backup verify --dir /tmp/rk", "data-backup verify --from /mnt/backup"],
-        run: verifyDataBackup)
-
-    private static func verifyDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        guard let source = try BackupSource(invocation) else {
-            if let flag = ["credentials", "key", "cluster"].first(where: invocation.has) {
-                throw invocation.usage("--\(flag) requires --from")
-            }
-            return try verify(
-                API.VerifyDataBackup(), result: API.ShowDataVerification.init(operation:),
-                invocation,
-                DataBackupReport.verification, exitCode: \.exitCode
-            ).print(invocation)
-        }
-        guard !invocation.has("no-wait") else {
-            throw invocation.usage("--no-wait cannot be used with --from")
-        }
-        let result = try verifyData(source, cluster: invocation.string("cluster"))
-        print(local: result, invocation, DataBackupReport.verification)
-        return result.exitCode
-    }
-
     /// `cluster`: by default that of the metadata backup, or the only one.
     static func verifyData(_ source: BackupSource, cluster: String?) throws(Failure)
         -> DataVerificationView

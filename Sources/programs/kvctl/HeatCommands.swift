@@ -1,4 +1,4 @@
-// `heat`: a text heat map of load by key range.
+// `load heat`: a text heat map of load by key range.
 
 import AdminAPI
 import Glibc
@@ -7,7 +7,8 @@ import OperatorClient
 extension Command {
     static let heatCommands: [Command] = [
         Command(
-            path: ["heat"], summary: "find hot shards: a heat map of load by key range over time",
+            path: ["load", "heat"],
+            summary: "find hot shards: a heat map of load by key range over time",
             details: """
                 Rows are key ranges and columns are time steps; the default period is the last hour.
                 Each character of the scale means twice the load of the previous one. Letters mark
@@ -29,9 +30,11 @@ extension Command {
                 .option("limit", "N", "maximum number of rows; default: 30"),
             ],
             examples: [
-                "heat --dir /tmp/rk", "heat orders --since yesterday --by time --dir /tmp/rk",
-                "heat orders --since 18:00 --until 19:00 --dir /tmp/rk -o json",
-                "heat --node node-1 --dir /tmp/rk", "heat --client cart --by bytes --dir /tmp/rk",
+                "load heat --dir /tmp/rk",
+                "load heat orders --since yesterday --by time --dir /tmp/rk",
+                "load heat orders --since 18:00 --until 19:00 --dir /tmp/rk -o json",
+                "load heat --node node-1 --dir /tmp/rk",
+                "load heat --client cart --by bytes --dir /tmp/rk",
             ],
             run: heat)
     ]
@@ -261,7 +264,9 @@ struct HeatReport {
         guard !marks.isEmpty else { return [] }
         var lines = [""]
         let omitted = answer.omitted + answer.marks.count - marks.count
-        if omitted > 0 { lines.append("\(Quantity.grouped(omitted)) earlier events: kvctl events") }
+        if omitted > 0 {
+            lines.append("\(Quantity.grouped(omitted)) earlier events: kvctl cluster events")
+        }
         for (letter, mark) in marks {
             let time = time(mark.at)
             let day = isLong ? time.day.dropFirst(5).prefix(5) + " " : ""

@@ -6,9 +6,10 @@ import OperatorClient
 extension Command {
     static let help = Command(
         path: ["help"], summary: "list commands, or show the help of one",
-        details: "With -o json, prints every command with its arguments, flags and examples.",
+        details:
+            "With -o json, prints every command with its arguments, flags and examples, including former names.",
         positionals: [
-            Positional(name: "COMMAND", isRequired: false),
+            Positional(name: "NOUN", isRequired: false),
             Positional(name: "VERB", isRequired: false),
         ],
         flags: [.toggle("all", "list every command, the global flags and the exit codes")],
@@ -23,10 +24,8 @@ extension Command {
                     "flags": .array(globalFlags.map(\.json)),
                 ]
                 Terminal.data(json.encoded(pretty: true))
-            } else if let command = found.first(where: { $0.path == words }) {
-                Terminal.data(HelpText.of(command))
-            } else if let family = words.first {
-                Terminal.data(HelpText.family(family, found))
+            } else if !words.isEmpty {
+                Terminal.data(HelpText.page(words))
             } else {
                 Terminal.data(invocation.has("all") ? HelpText.fullList(all) : HelpText.overview)
             }
@@ -37,6 +36,7 @@ extension Command {
         [
             "name": .string(name), "summary": .string(summary),
             "aliases": .array(aliases.map { .string($0) }),
+            "replacedBy": replacedBy == nil ? .null : .string(currentWords.joined(separator: " ")),
             "arguments": .array(
                 positionals.map { argument in
                     [

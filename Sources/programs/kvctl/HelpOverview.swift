@@ -1,58 +1,50 @@
-// The top-level help. It names each command or family once; a test checks that none is missing.
+// The top-level help. It names each short form and noun once; a test checks that none is missing.
 
 extension HelpText {
     static let overview = """
         \(heading)
 
-        Common commands:
-          status                   show cluster health, controllers, routers, nodes and groups
-          doctor                   diagnose problems and suggest remedies
-          split                    split a hot or large shard and move one half
-          replace                  move the replicas of a node to a spare
+        Short forms:
+          status                 show cluster health, controllers, routers, nodes and groups
+          doctor                 diagnose problems and suggest remedies
+          split                  split a hot or large shard and move one half
+          replace                move the replicas of a node to a spare
 
-        Monitoring and troubleshooting:
-          health, wait             check cluster health, or wait until the cluster is healthy
-          nodes, routers           list nodes or routers
-          groups, shards           list replication groups or shards
-          events, why              show the event log, or the reasons for automatic decisions
-          top, heat, who, slow     find hot shards, hot keys, top clients and slow requests
-          runbook, debug*          follow the runbook of an alert; collect a debug bundle
-          verify                   compare the replicas of live tables, and check their collections
-          whatif                   simulate a failure, growth or a changed setting
+        Monitoring and management:
+          cluster                health, events, reasons for decisions, forecasts, rebalancing;
+                                 install, change, restart and upgrade from one file, over SSH
+          load                   find hot shards, hot keys, top clients and slow requests
+          node, router           list, describe, replace, drain and maintain nodes; remove routers
+          shard                  list, split, move and merge shards
+          group, replica         list groups, transfer leadership, add replicas, recover a quorum
+          ops                    watch, pause, cancel or undo operations; apply a saved plan
+          controller             list, add and remove controllers
+          config, quota          change runtime settings and rate limits
+          upgrade                follow a rolling upgrade, hold it for rollback, or finalize it
+          debug                  follow the runbook of an alert; collect a debug bundle
 
         Data:
-          table*                   create, list, describe, swap and drop tables
-          database*                list, declare (sharded) and drop Redis databases
-          get, put, del, list      read and write records; compare-and-set with --if
-          import, export, keys*    load or dump tables (CSV, JSON Lines) and Redis keys; copy from Redis
-
-        Cluster management:
-          cluster*                 install, change, restart and upgrade a cluster from one file, over SSH
-          node*, router*           describe, drain, maintain and decommission nodes; remove routers
-          move, merge, rebalance   move or merge shards; balance replicas and load
-          group*, replica*         transfer leadership, add replicas, recover from quorum loss
-          ops*, apply              watch, pause, cancel or undo operations; run a saved plan
-          controller*, metadata*   add or remove controllers; migrate metadata to or from etcd
-          config*, quota*          change runtime settings and rate limits
-          upgrade*                 follow a rolling upgrade, hold it for rollback, or finalize it
+          table                  create, list, drop, import, export, verify and restore tables
+          record                 get, put, delete and list records; compare-and-set with --if
+          database               list, declare (sharded) and drop Redis databases; copy from Redis
+          keys                   export, import and restore Redis keys by pattern
 
         Backup and recovery:
-          backup*, data-backup*    continuous backup (status and RPO, verify); recovery points, drills
-          restore-table            point-in-time recovery of a table
-          restore, recover         restore a lost cluster from a backup; rebuild metadata from nodes
+          backup                 status and RPO, recovery points, drills; restore a lost cluster
+          metadata               restore or rebuild lost metadata; migrate it to or from etcd
 
         Security:
-          security*, certs*        enable mTLS and authentication; manage certificates and the CA
-          user*, audit*            manage users, roles and permissions; read the audit log
-          login, context*          log in to a cluster; switch between clusters
-          join-token, api-token*   create tokens for new daemons and for the HTTP API
+          security, certs        enable mTLS and authentication; manage certificates and the CA
+          user, audit            log in; manage users, roles and permissions; read the audit log
+          context                switch between clusters
+          join-token, api-token  create tokens for new daemons and for the HTTP API
 
         Other:
-          playground*              run a local cluster: kvctl playground up --dir /tmp/rk --detach
-          version, completion      show versions; print a shell completion script
+          playground             run a local cluster: kvctl playground up --dir /tmp/rk --detach
+          version, completion    show versions; print a shell completion script
 
         Select a cluster with --controllers HOST:PORT,..., --context NAME or --dir DIR (a playground).
-        For flags, examples and subcommands (*): kvctl COMMAND --help
+        For verbs: kvctl NOUN --help. For flags and examples: kvctl NOUN VERB --help
         For all commands, global flags and exit codes: kvctl help --all
         """
 }

@@ -6,7 +6,7 @@ enum HelpText {
     static let heading = """
         kvctl - operate a Rangekeeper cluster
 
-        usage: kvctl COMMAND [ARGUMENTS] [FLAGS]
+        usage: kvctl NOUN VERB [ARGUMENTS] [FLAGS]
         """
 
     /// Every command. scripts/manpage.py parses this layout.
@@ -14,13 +14,13 @@ enum HelpText {
         """
         \(heading)
 
-        \(list(commands))
+        \(list(commands.filter(\.isListed).sorted { $0.path[0] < $1.path[0] }))
 
         Global flags:
         \(list(Command.globalFlags))
 
         The cluster is selected by --dir, --controllers, KVCTL_CONTROLLERS or the context saved by
-        kvctl login.
+        kvctl user login.
         The client certificate comes from --identity, KVCTL_IDENTITY or the context.
         Data goes to standard output, messages to standard error.
         Exit codes: 0 ok, 1 failure, 2 usage, 3 unreachable, 4 unauthenticated, 5 unhealthy,
@@ -29,11 +29,22 @@ enum HelpText {
         Examples:
           kvctl playground up --dir /tmp/rk --detach
           kvctl status --dir /tmp/rk
-          kvctl COMMAND --help
+          kvctl NOUN VERB --help
         """
     }
 
-    static func family(_ name: String, _ commands: [Command]) -> String {
+    /// The help of a noun or a command. A former name gets the help of its successor.
+    static func page(_ words: [String]) -> String {
+        let noun = Spellings.currentNoun(words[0])
+        let verbs = Command.all.filter { $0.isListed && $0.path.count > 1 && $0.path[0] == noun }
+        let name = Command.all.first { $0.path == words }?.currentName
+        guard words.count > 1 || verbs.isEmpty,
+            let command = Command.all.first(where: { $0.name == name })
+        else { return family(noun, verbs) }
+        return of(command)
+    }
+
+    private static func family(_ name: String, _ commands: [Command]) -> String {
         let related = CommandHints.related[name].map {
             HelpLayout.wrap("Related commands: " + $0.joined(separator: ", ")) + "\n"
         }
@@ -46,16 +57,14 @@ enum HelpText {
             """
     }
 
-    static func of(_ command: Command) -> String {
+    private static func of(_ command: Command) -> String {
         var sections = ["kvctl \(command.name) - \(command.summary)"]
         sections.append("usage: kvctl \(command.synopsis) [FLAGS]")
         if !command.details.isEmpty { sections.append(HelpLayout.wrap(command.details)) }
         if !command.aliases.isEmpty {
             sections.append("Also available as: " + command.aliases.joined(separator: ", "))
         }
-        let verbs = Command.all.filter { Array($0.path.dropLast()) == command.path }
-        if !verbs.isEmpty { sections.append("Subcommands:\n" + list(verbs)) }
-        if !command.flags.isEmpty { sections.append("Flags:\n" + list(command.flags)) }
+        if !command.flags.isEmpty { sections.append("Flags:\n" + list(command.currentFlags)) }
         sections.append("Global flags:\n" + list(Command.globalFlags))
         let examples = command.examples.map(example)
         sections.append("Examples:\n" + examples.joined(separator: "\n"))
@@ -76,7 +85,7 @@ enum HelpText {
             commands.map { command in
                 (
                     command.synopsis,
-                    command.summary + command.aliases.map { " (also: \($0))" }.joined()
+                    command.summary + command.aliases.map { " (short: \($0))" }.joined()
                 )
             })
     }

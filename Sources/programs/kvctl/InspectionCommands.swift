@@ -1,4 +1,4 @@
-// `health`, `node describe`: single parts of the cluster's status.
+// `cluster health`, `node describe`: single parts of the cluster's status.
 
 import AdminAPI
 import OperatorClient
@@ -6,9 +6,10 @@ import OperatorClient
 extension Command {
     static let inspectionCommands: [Command] = [
         Command(
-            path: ["health"], summary: "show cluster health in one line",
+            path: ["cluster", "health"], summary: "show cluster health in one line",
             details: "Exits 5 when a rolling restart should wait. For remedies, run: kvctl doctor",
-            examples: ["health --dir /tmp/rk", "health --dir /tmp/rk -o json"], run: showHealth),
+            examples: ["cluster health --dir /tmp/rk", "cluster health --dir /tmp/rk -o json"],
+            run: showHealth),
         Command(
             path: ["node", "describe"],
             summary: "show a node's state, disks, replicas and running operations",

@@ -9,12 +9,13 @@ import Synchronization
 struct Invocation {
     let command: Command
     private(set) var positionals: [String] = []
-    private var flags: [String: [String]] = [:]
+    private var flags: [String: [String]]
     private static let warnings = Mutex<Set<String>>([])
 
     /// Checks `words` (those after the command's name) against the command.
     init(_ command: Command, _ words: [String]) throws(Failure) {
         self.command = command
+        flags = command.impliedFlags.mapValues { [$0] }
         var rest = words[...]
         var flagsEnded = false
         while let word = rest.popFirst() {
@@ -33,7 +34,8 @@ struct Invocation {
             throw usage("\(missing) is missing")
         }
         if let last = positionals.indices.last, command.positional(at: last) == nil {
-            throw usage("unexpected argument '\(positionals[command.positionals.count])'")
+            let quoted = " '\(positionals[command.positionals.count])'"
+            throw usage("unexpected argument" + (command.mayContainPassword ? "" : quoted))
         }
     }
 
@@ -99,19 +101,19 @@ struct Invocation {
     func requestTimeout() throws(Failure) -> Double { try seconds("request-timeout") ?? 5 }
 
     func usage(_ message: String) -> Failure {
-        Failure(.usage, "\(message)\nsee: kvctl \(command.name) --help")
+        Failure(.usage, "\(message)\nsee: kvctl \(command.currentName) --help")
     }
 
     private mutating func take(_ word: String, _ rest: inout ArraySlice<String>) throws(Failure) {
         let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         guard let flag = command.flag(String(parts[0])) else {
-            let names = (command.flags + Command.globalFlags).map { "--" + $0.name }
+            let names = (command.currentFlags + Command.globalFlags).map { "--" + $0.name }
             throw usage(
                 "unknown flag \(parts[0])" + Suggestion.text(for: String(parts[0]), in: names))
         }
         guard flag.value != nil else {
             guard parts.count == 1 else { throw usage("--\(flag.name) takes no value") }
-            flags[flag.declaredName ?? flag.name, default: []].append("")
+            flags[flag.replacedBy ?? flag.name, default: []].append("")
             return
         }
         guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
@@ -122,7 +124,7 @@ struct Invocation {
                 "--\(flag.name) must be one of \(flag.choices.joined(separator: ", ")), not '\(value)'"
             )
         }
-        flags[flag.declaredName ?? flag.name, default: []].append(value)
+        flags[flag.replacedBy ?? flag.name, default: []].append(value)
     }
 }
 

@@ -1,4 +1,4 @@
-// `top`: where the load is.
+// `load top`: where the load is.
 
 import Glibc
 import OperatorClient
@@ -6,7 +6,8 @@ import OperatorClient
 extension Command {
     static let loadCommands: [Command] = [
         Command(
-            path: ["top"], summary: "show the busiest tables, groups and shards (hot shards)",
+            path: ["load", "top"],
+            summary: "show the busiest tables, groups and shards (hot shards)",
             details: """
                 Shows requests per second, as counted by group leaders over the last few seconds.
                 The rows are ranked by COST, their share of the CPU time of all requests.
@@ -17,7 +18,9 @@ extension Command {
                 .option("limit", "N", "groups and shards shown; default: 10 of each"),
                 .option("interval", "TIME", "refresh interval; default: 1s"),
             ],
-            examples: ["top --dir /tmp/rk", "top --once --limit 3 --dir /tmp/rk -o json"],
+            examples: [
+                "load top --dir /tmp/rk", "load top --once --limit 3 --dir /tmp/rk -o json",
+            ],
             run: top)
     ]
 

@@ -1,4 +1,4 @@
-// `login` and `context`: saved clusters and the credentials for them.
+// `user login` and `context`: saved clusters and the credentials for them.
 
 import AdminAPI
 import Cryptography
@@ -13,7 +13,8 @@ import SettingsCore
 extension Command {
     static let loginCommands: [Command] = [
         Command(
-            path: ["login"], summary: "log in with a password and get a 12-hour mTLS certificate",
+            path: ["user", "login"],
+            summary: "log in with a password and get a 12-hour mTLS certificate",
             details: """
                 Saves the cluster and the certificate as the default context. The first login needs
                 the fingerprint of the cluster's CA, as shown by kvctl security status: pass
@@ -25,13 +26,13 @@ extension Command {
                 .option("fingerprint", "HEX", "SHA-256 fingerprint of the cluster's CA"),
             ],
             examples: [
-                "login anna --controllers 10.0.0.1:7300,10.0.0.2:7300",
-                "login anna --context prod --password-file ~/.prod-password",
+                "user login anna --controllers 10.0.0.1:7300,10.0.0.2:7300",
+                "user login anna --context prod --password-file ~/.prod-password",
             ],
             run: login),
         Command(
             path: ["context", "list"],
-            summary: "list clusters saved by kvctl login; * marks the current one",
+            summary: "list clusters saved by kvctl user login; * marks the current one",
             examples: ["context list", "context list -o json"], run: listContexts),
         Command(
             path: ["context", "use"], summary: "set the default cluster",
@@ -180,7 +181,7 @@ extension Command {
             ]
         }
         print(["contexts": .array(list)], invocation) { _, palette in
-            guard !list.isEmpty else { return ["no contexts; kvctl login creates one"] }
+            guard !list.isEmpty else { return ["no contexts; kvctl user login creates one"] }
             var table = TextTable([.text("CONTEXT"), .text("CONTROLLERS"), .text("IDENTITY")])
             for (name, context) in sorted {
                 table.add([

@@ -17,7 +17,8 @@ struct NodeDetails {
         let status = try cluster.call(API.Status())
         guard let node = status.elements(\.nodes, "nodes").first(where: { $0.name == name }) else {
             let suggestion = Suggestion.text(for: name, in: status.nodes.map(\.name))
-            throw Failure(.refused, "there is no node named \(name)\(suggestion)\nsee: kvctl nodes")
+            throw Failure(
+                .refused, "there is no node named \(name)\(suggestion)\nsee: kvctl node list")
         }
         self.node = node
         groups = status.elements(\.groups, "groups").filter {

@@ -31,7 +31,7 @@ extension Command {
         let cluster = try Cluster(invocation)
         let nodes = try cluster.call(API.ListNodes()).nodes
         guard let node = nodes.first(where: { $0.name == name || String($0.id) == name })
-        else { throw Failure(.refused, "there is no node \(name); see: kvctl nodes") }
+        else { throw Failure(.refused, "there is no node \(name); see: kvctl node list") }
         let address = node.rpc
         func ask(starts: Bool) throws(Failure) -> [ScrubStatus] {
             try failing { () throws(ClientError) in

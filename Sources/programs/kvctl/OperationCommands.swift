@@ -1,4 +1,4 @@
-// `replace`, `replica`, `drain`, `transfer`, `ops`, `doctor`: changing where replicas live.
+// `replace`, `ops`, `doctor`, and the other commands that change where replicas live.
 
 import OperatorClient
 
@@ -8,7 +8,7 @@ extension Command {
 
     static let operationCommands: [Command] = [
         Command(
-            path: ["replace"], summary: "move the replicas of a node to a spare",
+            path: ["node", "replace"], summary: "move the replicas of a node to a spare",
             details: """
                 Each group gets a new replica on the spare, waits until it has caught up, and swaps it
                 with the old one. The node may be dead.
@@ -22,16 +22,17 @@ extension Command {
                 .option("replica", "NODE", "the node whose replica of --group is replaced"),
             ] + planFlags,
             examples: [
-                "replace node-2 --dir /tmp/rk", "replace node-2 --with node-4 --wait --dir /tmp/rk",
-                "replace node-2 --dry-run --dir /tmp/rk",
-                "replace --group 1 --replica node-2 --dir /tmp/rk",
+                "node replace node-2 --dir /tmp/rk",
+                "node replace node-2 --with node-4 --wait --dir /tmp/rk",
+                "node replace node-2 --dry-run --dir /tmp/rk",
+                "node replace --group 1 --replica node-2 --dir /tmp/rk",
             ],
             run: replace),
         Command(
             path: ["replica", "add"],
             summary: "add a replica to an under-replicated group",
             details: """
-                A group cannot exceed its replication factor; see REPLICAS in kvctl groups. The
+                A group cannot exceed its replication factor; see REPLICAS in kvctl group list. The
                 repair rule adds missing replicas automatically. Without --to, the controller
                 chooses the node; --dry-run shows its choice.
                 """,
@@ -40,7 +41,7 @@ extension Command {
             examples: ["replica add 3 --dir /tmp/rk", "replica add 3 --to node-4 --dir /tmp/rk"],
             run: addReplica),
         Command(
-            path: ["group", "revive"],
+            path: ["group", "unsafe-recover"],
             summary: "recover a group from permanent quorum loss (unsafe)",
             details: """
                 Unsafe quorum recovery discards writes that only the lost replicas had; the plan
@@ -54,7 +55,10 @@ extension Command {
                 .option("from", "NODE", "recover from the replica on this node"),
                 .toggle("yes", "skip the confirmation prompt"),
             ] + planFlags,
-            examples: ["group revive 3 --dry-run --dir /tmp/rk", "group revive 3 --dir /tmp/rk"],
+            examples: [
+                "group unsafe-recover 3 --dry-run --dir /tmp/rk",
+                "group unsafe-recover 3 --dir /tmp/rk",
+            ],
             run: reviveGroup),
         Command(
             path: ["group", "release"],
@@ -69,24 +73,29 @@ extension Command {
             examples: ["group release 3 --dir /tmp/rk", "group release 3 --yes --dir /tmp/rk"],
             run: releaseGroup),
         Command(
-            path: ["drain"], summary: "move all replicas off a node and place no new ones on it",
-            details: "To use the node again, run: kvctl drain NODE --end\n"
+            path: ["node", "drain"],
+            summary: "move all replicas off a node and place no new ones on it",
+            details: "To use the node again, run: kvctl node drain NODE --end\n"
                 + sloppyWarning,
             positionals: [Positional(name: "NODE", kind: .node)],
             flags: [.toggle("end", "let the node hold replicas again")] + planFlags,
-            examples: ["drain node-2 --wait --dir /tmp/rk", "drain node-2 --end --dir /tmp/rk"],
+            examples: [
+                "node drain node-2 --wait --dir /tmp/rk", "node drain node-2 --end --dir /tmp/rk",
+            ],
             run: drain),
         Command(
-            path: ["transfer"], summary: "transfer a group's leadership to another of its nodes",
+            path: ["group", "transfer-leader"],
+            summary: "transfer a group's leadership to another of its nodes",
             details: """
                 Requests to the group pause for about 10 ms and do not fail.
                 """,
             positionals: [
                 Positional(name: "GROUP", kind: .group), Positional(name: "NODE", kind: .node),
             ],
-            flags: planFlags, examples: ["transfer 1 node-3 --dir /tmp/rk"], run: transfer),
+            flags: planFlags, examples: ["group transfer-leader 1 node-3 --dir /tmp/rk"],
+            run: transfer),
         Command(
-            path: ["rebalance"],
+            path: ["cluster", "rebalance"],
             summary: "balance replicas, load, data and leaders",
             details: """
                 Balances replicas across nodes by weight, load and data across groups, and leaders
@@ -94,7 +103,10 @@ extension Command {
                 and delays, until no step improves the balance. Refused if there is nothing to do.
                 """,
             flags: planFlags,
-            examples: ["rebalance --dry-run --dir /tmp/rk", "rebalance --wait --dir /tmp/rk"],
+            examples: [
+                "cluster rebalance --dry-run --dir /tmp/rk",
+                "cluster rebalance --wait --dir /tmp/rk",
+            ],
             run: { invocation throws(Failure) in try startOrPlan(API.Rebalance(), invocation) }),
         Command(
             path: ["ops", "list"], summary: "list running and recent operations",
@@ -137,9 +149,9 @@ extension Command {
             positionals: [Positional(name: "ID", kind: .operation)], flags: waitFlags,
             examples: ["ops reverse 7 --wait --dir /tmp/rk"], run: reverseOperation),
         Command(
-            path: ["doctor"], summary: "diagnose problems and suggest remedies",
+            path: ["cluster", "doctor"], summary: "diagnose problems and suggest remedies",
             details: "Exits 5 unless the cluster is healthy. Notices do not affect the exit code.",
-            examples: ["doctor --dir /tmp/rk"],
+            examples: ["cluster doctor --dir /tmp/rk"],
             run: doctor),
     ]
 

@@ -68,7 +68,7 @@ enum OperationReport {
             lines.append("  source   " + formerCopy(copy))
         }
         if entry.step == "proposed" {
-            lines.append("  to start kvctl apply \(id); to discard: kvctl ops cancel \(id)")
+            lines.append("  to start kvctl ops apply \(id); to discard: kvctl ops cancel \(id)")
         }
         return lines
     }

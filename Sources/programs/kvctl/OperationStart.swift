@@ -8,7 +8,7 @@ extension Command {
         .toggle("no-wait", "return once the operation has started (default in scripts)"),
     ]
     static let dryRunFlag = Flag.toggle(
-        "dry-run", "only show the plan; with -o json, save it for kvctl apply")
+        "dry-run", "only show the plan; with -o json, save it for kvctl ops apply")
     /// Of commands that have a plan.
     static let planFlags: [Flag] = [dryRunFlag] + waitFlags
 

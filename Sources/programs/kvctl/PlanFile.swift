@@ -1,4 +1,4 @@
-// Plans as files: what `--dry-run -o json` printed and `apply` takes.
+// Plans as files: what `--dry-run -o json` printed and `ops apply` takes.
 
 import KVBase
 import OperatorClient

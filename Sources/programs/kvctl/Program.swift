@@ -77,20 +77,19 @@ struct Program {
         if let command = command(words), !isUnknownVerb(words, of: command) {
             let invocation = try Invocation(command, Array(words.dropFirst(command.path.count)))
             if invocation.has("help") {
-                Terminal.data(HelpText.of(command))
+                Terminal.data(HelpText.page(command.path))
                 return .ok
             }
             return try command.run(invocation)
         }
-        let verbs = commands.filter { $0.path.first == words[0] }
-        guard !verbs.isEmpty else {
+        guard commands.contains(where: { $0.path[0] == words[0] }) else {
             guard Command.globalFlag(words[0]) == nil else {
                 throw Failure(.usage, "no command given; see: kvctl --help")
             }
             throw CommandHints.unknown(words, among: commands)
         }
         if words.count == 1 || Command.globalFlag(words[1]) != nil {
-            let text = HelpText.family(words[0], verbs)
+            let text = HelpText.page([words[0]])
             guard words.contains("--help") || words.contains("-h") else {
                 Terminal.say(text)
                 return .usage

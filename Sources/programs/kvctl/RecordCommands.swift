@@ -1,4 +1,4 @@
-// `get`, `put`, `del`, `list`: records, through a router.
+// `record get|put|delete|list`: records, through a router.
 
 import FoundationEssentials
 import KVBase
@@ -13,22 +13,25 @@ extension Command {
         "if", "SEQUENCER", "compare-and-set: only if the record has this sequencer (0: no record)")
     private static let context = Flag.option(
         "replaces", "CONTEXT",
-        "resolve a conflict: replace the versions that kvctl get returned with this context (--conflicts keep)"
+        "resolve a conflict: replace the versions that kvctl record get returned with this context (--conflicts keep)"
     )
 
     static let recordCommands: [Command] = [
         Command(
-            path: ["get"], summary: "print the value of a key",
+            path: ["record", "get"], summary: "print the value of a key",
             details: """
                 Exits 1 when there is no record. -o json adds the sequencer, the record's version for
                 compare-and-set. For a table with --conflicts keep, prints all concurrent values,
                 newest last (--raw: only the newest), and their context.
                 """,
             positionals: tableAndKey, flags: [.toggle("raw", "do not print a trailing newline")],
-            examples: ["get stocks A --dir /tmp/rk", "get stocks A --dir /tmp/rk -o json"], run: get
+            examples: [
+                "record get stocks A --dir /tmp/rk", "record get stocks A --dir /tmp/rk -o json",
+            ], run: get
         ),
         Command(
-            path: ["put"], summary: "set the value of a key, optionally by compare-and-set",
+            path: ["record", "put"],
+            summary: "set the value of a key, optionally by compare-and-set",
             details: """
                 Prints the record's new sequencer (its version). The value - is read from standard
                 input. A failed compare-and-set (--if) exits 7. TTLs are set through the Redis
@@ -36,17 +39,18 @@ extension Command {
                 """,
             positionals: tableAndKey + [Positional(name: "VALUE|-")], flags: [condition, context],
             examples: [
-                "put stocks A 120 --dir /tmp/rk", "put pages index - --dir /tmp/rk < index.html",
-                "put stocks A 121 --if 189d8a3c5e1f0000-00000000-00000001 --dir /tmp/rk",
-                "put carts anna 'tea, milk' --replaces k0000000000000000 --dir /tmp/rk",
+                "record put stocks A 120 --dir /tmp/rk",
+                "record put pages index - --dir /tmp/rk < index.html",
+                "record put stocks A 121 --if 189d8a3c5e1f0000-00000000-00000001 --dir /tmp/rk",
+                "record put carts anna 'tea, milk' --replaces k0000000000000000 --dir /tmp/rk",
             ],
             run: put),
         Command(
-            path: ["del"], summary: "delete a key", positionals: tableAndKey,
+            path: ["record", "delete"], summary: "delete a key", positionals: tableAndKey,
             flags: [condition, context],
-            examples: ["del stocks A --dir /tmp/rk"], run: delete),
+            examples: ["record delete stocks A --dir /tmp/rk"], run: delete),
         Command(
-            path: ["list"], summary: "list records in key order",
+            path: ["record", "list"], summary: "list records in key order",
             positionals: [Positional(name: "TABLE", kind: .table)],
             flags: [
                 .option("from", "KEY", "first key to list; default: the start of the table"),
@@ -55,8 +59,9 @@ extension Command {
                 .toggle("all", "list all records, without a limit"),
             ],
             examples: [
-                "list stocks --dir /tmp/rk", "list stocks --from A --to C --limit 10 --dir /tmp/rk",
-                "list stocks --all -o json --dir /tmp/rk",
+                "record list stocks --dir /tmp/rk",
+                "record list stocks --from A --to C --limit 10 --dir /tmp/rk",
+                "record list stocks --all -o json --dir /tmp/rk",
             ],
             run: list),
     ]

@@ -1,5 +1,5 @@
-// `restore` and `recover`: the data directory of a controller for a cluster that has lost all of its
-// controllers. Nothing is changed on the nodes.
+// `metadata restore` and `metadata recover`: the data directory of a controller for a cluster that has
+// lost all of its controllers. Nothing is changed on the nodes.
 
 import AdminAPI
 import BuildInfo
@@ -45,29 +45,25 @@ extension Command {
         its old data. --dir targets the playground's first controller. --metadata etcd writes to etcd,
         under a prefix that holds no metadata.
         """
-    private static let dataDetails = """
+    private static let otherRestores = """
 
-        If the nodes are lost too, use `kvctl backup restore`, or its older form --data, which by default
-        reads the records from the new cluster's data-backup.to.
-        --data ignores --into, --name, --peers and the metadata backend flags.
+        If the nodes are lost too, use kvctl backup restore. For one table, use kvctl table restore.
         """
 
     static let restoreCommands: [Command] = [
         siteRestore,
         Command(
-            path: ["restore"],
-            summary:
-                "restore the metadata, or a whole lost cluster, from a backup",
-            details: targetDetails + dataDetails,
-            flags: BackupSource.flags + [BackupSource.momentFlag] + dataFlags + targetFlags,
+            path: ["metadata", "restore"],
+            summary: "restore the metadata of lost controllers from a backup",
+            details: targetDetails + otherRestores,
+            flags: BackupSource.flags + [BackupSource.momentFlag] + targetFlags,
             examples: [
-                "restore --from /var/backups/rangekeeper --into /var/lib/rangekeeper/controller "
+                "metadata restore --from /var/backups/rangekeeper --into /var/lib/rangekeeper/controller "
                     + "--name c1 --peers c1=10.0.0.1:7300 --dry-run",
-                "restore --from /backup --at 2026-03-01T12:00:00Z --dir /tmp/rk",
-                "restore --data --from /backup --controllers 10.0.0.1:7300",
+                "metadata restore --from /backup --at 2026-03-01T12:00:00Z --dir /tmp/rk",
             ], run: { (invocation) throws(Failure) in try restore(invocation) }),
         Command(
-            path: ["recover"],
+            path: ["metadata", "recover"],
             summary: "rebuild lost metadata from the nodes, without a backup",
             details: targetDetails + """
 
@@ -76,18 +72,28 @@ extension Command {
                 """,
             flags: targetFlags,
             examples: [
-                "recover --nodes 10.0.0.11:7400 --into /var/lib/rangekeeper/controller --name c1 "
+                "metadata recover --nodes 10.0.0.11:7400 --into /var/lib/rangekeeper/controller --name c1 "
                     + "--peers c1=10.0.0.1:7300 --dry-run"
             ], run: { (invocation) throws(Failure) in try recover(invocation) }),
     ]
 
-    private static func restore(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        guard !invocation.has("data") else { return try restoreCluster(invocation) }
-        if let flag = siteFlags.first(where: { invocation.has($0.name) }) {
-            throw invocation.usage("--\(flag.name) requires --data")
+    /// The bare `restore` also restores a whole cluster, if it is given `--data`.
+    static func addClusterRestore(to command: inout Command) {
+        let data = Flag.toggle("data", "restore a lost cluster, like kvctl backup restore")
+        command.flags += [data] + siteFlags
+        command.run = { (invocation) throws(Failure) in
+            guard !invocation.has("data") else { return try restoreCluster(invocation) }
+            if let flag = siteFlags.first(where: { invocation.has($0.name) }) {
+                throw invocation.usage("--\(flag.name) requires --data")
+            }
+            return try restore(invocation)
         }
+    }
+
+    private static func restore(_ invocation: Invocation) throws(Failure) -> ExitCode {
         guard let source = try BackupSource(invocation) else {
-            throw invocation.usage("--from is missing; if there is no backup, use kvctl recover")
+            throw invocation.usage(
+                "--from is missing; if there is no backup, use kvctl metadata recover")
         }
         let moment = try invocation.moment()
         let target = try RestoreTarget(invocation)
@@ -214,8 +220,9 @@ extension Command {
             if let value = invocation.string(flag) { arguments[flag] = .string(value) }
         }
         if invocation.has("incomplete") { arguments["incomplete"] = .bool(true) }
+        // The audit log's verbs are `restore` and `recover`, with or without the noun.
         return MetadataRecovery.Request(
-            caller: ClientHandshake.caller, verb: invocation.command.path.joined(separator: "."),
+            caller: ClientHandshake.caller, verb: invocation.command.verb,
             arguments: JSONValue.object(arguments).encoded(pretty: false),
             version: BuildInfo.version, hash: SHA256.digest)
     }

@@ -1,4 +1,4 @@
-// `routers`, `router remove`: the routers that belong to the cluster.
+// `router list|remove`: the routers that belong to the cluster.
 
 import AdminAPI
 import OperatorClient
@@ -6,12 +6,12 @@ import OperatorClient
 extension Command {
     static let routerCommands: [Command] = [
         Command(
-            path: ["routers"], summary: "list routers with their addresses and state",
+            path: ["router", "list"], summary: "list routers with their addresses and state",
             details: """
                 STATE: stopped follows a clean shutdown; down means that the router crashed, hangs
                 or is cut off. Both stay listed until: kvctl router remove NAME
                 """,
-            examples: ["routers --dir /tmp/rk"], run: listRouters),
+            examples: ["router list --dir /tmp/rk"], run: listRouters),
         Command(
             path: ["router", "remove"], summary: "remove a router that is down or stopped",
             details: """

@@ -1,4 +1,4 @@
-// `runbook`: the page of a finding or an alert, with the answers of its diagnosis.
+// `debug runbook`: the page of a finding or an alert, with the answers of its diagnosis.
 
 import AdminAPI
 import BuildInfo
@@ -7,7 +7,8 @@ import OperatorClient
 
 extension Command {
     static let runbook = Command(
-        path: ["runbook"], summary: "show the runbook for a finding or alert, and how urgent it is",
+        path: ["debug", "runbook"],
+        summary: "show the runbook for a finding or alert, and how urgent it is",
         details: """
             Fills in the runbook's commands with names from the current finding, or the name you
             give. Read-only diagnostic commands are run and their output is shown (not with
@@ -16,17 +17,19 @@ extension Command {
             """,
         positionals: [Positional(name: "CODE")] + subjects,
         examples: [
-            "runbook RK020 --dir /tmp/rk", "runbook KVNodeDown node node-2 --dir /tmp/rk",
-            "runbook RK011 group 1 --dir /tmp/rk -o json",
+            "debug runbook RK020 --dir /tmp/rk",
+            "debug runbook KVNodeDown node node-2 --dir /tmp/rk",
+            "debug runbook RK011 group 1 --dir /tmp/rk -o json",
         ],
         run: openRunbook)
 
     /// All that is run for a page, whatever it or the controller says; `*` is one word that is no flag.
     private static let looks = [
-        "status", "doctor", "nodes", "groups", "table list", "controller list", "top --once", "who",
-        "slow", "why", "why --limit *", "why node *", "why group *", "why shard *", "why op *",
-        "ops list", "ops list --open", "ops show *", "config get *", "audit", "backup status",
-        "data-backup status", "security status", "certs", "metadata show",
+        "status", "doctor", "node list", "group list", "table list", "controller list",
+        "load top --once", "load who", "load slow", "cluster why", "cluster why --limit *",
+        "cluster why node *", "cluster why group *", "cluster why shard *", "cluster why op *",
+        "ops list", "ops list --open", "ops show *", "config get *", "audit list", "backup status",
+        "backup status --scope data", "security status", "certs list", "metadata show",
     ]
 
     private static func openRunbook(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -96,7 +99,7 @@ extension Command {
             default: palette.warning(verdict)
             }
         var lines = ["Action needed now? \(colored)"]
-        if let first = page.first { lines.append("see first: kvctl runbook \(first)") }
+        if let first = page.first { lines.append("see first: kvctl debug runbook \(first)") }
         lines += ["", palette.strong(page.title)]
         for one in page.cases {
             lines.append(TextTable.plain(one.text))
@@ -117,7 +120,10 @@ extension Command {
         let line = TextTable.plain(block.text)
         let comment = block.comment.map { "  # \($0)" } ?? ""
         let words = block.words ?? []
-        guard onlyLooks(words), let command = named(words, in: all) else {
+        // The pages of an older controller have the former names.
+        guard let command = named(words, in: all),
+            onlyLooks(command.currentWords + words.dropFirst(command.path.count))
+        else {
             return Terminal.data("(not run) \(line)\(comment)")
         }
         Terminal.data(palette.strong("$ \(line)") + comment)

@@ -42,11 +42,11 @@ extension Command {
             ],
             run: requireAuthentication),
         Command(
-            path: ["security", "open"],
+            path: ["security", "disable"],
             summary: "disable authentication: every connection has full access",
             details: "Certificates are kept, and kvctl security accept reuses them.",
             flags: [.toggle("yes", "do not ask for confirmation")],
-            examples: ["security open --yes --dir /tmp/rk"], run: openConnections),
+            examples: ["security disable --yes --dir /tmp/rk"], run: openConnections),
         Command(
             path: ["security", "admin"],
             summary: "create an admin user, or reset an admin's password",
@@ -133,7 +133,7 @@ extension Command {
         if let status {
             print(status, invocation, SecurityReport.lines)
         } else {
-            let summary = "to continue, run kvctl login or pass --identity DIR"
+            let summary = "to continue, run kvctl user login or pass --identity DIR"
             print(["mode": "require", "summary": .string(summary)], invocation) { _, palette in
                 [palette.state("require") + ": " + summary]
             }
@@ -201,7 +201,7 @@ extension Command {
                 name: name, isNew: !users.contains { $0.name == name }, enabled: true,
                 role: "admin", password: "only", secret: verifier(of: password)), cluster)
         print(user, invocation) { _, _ in
-            ["\(name) is an admin; to log in: " + Shell.kvctl("login", name)]
+            ["\(name) is an admin; to log in: " + Shell.kvctl("user login", name)]
         }
         return .ok
     }

@@ -1,4 +1,4 @@
-// `split`, `move`, `merge`, `rebalance`: where shards begin and end, and which group has them.
+// `shard split|move|merge`, `ops apply`: where shards begin and end, and which group has them.
 
 import KVBase
 import OperatorClient
@@ -9,7 +9,7 @@ extension Command {
 
     static let shardCommands: [Command] = [
         Command(
-            path: ["split"], summary: "split a shard and move one half",
+            path: ["shard", "split"], summary: "split a shard and move one half",
             details: """
                 The shard stays online. By default the split key halves the load, or the data if
                 there is little load. Without --shard, the shard that contains --at is split,
@@ -28,14 +28,16 @@ extension Command {
                 copyFlag,
             ] + planFlags,
             examples: [
-                "split stocks --dir /tmp/rk", "split stocks --at M --to new --dir /tmp/rk",
-                "split stocks --at 'user\\x00\\xFF' --to none --dir /tmp/rk",
-                "split users --at hash:128 --dir /tmp/rk", "split stocks --shard 3 --dir /tmp/rk",
-                "split stocks --dry-run -o json --dir /tmp/rk > plan.json",
+                "shard split stocks --dir /tmp/rk",
+                "shard split stocks --at M --to new --dir /tmp/rk",
+                "shard split stocks --at 'user\\x00\\xFF' --to none --dir /tmp/rk",
+                "shard split users --at hash:128 --dir /tmp/rk",
+                "shard split stocks --shard 3 --dir /tmp/rk",
+                "shard split stocks --dry-run -o json --dir /tmp/rk > plan.json",
             ],
             run: split),
         Command(
-            path: ["move"], summary: "move a shard to another group",
+            path: ["shard", "move"], summary: "move a shard to another group",
             details: """
                 The shard stays online. Without --to, the controller chooses the target group.
                 """,
@@ -44,17 +46,18 @@ extension Command {
                 .option("to", "GROUP|new", "target group; new: create a group"), copyFlag,
             ] + planFlags,
             examples: [
-                "move 3 --dir /tmp/rk", "move 3 --to 2 --wait --dir /tmp/rk",
-                "move 3 --to new --dry-run --dir /tmp/rk",
+                "shard move 3 --dir /tmp/rk", "shard move 3 --to 2 --wait --dir /tmp/rk",
+                "shard move 3 --to new --dry-run --dir /tmp/rk",
             ],
             run: move),
         Command(
-            path: ["merge"], summary: "merge a shard with its right neighbour",
+            path: ["shard", "merge"], summary: "merge a shard with its right neighbour",
             details: "A neighbour in another group moves to the shard's group first.",
             positionals: [Positional(name: "SHARD", kind: .shard)], flags: [copyFlag] + planFlags,
-            examples: ["merge 3 --dir /tmp/rk", "merge 3 --dry-run --dir /tmp/rk"], run: merge),
+            examples: ["shard merge 3 --dir /tmp/rk", "shard merge 3 --dry-run --dir /tmp/rk"],
+            run: merge),
         Command(
-            path: ["apply"], summary: "carry out a saved plan or a proposed operation",
+            path: ["ops", "apply"], summary: "carry out a saved plan or a proposed operation",
             details: """
                 PLAN is a file written by --dry-run -o json, or - for standard input. It is refused
                 if the shards or groups that it involves have changed since.
@@ -64,9 +67,9 @@ extension Command {
             flags: [.toggle("dry-run", "show a proposal's plan without starting it")]
                 + waitFlags,
             examples: [
-                "apply plan.json --dir /tmp/rk",
-                "split stocks --dry-run -o json --dir /tmp/rk | kvctl apply - --dir /tmp/rk",
-                "apply 12 --dry-run --dir /tmp/rk", "apply 12 --wait --dir /tmp/rk",
+                "ops apply plan.json --dir /tmp/rk",
+                "split stocks --dry-run -o json --dir /tmp/rk | kvctl ops apply - --dir /tmp/rk",
+                "ops apply 12 --dry-run --dir /tmp/rk", "ops apply 12 --wait --dir /tmp/rk",
             ],
             run: apply),
     ]

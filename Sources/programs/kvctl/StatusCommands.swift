@@ -1,4 +1,4 @@
-// `status`, `nodes`, `groups`, `shards`: what the cluster is made of and how it is.
+// `status`, and the lists of nodes, groups and shards: what the cluster is made of and how it is.
 
 import OperatorClient
 import ShardCore
@@ -6,7 +6,7 @@ import ShardCore
 extension Command {
     static let statusCommands: [Command] = [
         Command(
-            path: ["status"],
+            path: ["cluster", "status"],
             summary: "show cluster health, controllers, routers, nodes and groups",
             details: """
                 Exits 5 when a rolling restart should wait; the first line says why.
@@ -19,30 +19,32 @@ extension Command {
                     "RPC addresses of nodes to query if no controller is active")
             ],
             examples: [
-                "status --dir /tmp/rk", "status --controllers 127.0.0.1:7020 -o json",
-                "status --controllers 10.0.0.1:7300 --nodes 10.0.0.11:7400",
+                "cluster status --dir /tmp/rk",
+                "cluster status --controllers 127.0.0.1:7020 -o json",
+                "cluster status --controllers 10.0.0.1:7300 --nodes 10.0.0.11:7400",
             ],
             run: status),
         Command(
-            path: ["nodes"], summary: "list nodes with their state, replicas and disks",
+            path: ["node", "list"], summary: "list nodes with their state, replicas and disks",
             details: """
                 STATE: ill means degraded by a slow disk or event loop; suspect and down mean
                 that heartbeats are missing. HEARTBEAT is the age of the last heartbeat.
                 """,
-            examples: ["nodes --dir /tmp/rk", "nodes --dir /tmp/rk -o json"], run: nodes),
+            examples: ["node list --dir /tmp/rk", "node list --dir /tmp/rk -o json"], run: nodes),
         Command(
-            path: ["groups"], summary: "list replication groups with their leaders and replicas",
+            path: ["group", "list"],
+            summary: "list replication groups with their leaders and replicas",
             details: """
                 "N behind" is a replica's replication lag, in log entries.
                 """,
-            examples: ["groups --dir /tmp/rk"], run: groups),
+            examples: ["group list --dir /tmp/rk"], run: groups),
         Command(
-            path: ["shards"], summary: "list shards with their key ranges and groups",
+            path: ["shard", "list"], summary: "list shards with their key ranges and groups",
             details: """
                 FROM is inclusive and TO is exclusive. GROUP is the group that serves the shard.
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
-            examples: ["shards --dir /tmp/rk", "shards stocks --dir /tmp/rk"], run: shards),
+            examples: ["shard list --dir /tmp/rk", "shard list stocks --dir /tmp/rk"], run: shards),
     ]
 
     private static func status(_ invocation: Invocation) throws(Failure) -> ExitCode {

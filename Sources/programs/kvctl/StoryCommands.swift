@@ -1,4 +1,4 @@
-// `story` and `why`: what happened, and why.
+// `cluster events` and `cluster why`: what happened, and why.
 
 import AdminAPI
 import KVBase
@@ -15,7 +15,7 @@ extension Command {
 
     static let storyCommands: [Command] = [
         Command(
-            path: ["story"],
+            path: ["cluster", "events"],
             summary: "event log: decisions, commands, leader changes, findings and alerts",
             details: """
                 Lists the controller's decisions, commands and their effects, leader changes, daemons that
@@ -31,30 +31,34 @@ extension Command {
                     "change (by people), command, operation, decision, leaders, daemon, finding, relief, alert"
                 ),
                 .toggle("steps", "show each step of an operation"),
-                .option("words", "WORDS", "only entries that have all these words"),
+                .option("search", "WORDS", "only entries that have all these words"),
                 .option(
                     "compare", "TIME", "show what differs between TIME and now"),
             ],
             examples: [
-                "story --since yesterday --dir /tmp/rk", "story table orders --dir /tmp/rk",
-                "story node node-2 --since 03:00 --until 04:00 --dir /tmp/rk",
-                "story group 1 --since 7d --dir /tmp/rk -o json",
-                "story --kind change --since yesterday --dir /tmp/rk",
-                "story --words 'anna split.rate' --dir /tmp/rk",
-                "story --compare 'yesterday 18:00' --dir /tmp/rk",
+                "cluster events --since yesterday --dir /tmp/rk",
+                "cluster events table orders --dir /tmp/rk",
+                "cluster events node node-2 --since 03:00 --until 04:00 --dir /tmp/rk",
+                "cluster events group 1 --since 7d --dir /tmp/rk -o json",
+                "cluster events --kind change --since yesterday --dir /tmp/rk",
+                "cluster events --search 'anna split.rate' --dir /tmp/rk",
+                "cluster events --compare 'yesterday 18:00' --dir /tmp/rk",
             ],
             run: story),
         Command(
-            path: ["why"], summary: "show the controller's decisions and refusals, with reasons",
+            path: ["cluster", "why"],
+            summary: "show the controller's decisions and refusals, with reasons",
             positionals: subjects,
             flags: [
                 .option("limit", "N", "show the last N entries; default: 50, or all with --since"),
                 sinceFlag,
             ],
             examples: [
-                "why --dir /tmp/rk", "why node node-2 --dir /tmp/rk", "why group 1 --dir /tmp/rk",
-                "why table orders --since 2h --dir /tmp/rk", "why shard 3 --dir /tmp/rk",
-                "why op 7 --dir /tmp/rk -o json",
+                "cluster why --dir /tmp/rk", "cluster why node node-2 --dir /tmp/rk",
+                "cluster why group 1 --dir /tmp/rk",
+                "cluster why table orders --since 2h --dir /tmp/rk",
+                "cluster why shard 3 --dir /tmp/rk",
+                "cluster why op 7 --dir /tmp/rk -o json",
             ],
             run: why),
         runbook,
@@ -67,7 +71,7 @@ extension Command {
         }
         let request = API.ListEvents(
             since: span.since, until: span.until, limit: span.limit,
-            kind: invocation.string("kind"), words: invocation.string("words"),
+            kind: invocation.string("kind"), words: invocation.string("search"),
             steps: invocation.has("steps") ? true : nil)
         return try show(withSubject(request, invocation), invocation) { story, palette in
             if request.words != nil, story.words == nil {
@@ -87,7 +91,7 @@ extension Command {
         let conditions = [
             invocation.string("kind").map { "of the kind \($0)" },
             subject.isEmpty ? nil : "about \(TextTable.plain(subject))",
-            invocation.has("words") ? "with these words" : nil,
+            invocation.has("search") ? "with these words" : nil,
         ].compactMap(\.self)
         let said = conditions.isEmpty ? ["nothing happened"] : ["no entry"] + conditions
         let time = invocation.has("since") || invocation.has("until") ? ["in that time"] : []
@@ -97,7 +101,7 @@ extension Command {
     private static func compare(
         _ request: API.CompareState, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
-        if let other = ["since", "until", "kind", "steps", "words"].first(where: invocation.has) {
+        if let other = ["since", "until", "kind", "steps", "search"].first(where: invocation.has) {
             throw invocation.usage("--\(other) cannot be combined with --compare")
         }
         return try show(withSubject(request, invocation), invocation) { comparison, palette in
@@ -133,8 +137,6 @@ extension Command {
         _ request: Request, _ invocation: Invocation, from place: Int = 0
     ) throws(Failure) -> Request {
         var request = request
-        let command = (invocation.command.path + invocation.positionals.prefix(place))
-            .joined(separator: " ")
         switch (invocation.argument(place), invocation.argument(place + 1)) {
         case (nil, _): break
         case ("table", let name?): request.table = name
@@ -143,9 +145,7 @@ extension Command {
         case ("shard", let id?): request.shard = try number(id, "shard", invocation)
         case ("op", let id?): request.operation = try number(id, "operation", invocation)
         default:
-            throw invocation.usage(
-                "expected \(command) table NAME, \(command) node NAME, \(command) group ID, \(command) shard ID "
-                    + "or \(command) op ID")
+            throw invocation.usage("expected table NAME, node NAME, group ID, shard ID or op ID")
         }
         return request
     }

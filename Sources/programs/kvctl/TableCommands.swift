@@ -44,7 +44,7 @@ extension Command {
                     "weak", "quorum: allow settings with which reads may miss acknowledged writes"),
                 .option(
                     "split", "KEY", "pre-split a range table at this key; may be repeated"),
-                .toggle("if-missing", "succeed if the table already exists"),
+                .toggle("if-not-exists", "succeed if the table already exists"),
             ],
             examples: [
                 "table create stocks --dir /tmp/rk",
@@ -112,7 +112,7 @@ extension Command {
             engine: invocation.string("engine")?.uppercased(),
             replicas: try invocation.int("replicas", in: 1...5),
             splits: splits.isEmpty ? nil : splits,
-            ifMissing: invocation.has("if-missing") ? true : nil,
+            ifMissing: invocation.has("if-not-exists") ? true : nil,
             acks: acks == "majority" ? nil : acks, consistency: isQuorum ? "quorum" : nil,
             write: try invocation.int("write", in: 1...5),
             read: try invocation.int("read", in: 1...5), conflicts: invocation.string("conflicts"),
@@ -129,7 +129,7 @@ extension Command {
         if isQuorum, result.table.quorum == nil {
             throw Failure(
                 .refused,
-                invocation.has("if-missing")
+                invocation.has("if-not-exists")
                     ? "'\(name)' is not a quorum table: it already existed, or the controller runs an earlier version"
                     : "the controller runs an earlier version and created '\(name)' as a "
                         + "leader-based table: drop it, and upgrade the controllers first")

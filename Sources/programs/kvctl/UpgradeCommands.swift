@@ -1,4 +1,4 @@
-// `upgrade status|finish|hold`: finalizing the format version after a rolling upgrade.
+// `upgrade status|finalize|hold`: finalizing the format version after a rolling upgrade.
 
 import AdminAPI
 import Glibc
@@ -12,7 +12,7 @@ extension Command {
             summary: "show the progress of a rolling upgrade and the next step",
             details: """
                 The format version sets which disk and wire formats the cluster writes. The next one is finalized
-                once all daemons have supported it for upgrade.after (kvctl config). Until then rollback is possible:
+                once all daemons have supported it for upgrade.after (kvctl config list). Until then rollback is possible:
                 each daemon can run the previous release on its current data.
                 """,
             examples: ["upgrade status --dir /tmp/rk", "upgrade status --dir /tmp/rk -o json"],
@@ -21,7 +21,7 @@ extension Command {
                 return .ok
             }),
         Command(
-            path: ["upgrade", "finish"],
+            path: ["upgrade", "finalize"],
             summary: "finalize a rolling upgrade now; rollback becomes impossible",
             details: """
                 All daemons must be running and support the new format version. Returns once it is finalized.
@@ -34,7 +34,7 @@ extension Command {
                 ),
                 .toggle("yes", "do not ask for confirmation"),
             ],
-            examples: ["upgrade finish --dir /tmp/rk", "upgrade finish --yes --dir /tmp/rk"],
+            examples: ["upgrade finalize --dir /tmp/rk", "upgrade finalize --yes --dir /tmp/rk"],
             run: finishUpgrade),
         Command(
             path: ["upgrade", "hold"],

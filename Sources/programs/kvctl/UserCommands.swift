@@ -64,8 +64,8 @@ extension Command {
                 """,
             positionals: [userName],
             flags: [
-                PasswordInput.flag, .toggle("beside", "keep the previous password valid too"),
-                .toggle("end-old", "revoke all but the newest password"),
+                PasswordInput.flag, .toggle("keep-old", "keep the previous password valid too"),
+                .toggle("revoke-old", "revoke all but the newest password"),
                 .toggle("none", "remove all passwords"),
             ],
             examples: [
@@ -149,14 +149,14 @@ extension Command {
 
     private static func setPassword(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        let modes = ["beside", "end-old", "none"].filter { invocation.has($0) }
+        let modes = ["keep-old", "revoke-old", "none"].filter { invocation.has($0) }
         guard modes.count < 2 else {
             throw invocation.usage("--\(modes[0]) and --\(modes[1]) cannot be used together")
         }
         let cluster = try Cluster(invocation)
         var change = API.ChangeUser(name: name)
         switch modes.first {
-        case "end-old": change.password = "newest"
+        case "revoke-old": change.password = "newest"
         case "none": change.password = "none"
         default:
             let users = try cluster.call(API.ListUsers()).users

@@ -1,4 +1,4 @@
-// `verify` and `keys salvage`: finding defects in live data, and saving what is left of a damaged key.
+// `table verify` and `keys salvage`: finding defects in live data, and saving what is left of a damaged key.
 
 import AdminAPI
 import ControllerCore
@@ -10,7 +10,7 @@ import ShardCore
 extension Command {
     static let verifyCommands: [Command] = [
         Command(
-            path: ["verify"],
+            path: ["table", "verify"],
             summary: "compare the replicas of live tables, and check their collections",
             details: """
                 Without TABLE, verifies all tables and Redis databases (_keys, _db1, ...), except quorum tables.
@@ -19,7 +19,7 @@ extension Command {
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             flags: [.toggle("no-wait", "return once the operation has started")],
-            examples: ["verify --dir /tmp/rk", "verify stocks --dir /tmp/rk"],
+            examples: ["table verify --dir /tmp/rk", "table verify stocks --dir /tmp/rk"],
             run: { invocation throws(Failure) in
                 try start(
                     API.VerifyTables(table: invocation.positionals.first), invocation,
@@ -108,7 +108,7 @@ enum DataFindingsReport {
     private static func omitted(_ count: UInt64, listed: Int) -> [String] {
         guard count > listed else { return [] }
         return [
-            "           and \(count - UInt64(listed)) more; repair these, then run kvctl verify"
+            "           and \(count - UInt64(listed)) more; repair these, then run kvctl table verify"
         ]
     }
 }

@@ -6,20 +6,18 @@ import Threads
 
 extension Command {
     /// Every command, in the order of the help text.
-    static let all = declared.flatMap(Aliases.expand)
+    static let all = Spellings.expand(declared)
 
+    /// Help lists the verbs of a noun in this order.
     private static let declared: [Command] = [
         statusCommands, inspectionCommands, routerCommands, waitCommands, controllerCommands,
-        backupCommands,
-        dataBackupCommands, restoreCommands, metadataCommands, upgradeCommands, loadCommands,
+        tableCommands, colocationCommands, databaseCommands, recordCommands, fileCommands,
+        keyCommands, verifyCommands, backupCommands, dataBackupCommands, metadataCommands,
+        restoreCommands, upgradeCommands, loadCommands,
         whoCommands, heatCommands, shardCommands, operationCommands, storyCommands, whatIfCommands,
         [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,
         auditCommands, securityCommands, certificateCommands, userCommands, loginCommands,
-        tableCommands, colocationCommands, databaseCommands, recordCommands, fileCommands,
-        keyCommands,
-        verifyCommands,
-        playgroundCommands,
-        deploymentCommands, debugCommands, toolCommands, [help],
+        playgroundCommands, deploymentCommands, debugCommands, toolCommands, [help],
     ].flatMap { (family: [Command]) in family }
 
     private static let toolCommands: [Command] = [

@@ -1,4 +1,4 @@
-// `wait`: for scripts that go on when the cluster is as they need it.
+// `cluster wait`: for scripts that go on when the cluster is as they need it.
 
 import Glibc
 import OperatorClient
@@ -6,7 +6,7 @@ import OperatorClient
 extension Command {
     static let waitCommands: [Command] = [
         Command(
-            path: ["wait"], summary: "wait until the cluster is healthy or idle",
+            path: ["cluster", "wait"], summary: "wait until the cluster is healthy or idle",
             details: """
                 healthy: kvctl status reports healthy, with full redundancy.
                 idle: no operation is running; proposals do not count.
@@ -18,7 +18,9 @@ extension Command {
                     "healthy (default) or idle"),
                 .option("timeout", "TIME", "maximum time to wait; default: 5m"),
             ],
-            examples: ["wait --dir /tmp/rk", "wait --for idle --timeout 1h --dir /tmp/rk"],
+            examples: [
+                "cluster wait --dir /tmp/rk", "cluster wait --for idle --timeout 1h --dir /tmp/rk",
+            ],
             run: wait)
     ]
 

@@ -1,4 +1,4 @@
-// `whatif`: what the cluster would do if something happened. The controller hands out a copy of what it knows; the real
+// `cluster whatif`: what the cluster would do if something happened. The controller hands out a copy of what it knows; the real
 // decisions are made about it here.
 
 import AdminAPI
@@ -13,7 +13,7 @@ import OperatorClient
 extension Command {
     static let whatIfCommands: [Command] = [
         Command(
-            path: ["whatif"],
+            path: ["cluster", "whatif"],
             summary: "simulate a node failure, more load or another change",
             details: """
                 Runs the controller's rules on a simulated copy of the cluster; nothing is changed.
@@ -36,16 +36,18 @@ extension Command {
                 .option(
                     "until", "TIME", "simulate until this time: march, 2027-03-01, tomorrow, 90d"),
                 .option(
-                    "plan", "FILE", "save the recommended actions as a plan for: kvctl apply FILE"),
+                    "plan", "FILE",
+                    "save the recommended actions as a plan for: kvctl ops apply FILE"),
                 .option("compare", "FILE", "compare a saved forecast with what has happened since"),
             ],
             examples: [
-                "whatif --lose node-3 --dir /tmp/rk",
-                "whatif --lose zone:a --for 10m --dir /tmp/rk",
-                "whatif --load 2x --data orders=3x --until march --dir /tmp/rk",
-                "whatif --add 2 --dir /tmp/rk", "whatif --set split.rate=4000 --dir /tmp/rk",
-                "whatif --lose node-3 --dir /tmp/rk -o json > forecast.json",
-                "whatif --compare forecast.json --dir /tmp/rk",
+                "cluster whatif --lose node-3 --dir /tmp/rk",
+                "cluster whatif --lose zone:a --for 10m --dir /tmp/rk",
+                "cluster whatif --load 2x --data orders=3x --until march --dir /tmp/rk",
+                "cluster whatif --add 2 --dir /tmp/rk",
+                "cluster whatif --set split.rate=4000 --dir /tmp/rk",
+                "cluster whatif --lose node-3 --dir /tmp/rk -o json > forecast.json",
+                "cluster whatif --compare forecast.json --dir /tmp/rk",
             ],
             run: whatIf)
     ]
@@ -77,7 +79,8 @@ extension Command {
         }
         if let file = invocation.string("plan") {
             try writePlan(file, forecast.advice, cluster)
-            Terminal.say("the plan is in \(file); to carry it out: " + Shell.kvctl("apply", file))
+            Terminal.say(
+                "the plan is in \(file); to carry it out: " + Shell.kvctl("ops apply", file))
         }
         return .ok
     }
@@ -232,7 +235,8 @@ extension Command {
             tooLong: Failure(.usage, "\(name) is too large for a forecast"))
         guard let forecast = try? JSONDecoder().decode(Forecast.self, from: Data(bytes)) else {
             throw Failure(
-                .usage, "\(name) holds no forecast; create one with: kvctl whatif ... -o json")
+                .usage,
+                "\(name) holds no forecast; create one with: kvctl cluster whatif ... -o json")
         }
         let (copy, _) = try clusterCopy(Cluster(invocation))
         let (course, nodes) = try answering { () throws(DatabaseError) in

@@ -1,4 +1,4 @@
-// `who` and `slow`: who takes up the cluster's time, and what took long. Routers and nodes are asked themselves.
+// `load who|slow`: who takes up the cluster's time, and what took long. Routers and nodes are asked themselves.
 
 import AdminAPI
 import KVBase
@@ -7,7 +7,7 @@ import OperatorClient
 extension Command {
     static let whoCommands: [Command] = [
         Command(
-            path: ["who"],
+            path: ["load", "who"],
             summary: "show the busiest tables, clients and commands, and large keys",
             details: """
                 Covers the last one to two minutes. TIME is the share of all request processing time
@@ -21,9 +21,10 @@ extension Command {
                 .option(
                     "limit", "N", "tables, clients, commands and keys shown; default: 10 of each")
             ],
-            examples: ["who --dir /tmp/rk", "who --limit 50 --dir /tmp/rk -o json"], run: who),
+            examples: ["load who --dir /tmp/rk", "load who --limit 50 --dir /tmp/rk -o json"],
+            run: who),
         Command(
-            path: ["slow"], summary: "show the slow request log, with a latency breakdown",
+            path: ["load", "slow"], summary: "show the slow request log, with a latency breakdown",
             details: """
                 Each router keeps its last 128 requests that exceeded slow.request; the newest is
                 shown last. A retried request lists each node tried and the reason for each wait.
@@ -33,7 +34,9 @@ extension Command {
                 .option("limit", "N", "maximum number of requests; default: 20"), sinceFlag,
                 .option("table", "NAME", "only requests to this table"),
             ],
-            examples: ["slow --dir /tmp/rk", "slow --table orders --since 10m --dir /tmp/rk"],
+            examples: [
+                "load slow --dir /tmp/rk", "load slow --table orders --since 10m --dir /tmp/rk",
+            ],
             run: slow),
     ]
 

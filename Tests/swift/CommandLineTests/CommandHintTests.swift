@@ -6,13 +6,16 @@ import Testing
 
 @Suite struct CommandHintTests {
     @Test(arguments: [
-        ("node replace node-1", "replace"), ("table split stocks", "split"),
-        ("shard split", "split"), ("shard list", "shards"), ("cluster status", "status"),
+        ("group replace 1", "node replace"), ("table split stocks", "shard split"),
+        ("table shards", "shard list"), ("shard ls", "shard list"), ("cluster top", "load top"),
+        ("record del t k", "record delete"), ("cluster restore", "backup restore"),
+        ("data-backup ls", "backup points"), ("data-backup show", "backup show"),
+        ("node rebalance", "cluster rebalance"), ("cluster story", "cluster events"),
         ("user del anna", "user remove"), ("table delete stocks", "table drop"),
         ("tables ls", "table list"), ("create table stocks", "table create"),
         ("rollback", "cluster rollback"), ("upgrade rollback", "cluster rollback"),
-        ("node add", "cluster apply"), ("help node replace", "replace"),
-        ("--dir /nonexistent node replace", "replace"), ("-o json shard merge", "merge"),
+        ("node add", "cluster apply"), ("help table split", "shard split"),
+        ("--dir /nonexistent table split", "shard split"), ("-o json table merge", "shard merge"),
     ])
     func aGuessNamesTheCommand(guess: String, command: String) throws {
         let run = try CommandRun("kvctl", guess.components(separatedBy: " "))
@@ -20,15 +23,25 @@ import Testing
         #expect(run.errors.contains("kvctl \(command)"), "\(run.errors)")
     }
 
-    @Test(arguments: ["cluster", "group", "node", "replica", "table"])
+    @Test(arguments: [
+        ("storry", "cluster events"), ("restore-tabel", "table restore"), ("data-bakup", "backup"),
+        ("certs autority", "certs ca"), ("cetrs", "certs"), ("stauts", "status"),
+    ])
+    func aMisspelledNameLeadsToTheCurrentOne(guess: String, name: String) throws {
+        let run = try CommandRun("kvctl", guess.components(separatedBy: " "))
+        #expect(run.exitCode == 2 && run.errors.contains("did you mean \(name)?"), "\(run.errors)")
+    }
+
+    @Test(arguments: ["backup", "cluster", "group", "node", "replica", "table"])
     func aFamilyListsRelatedCommandsThatExist(family: String) throws {
         let help = try CommandRun("kvctl", [family, "--help"]).output
         let list = try #require(
             help.components(separatedBy: "Related commands: ").dropFirst().first
         )
         .components(separatedBy: "see: ")[0]
-        for name in list.split(whereSeparator: { $0 == "," || $0.isWhitespace }) {
-            #expect(try CommandRun("kvctl", [String(name), "--help"]).exitCode == 0, "\(name)")
+        for name in list.split(separator: ",") {
+            let words = name.split(whereSeparator: \.isWhitespace).map { String($0) }
+            #expect(try CommandRun("kvctl", words + ["--help"]).exitCode == 0, "\(name)")
         }
     }
 

@@ -123,6 +123,14 @@ import Testing
         (["playground", "up", "--dir", "/nonexistent/x", "--nodes", "2"], 2),
         (["playground", "start", "node-1", "--dir", "/nonexistent"], 7),
         (["completion", "tcsh"], 2),
+        (["database", "import"], 2),
+        (["database", "import", "redis://:secret@host"], 2),
+        (["table", "import", "t"], 2),
+        (["join-token", "revoke", "x"], 2),
+        (["metadata", "restore", "--data"], 2),
+        (["backup", "verify", "--cluster", "1"], 2),
+        (["data-backup", "verify", "--key", "k"], 2),
+        (["data-backup", "now", "--scope", "all"], 2),
     ]
 
     @Test(arguments: refused)
@@ -165,7 +173,7 @@ import Testing
         #expect(run.errors.contains("cannot write: No space left on device"), "\(run.errors)")
     }
 
-    /// A reader that has seen enough is none: `kvctl shards | head`.
+    /// A reader that has seen enough is none: `kvctl shard list | head`.
     @Test func aReaderThatGoesAwayIsNoError() throws {
         let pipe = Pipe()
         try pipe.fileHandleForReading.close()
@@ -174,9 +182,15 @@ import Testing
     }
 
     @Test(arguments: [
-        (["help"], "usage: kvctl COMMAND"), (["help", "table"], "usage: kvctl table VERB"),
+        (["help"], "usage: kvctl NOUN VERB"), (["help", "table"], "usage: kvctl table VERB"),
         (["help", "table", "create"], "usage: kvctl table create NAME"),
         (["table", "--help"], "usage: kvctl table VERB"), (["help", "help"], "usage: kvctl help"),
+        (["split", "--help"], "usage: kvctl split TABLE"),
+        (["nodes", "--help"], "usage: kvctl node list"),
+        (["help", "why"], "usage: kvctl cluster why"),
+        (["certs", "--help"], "usage: kvctl certs VERB"),
+        (["data-backup", "--help"], "usage: kvctl backup VERB"),
+        (["data-backup", "list", "--help"], "usage: kvctl backup points"),
     ])
     func helpIsAboutWhatIsAskedFor(words: [String], text: String) throws {
         let run = try CommandRun("kvctl", words)
@@ -202,11 +216,16 @@ import Testing
         (["ta"], ["table"]),
         (
             ["table", ""],
-            ["create", "list", "describe", "swap", "drop", "colocate", "release", "set"]
+            [
+                "create", "list", "describe", "swap", "drop", "colocate", "release", "set",
+                "export", "import", "verify", "restore",
+            ]
         ),
         (["table", "create", "--par"], ["--partition"]),
         (["config", ""], ["list", "get", "set"]),
         (["ops", "p"], ["pause"]),
+        (["data-backup", "k"], ["keep", "kit", "key"]),
+        (["table", "create", "t", "--if"], ["--if-not-exists", "--if-missing"]),
         (["node", "d"], ["describe", "drain", "decommission"]),
         (["export", "t", "--tt"], ["--ttl"]),
         (["split", "t", "--sh"], ["--shard"]),

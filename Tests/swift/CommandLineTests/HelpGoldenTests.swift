@@ -9,6 +9,12 @@ import Testing
         var name: String
         var aliases: [String]
         var examples: [String]
+        var replacedBy: String?
+        var arguments: [Argument]
+    }
+
+    private struct Argument: Decodable {
+        var name: String
     }
 
     private func output(_ program: String, _ line: String) throws -> String {
@@ -28,7 +34,7 @@ import Testing
         #expect(commands.count > 80)
         #expect(Set(commands.map(\.name)).count == commands.count)
         var pages = try ["--help", "help --all", "node --help"].map { try output("kvctl", $0) }
-        for command in commands {
+        for command in commands where command.replacedBy == nil {
             let help = try output("kvctl", command.name + " --help")
             #expect(help.hasPrefix("kvctl \(command.name) - "))
             #expect(help.contains("Examples:\n  kvctl \(command.name)"))
@@ -68,19 +74,28 @@ import Testing
     @Test func overviewIsShortAndComplete() throws {
         let lines = try output("kvctl", "--help").components(separatedBy: "\n")
         #expect(lines.count <= 55 && lines.allSatisfy { $0.count <= 100 })
-        let listed = lines.filter { $0.hasPrefix("  ") }.flatMap {
+        let listed = lines.filter { $0.hasPrefix("  ") && !$0.hasPrefix("   ") }.flatMap {
             $0.components(separatedBy: "  ")[1].components(separatedBy: ", ")
         }
         #expect(listed.starts(with: ["status", "doctor", "split", "replace"]))
+        let current = try commands().filter { $0.replacedBy == nil }
+        let firstWords = Set(current.map { $0.name.components(separatedBy: " ")[0] })
+        #expect(listed.sorted() == firstWords.subtracting(["help"]).sorted())
+    }
+
+    @Test func everyCommandIsANounAndAVerb() throws {
+        let current = try commands().filter { $0.replacedBy == nil }
+        let others = current.filter { $0.name.components(separatedBy: " ").count != 2 }
+        let shortForms = others.filter { !$0.aliases.isEmpty }.map(\.name)
+        #expect(shortForms.sorted() == ["doctor", "replace", "split", "status"])
+        #expect(others.filter(\.aliases.isEmpty).map(\.name) == ["version", "completion", "help"])
+    }
+
+    /// With a verb `split stats`, a table named `stats` could no longer be split.
+    @Test func noVerbCanBeMistakenForAnArgument() throws {
         let commands = try commands()
-        func entry(_ name: String) -> String {
-            let word = name.components(separatedBy: " ")[0]
-            return commands.contains { $0.name.hasPrefix(word + " ") } ? word + "*" : word
-        }
-        #expect(Set(listed).subtracting(commands.map { entry($0.name) }) == [])
-        for command in commands where command.name != "help" {
-            let entries = ([command.name] + command.aliases).map(entry)
-            #expect(!Set(listed).isDisjoint(with: entries), "\(command.name) is missing")
+        for command in commands where !command.arguments.isEmpty {
+            #expect(!commands.contains { $0.name.hasPrefix(command.name + " ") }, "\(command.name)")
         }
     }
 }

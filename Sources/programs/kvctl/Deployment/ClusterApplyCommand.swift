@@ -173,7 +173,7 @@ private final class ApplyCommand {
             guard let fingerprint, let digest = try? HexText.decode(fingerprint) else { return nil }
             let isKnown = apply.plan.newAdmin != nil || apply.cluster?.users.contains(admin) == true
             report.loginCommand =
-                Shell.kvctl("login", isKnown ? admin : "USER")
+                Shell.kvctl("user login", isKnown ? admin : "USER")
                 + " --controllers \(addresses.joined(separator: ",")) --fingerprint \(fingerprint)"
             guard isKnown, let password else { return nil }
             _ = try Command.logIn(admin, at: addresses, context: label, invocation) { _ in

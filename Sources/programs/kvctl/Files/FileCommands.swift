@@ -1,4 +1,4 @@
-// `import` and `export`: tables from and to the files that people and other programs work with.
+// `table import` and `table export` for the files of other programs, and `database import` for a Redis server.
 
 import KVBase
 import OperatorClient
@@ -16,15 +16,18 @@ extension Command {
         .option("key", "COLUMN", "the column or field with the keys; default: key"),
         .option("value", "COLUMN", "the column or field with the values; default: value"),
         .option(
-            "deadline", "COLUMN",
+            "ttl", "COLUMN",
             "the column or field with the expiry time (TTL), in Unix milliseconds"),
         .option("key-as", "FORM", choices: forms, "encoding of keys; default: mixed"),
         .option("value-as", "FORM", choices: forms, "encoding of values; default: mixed"),
     ]
 
+    private static let importDryRunFlag = Flag.toggle(
+        "dry-run", "run all checks and show what would be written")
+
     static let fileCommands: [Command] = [
         Command(
-            path: ["export"], summary: "export a table as CSV, TSV or JSON Lines",
+            path: ["table", "export"], summary: "export a table as CSV, TSV or JSON Lines",
             details: """
                 Writes to standard output without FILE. FILE appears only once complete; .gz and .zst compress it.
                 Encodings: text, base64, hex, or mixed (text, with binary data as data:;base64,AAE=).
@@ -47,32 +50,28 @@ extension Command {
                     "continue", "resume an interrupted export with the same options"),
             ],
             examples: [
-                "export stocks --dir /tmp/rk", "export stocks stocks.csv.gz --dir /tmp/rk",
-                "export stocks --format jsonl --from A --to C --dir /tmp/rk",
+                "table export stocks --dir /tmp/rk",
+                "table export stocks stocks.csv.gz --dir /tmp/rk",
+                "table export stocks --format jsonl --from A --to C --dir /tmp/rk",
             ],
             run: exportTable),
         Command(
-            path: ["import"],
-            summary:
-                "import a CSV, TSV or JSON Lines file into a table, or the keys of a Redis server",
+            path: ["table", "import"],
+            summary: "import a CSV, TSV or JSON Lines file into a table",
             details: """
                 The whole file is validated before the first record is written; a pipe (-) is streamed.
                 After a failure, the same command resumes the import. For duplicate keys, the last record wins.
                 Encodings: text, base64, hex, or mixed (text, with binary data after data:;base64,).
-
-                With --from instead of TABLE and FILE, it reports what would not work here, copies the keys of a Redis
-                server with their TTLs, and compares the copy. Stop the server's writers first. It only reads from it.
-                The password comes from --password-file, the URL or KVCTL_SOURCE_PASSWORD.
+                To copy the keys of a Redis server, use kvctl database import.
                 """,
             positionals: [
-                Positional(name: "TABLE", isRequired: false, kind: .table),
-                Positional(name: "FILE|-", isRequired: false),
+                Positional(name: "TABLE", kind: .table), Positional(name: "FILE|-"),
             ],
             flags: formFlags + [
-                .toggle("dry-run", "run all checks and show what would be written"),
-                .toggle("anew", "start over instead of resuming an earlier run"),
+                importDryRunFlag,
+                .toggle("restart", "start over instead of resuming an earlier run"),
                 .option(
-                    "note", "FILE", "checkpoint file for resuming; default: FILE.import"),
+                    "checkpoint", "FILE", "checkpoint file for resuming; default: FILE.import"),
                 .option(
                     "separator", "CHARACTER",
                     "column separator; default: one of , ; | or tab, detected from the header"),
@@ -86,7 +85,8 @@ extension Command {
                     "quoting", "HOW", choices: ReadingOptions.Quoting.allCases.map(\.rawValue),
                     "csv: quotes enclose fields; none: quotes are data; default: csv, unless ambiguous"
                 ),
-                .toggle("spreadsheet", "remove the apostrophes that export --spreadsheet adds"),
+                .toggle(
+                    "spreadsheet", "remove the apostrophes that table export --spreadsheet adds"),
                 .toggle("trim", "trim spaces around unquoted fields"),
                 .toggle("short-rows", "allow rows to omit trailing empty fields"),
                 .option(
@@ -94,20 +94,38 @@ extension Command {
                     choices: ReadingOptions.QuotedBreaks.allCases.map(\.rawValue),
                     "quoted CR LF in a file with CR LF line endings: keep it, or convert it to a line feed (lf)"
                 ),
-            ] + RedisImport.flags,
+            ],
             examples: [
-                "import stocks stocks.csv --dry-run --dir /tmp/rk",
-                "import stocks prices.tsv.gz --key symbol --value price --dir /tmp/rk",
-                "import stocks - --format jsonl --dir /tmp/rk < stocks.jsonl",
-                "import stocks prices.txt --separator ';' --dir /tmp/rk",
-                "import stocks prices.tsv --no-header --quoting none --dir /tmp/rk",
-                "import --from redis://127.0.0.1:6380 --dry-run --dir /tmp/rk",
-                "import --from redis://127.0.0.1:6380/0 --database 1 --dir /tmp/rk",
-                "import --from rediss://copier@127.0.0.1:6380 --password-file /etc/redis/password --from-ca /etc/redis/ca.pem "
-                    + "--from-cert /etc/redis/client.pem --from-key /etc/redis/client.key --dir /tmp/rk",
+                "table import stocks stocks.csv --dry-run --dir /tmp/rk",
+                "table import stocks prices.tsv.gz --key symbol --value price --dir /tmp/rk",
+                "table import stocks - --format jsonl --dir /tmp/rk < stocks.jsonl",
+                "table import stocks prices.txt --separator ';' --dir /tmp/rk",
+                "table import stocks prices.tsv --no-header --quoting none --dir /tmp/rk",
             ],
             run: importFile),
+        Command(
+            path: ["database", "import"], summary: "copy the keys of a Redis server",
+            details: """
+                Reports what would not work here, copies the keys with their TTLs, and compares the copy.
+                It only reads from the server. Stop the server's writers first.
+                The password comes from --password-file, the URL or KVCTL_SOURCE_PASSWORD.
+                """,
+            flags: RedisImport.flags + [importDryRunFlag],
+            examples: [
+                "database import --from redis://127.0.0.1:6380 --dry-run --dir /tmp/rk",
+                "database import --from redis://127.0.0.1:6380/0 --database 1 --dir /tmp/rk",
+                "database import --from rediss://copier@127.0.0.1:6380 --password-file /etc/redis/password --from-ca /etc/redis/ca.pem "
+                    + "--from-cert /etc/redis/client.pem --from-key /etc/redis/client.key --dir /tmp/rk",
+            ],
+            mayContainPassword: true, run: importDatabase),
     ]
+
+    /// The bare `import` also copies a Redis server, if it is given `--from` and no arguments.
+    static func addDatabaseImport(to command: inout Command) {
+        for index in command.positionals.indices { command.positionals[index].isRequired = false }
+        command.flags += RedisImport.flags
+        command.run = importFileOrDatabase
+    }
 
     private static func exportTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var export = try TableExport(invocation)
@@ -115,6 +133,18 @@ extension Command {
     }
 
     private static func importFile(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        var work = try TableImport(invocation)
+        return try work.run()
+    }
+
+    private static func importDatabase(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        guard invocation.has("from") else {
+            throw invocation.usage("--from is missing: the URL of the Redis server")
+        }
+        return try RedisImport(invocation).run()
+    }
+
+    private static func importFileOrDatabase(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let redisFlags = RedisImport.flags.map(\.name)
         if invocation.has("from") {
             // The arguments are not echoed: one may be part of a URL with a password.
@@ -122,12 +152,11 @@ extension Command {
                 throw invocation.usage("--from takes the place of TABLE and FILE")
             }
             let allowed = redisFlags + ["dry-run"]
-            for flag in invocation.command.flags {
-                let name = flag.declaredName ?? flag.name
+            for name in invocation.command.flags.map(\.name) {
                 guard invocation.has(name), !allowed.contains(name) else { continue }
-                throw invocation.usage("--\(flag.name) applies only to files, not to --from")
+                throw invocation.usage("--\(name) applies only to files, not to --from")
             }
-            return try RedisImport(invocation).run()
+            return try importDatabase(invocation)
         }
         if let missing = invocation.command.positional(at: invocation.positionals.count) {
             throw invocation.usage("\(missing.name) is missing")
@@ -135,8 +164,7 @@ extension Command {
         if let flag = redisFlags.first(where: invocation.has) {
             throw invocation.usage("--\(flag) needs --from")
         }
-        var work = try TableImport(invocation)
-        return try work.run()
+        return try importFile(invocation)
     }
 }
 
@@ -153,7 +181,7 @@ extension Invocation {
         if !hasHeader { (columns.key, columns.value) = ("1", "2") }
         columns.key = string("key") ?? columns.key
         columns.value = string("value") ?? columns.value
-        columns.deadline = string("deadline")
+        columns.deadline = string("ttl")
         let names = [columns.key, columns.value] + [columns.deadline].compactMap { $0 }
         guard Set(names).count == names.count, !names.contains("") else {
             throw usage("--key, --value and --ttl must name different columns")

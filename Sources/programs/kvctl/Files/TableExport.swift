@@ -1,4 +1,4 @@
-// `kvctl export`: the records of a table, page by page, to a file.
+// `kvctl table export`: the records of a table, page by page, to a file.
 
 import AdminAPI
 import FoundationEssentials
@@ -47,7 +47,7 @@ struct TableExport {
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
         note = target.map { CheckpointFile(path: OutputFile.partial(of: $0) + ".json") }
         var form = [
-            "format", "key", "value", "deadline", "key-as", "value-as", "from", "to",
+            "format", "key", "value", "ttl", "key-as", "value-as", "from", "to",
         ].map { invocation.string($0) ?? "" }
         if writer.isForSpreadsheet { form.append("spreadsheet") }
         noted = ExportCheckpoint(

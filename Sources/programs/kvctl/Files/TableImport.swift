@@ -1,4 +1,4 @@
-// `kvctl import`: the records of a file, many at a time, to a table.
+// `kvctl table import`: the records of a file, many at a time, to a table.
 
 import AdminAPI
 import FoundationEssentials
@@ -131,7 +131,7 @@ struct TableImport {
         // Without a controller a note is good as long as there is none.
         cluster = (try? connection.cluster.call(API.Status()))?.cluster ?? ""
         let besideFile = path == "-" || source.file.size == nil ? nil : path + ".import"
-        note = (invocation.string("note") ?? besideFile).map { CheckpointFile(path: $0) }
+        note = (invocation.string("checkpoint") ?? besideFile).map { CheckpointFile(path: $0) }
     }
 
     mutating func run() throws(Failure) -> ExitCode {
@@ -188,7 +188,7 @@ struct TableImport {
 
     /// What an earlier run has written of this file to this table.
     private mutating func earlierMark() -> ReadCheckpoint {
-        guard !invocation.has("anew"), let found = note?.read(), found.cluster == cluster,
+        guard !invocation.has("restart"), let found = note?.read(), found.cluster == cluster,
             found.table == connection.number
         else { return ReadCheckpoint() }
         expiredBefore = found.expired ?? 0

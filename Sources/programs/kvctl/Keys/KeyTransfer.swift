@@ -87,7 +87,7 @@ struct KeyTransfer {
                 throw Failure(
                     .refused,
                     "no key of database \(connection.database) matched the pattern at that recovery point; "
-                        + "kvctl data-backup list shows the others")
+                        + "kvctl backup points shows the others")
             }
             return (pass, counts)
         }
@@ -144,7 +144,7 @@ struct KeyTransfer {
                     throw Failure(
                         .refused,
                         "the pattern matches table \(table), which has options that a Redis hash lacks. Copy it with "
-                            + "kvctl export or kvctl restore-table; --incomplete leaves out such tables"
+                            + "kvctl table export or kvctl table restore; --incomplete leaves out such tables"
                     )
                 }
                 pass.omitted.append(table)

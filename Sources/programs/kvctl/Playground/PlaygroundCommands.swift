@@ -28,14 +28,14 @@ extension Command {
                     "metadata", "FORM",
                     "embedded (default) or etcd: a local etcd, which must be installed"),
                 .option(
-                    "backup-destination", "PLACE",
+                    "backup-destination", "LOCATION",
                     "back data and metadata up to a directory or s3://..."),
                 .option(
                     "backup-key", "FILE", "encrypt backups with this file from kvctl backup key"),
                 .option(
-                    "backup-to", "PLACE", "back the metadata up to a directory or s3://..."),
+                    "backup-to", "LOCATION", "back the metadata up to a directory or s3://..."),
                 .option(
-                    "data-backup-to", "PLACE", "back the data up to a directory or s3://..."),
+                    "data-backup-to", "LOCATION", "back the data up to a directory or s3://..."),
                 .option("replicas", "N", "replicas of each group: 1, 3 or 5; default: 3"),
                 .option("groups", "N", "replication groups; default: 2"),
                 .option("disks", "N", "data directories of each node; default: 1"),
@@ -70,7 +70,7 @@ extension Command {
             run: down),
         Command(
             path: ["playground", "add"], summary: "add nodes to a running playground",
-            details: "New nodes are empty; run kvctl rebalance to move data to them.",
+            details: "New nodes are empty; run kvctl cluster rebalance to move data to them.",
             flags: [
                 .option("count", "N", "number of nodes to add; default: 1"),
                 .toggle("spare", "add the nodes as spares"),
@@ -497,7 +497,7 @@ enum PlaygroundHints {
             "connect:  \(connecting)",
             "try:      \(client) HSET stocks A 120 B 75",
             "          \(client) HGETALL stocks",
-            "          kvctl shards --dir \(directory)",
+            "          kvctl shard list --dir \(directory)",
             "          kill -9 a node's pid, watch, then: kvctl playground start node-1 --dir \(directory)",
         ]
         if let controller = playground.daemons.first(where: { $0.kind == .controller }) {

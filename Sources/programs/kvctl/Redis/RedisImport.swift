@@ -1,4 +1,4 @@
-// `import --from`: checks a running Redis server, copies its keys and verifies the copy.
+// `database import`: checks a running Redis server, copies its keys and verifies the copy.
 
 import AdminAPI
 import KVBase
@@ -11,12 +11,12 @@ struct RedisImport {
             "from", "REDIS_URL",
             "copy from redis[s]://[USER:PASSWORD@]HOST:PORT[/DB]; without DB, all databases"),
         .option(
-            "database", "N", "with --from: the database to write to; default: the source's number"),
-        .toggle("replace", "with --from: overwrite existing keys; by default they are kept"),
-        .toggle("incomplete", "with --from: leave out what cannot be copied, and exit 5"),
+            "database", "N", "the database to write to; default: the source's number"),
+        .toggle("replace", "overwrite existing keys; by default they are kept"),
+        .toggle("incomplete", "leave out what cannot be copied, and exit 5"),
         .option(
             "password-file", "FILE|-",
-            "with --from: read the source's password from a file; - is standard input"),
+            "read the source's password from a file; - is standard input"),
         .option("from-ca", "FILE", "CA certificates of a rediss:// source; default: the system's"),
         .option("from-cert", "FILE", "client certificate for a rediss:// source"),
         .option("from-key", "FILE", "private key of --from-cert"),

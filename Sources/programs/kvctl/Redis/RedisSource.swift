@@ -1,4 +1,4 @@
-// A read-only connection to the Redis server that `import --from` names.
+// A read-only connection to the Redis server that `database import` names.
 
 import Cryptography
 import Glibc
