@@ -162,12 +162,12 @@ export const changeButton = (view, text, change, kind = 'plain') =>
 /** A Revert button, if the operation has an `undo` command that the console can run. */
 export function revertButton(view, operation) {
     const {id, undo, group, from} = operation;
-    const [, command, number] = /^kvctl (ops cancel|ops reverse|merge|transfer) (\d+)/.exec(undo) ?? [];
+    const [, command, number] = /^kvctl (ops cancel|ops reverse|shard merge|group transfer-leader) (\d+)/.exec(undo) ?? [];
     const change = {
         'ops cancel': {verb: 'ops.cancel', given: {operation: id}},
         'ops reverse': {verb: 'ops.reverse', given: {operation: id}},
-        'merge': {verb: 'merge', given: {shard: Number(number)}},
-        'transfer': {verb: 'transfer', given: {group, node: from}},
+        'shard merge': {verb: 'merge', given: {shard: Number(number)}},
+        'group transfer-leader': {verb: 'transfer', given: {group, node: from}},
     }[command];
     return change ? changeButton(view, 'Revert', {...change, title: `Revert operation ${id}`}) : [];
 }

@@ -100,7 +100,7 @@ function comparison(data, view) {
             omitted ? h('p', {}, `${omitted} more not shown. Use kvctl to list all.`) : [],
         ]),
         h('code', {class: 'line'}, `TZ=${quoted(Intl.DateTimeFormat().resolvedOptions().timeZone)} `
-            + kvctl(['events', ...subject ? [subject, address.get(subject)] : []], ['--compare', `${day(time)} ${clock(time)}`])),
+            + kvctl(['cluster', 'events', ...subject ? [subject, address.get(subject)] : []], ['--compare', `${day(time)} ${clock(time)}`])),
     ];
 }
 

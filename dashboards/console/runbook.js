@@ -68,7 +68,7 @@ const show = (data, view) => [view.part(data.page, (page) => {
                 page.omitted ? h('li', {}, `and ${page.omitted} more`) : []) : [],
             progress(page.blocks.filter((block) => block.step))),
         sections.map((blocks) => h('section', {class: 'card'}, blocks.map((block) => part(block, data, view)))),
-        h('code', {class: 'line'}, kvctl(['runbook', page.code, ...subject ? [PARAMETERS[subject], page.names[subject]] : []])),
+        h('code', {class: 'line'}, kvctl(['debug', 'runbook', page.code, ...subject ? [PARAMETERS[subject], page.names[subject]] : []])),
     ];
 })];
 

@@ -58,7 +58,10 @@ import Testing
                 "kvctl status", "systemctl stop kvnode@NODE", #"kvctl replace 'a'\''; b' --wait"#,
                 "kvctl transfer GROUP NODE", #"kvctl node maintenance 'a'\''; b' --end"#,
             ])
-        #expect(commands.compactMap(\.words) == [["why", "node", "a'; b"], ["ops", "show", "7"]])
+        #expect(
+            commands.compactMap(\.words) == [
+                ["cluster", "why", "node", "a'; b"], ["ops", "show", "7"],
+            ])
         #expect(commands[0].example == "once\nupon a time" && commands[1].comment == "how far")
         #expect(view("KVDown").blocks[1].text == "Look\nclosely:")
     }
@@ -90,10 +93,14 @@ import Testing
         func step(_ line: String) -> RunbookStep? {
             RunbookStep(line.split(separator: " ").map { String($0) })
         }
+        #expect(step("node drain a --wait") == .drain(node: "a"))
+        #expect(step("ops apply 7") == .apply(OperationID(7)))
         #expect(step("node remove a --yes") == .forget(node: "a"))
         #expect(step("node maintenance a --for 30m") == .maintain(node: "a", seconds: 1_800))
         #expect(step("replace --group 2 --replica a") == .replaceReplica(GroupID(2), node: "a"))
-        for other in ["replace a --dry-run", "replace a --with b", "drain a --end", "groups", ""] {
+        for other in [
+            "replace a --dry-run", "replace a --with b", "node drain a --end", "group list", "",
+        ] {
             #expect(step(other) == nil)
         }
     }

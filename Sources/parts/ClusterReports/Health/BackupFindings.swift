@@ -81,8 +81,8 @@ extension ClusterViews {
                     text:
                         "the last \(kind == .drill ? "drill" : "verification") of the data backup failed: \(trial.outcome)",
                     advice:
-                        "kvctl ops show \(trial.operation); after fixing the cause: kvctl data-backup "
-                        + (kind == .drill ? "drill" : "verify")))
+                        "kvctl ops show \(trial.operation); after fixing the cause: kvctl backup "
+                        + (kind == .drill ? "drill" : "verify --scope data")))
         }
         return findings
     }

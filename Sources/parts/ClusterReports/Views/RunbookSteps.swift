@@ -41,7 +41,7 @@ public enum RunbookStep: Equatable {
             self = .replace(node: given[0])
         } else if let given = read("replace --group * --replica *"), let id = UInt32(given[0]) {
             self = .replaceReplica(GroupID(id), node: given[1])
-        } else if let given = read("drain *") {
+        } else if let given = read("node drain *") {
             self = .drain(node: given[0])
         } else if let given = read("node remove *") {
             self = .forget(node: given[0])
@@ -57,7 +57,7 @@ public enum RunbookStep: Equatable {
             self = .set(given[0], to: given[1])
         } else if let given = read("ops resume *"), let id = UInt32(given[0]) {
             self = .resume(OperationID(id))
-        } else if let given = read("apply *"), let id = UInt32(given[0]) {
+        } else if let given = read("ops apply *"), let id = UInt32(given[0]) {
             self = .apply(OperationID(id))
         } else {
             return nil
