@@ -126,3 +126,15 @@ def test_no_text_has_a_former_spelling():
     files = [file for pattern in TEXTS for file in REPOSITORY.glob(pattern) if not file.is_symlink()]
     assert len(files) > 1_000
     assert not [f"{file.relative_to(REPOSITORY)}: {line}" for file in files for line in former_spellings(file.read_text())]
+
+
+@pytest.mark.parametrize("line, verbs", [
+    ("why node n", ["why"]), ("cluster why node n", ["why"]), ("data-backup status", ["data-backup.status"]),
+    ("backup status --scope data", ["data-backup.status"]), ("certs rotate", []), ("data-backup now", []), ("drain n", [])])
+def test_a_runbook_runs_read_only_commands_in_either_spelling(line, verbs):
+    """A controller of an earlier release serves its own pages."""
+    page = {"code": "RK020", "title": "", "urgency": "no", "verdict": "", "cases": [], "omitted": 0, "names": {},
+            "blocks": [{"kind": "command", "text": f"kvctl {line}", "words": line.split()}]}
+    with FakeController(runbook=page) as fake:
+        run("kvctl", "debug", "runbook", "RK020", *fake.flags)
+    assert fake.verbs() == ["runbook", *verbs]
