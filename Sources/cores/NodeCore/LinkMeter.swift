@@ -40,8 +40,6 @@ public struct LinkMeter: Sendable {
     /// A single lost packet is repaired well within this time, and a leader gives up after about as long.
     private static let interruptionMin = Nanoseconds.seconds(1)
     private static let pingsKept = 5
-    /// A link in trouble is reported as if it had waited this much longer. Healthy links still get their turn.
-    private static let urgency = Nanoseconds.seconds(5)
 
     public private(set) var totals = Totals()
     private var previous = Sample()
@@ -87,15 +85,18 @@ public struct LinkMeter: Sendable {
         }
     }
 
-    /// Chooses the indices of the meters that report in this second.
+    private var hasTrouble: Bool { interruptedAt != nil || totals.lost > reported.totals.lost }
+
+    /// Chooses the indices of the meters that report in this second, those that have waited longest first. Links in
+    /// trouble have half of the slots to themselves, because loss shows only in several reports within 30 seconds.
     public static func due(_ meters: [LinkMeter], now: Instant) -> [Int] {
-        let waits = meters.map { meter in
-            let hasTrouble =
-                meter.interruptedAt != nil || meter.totals.lost > meter.reported.totals.lost
-            return (now - meter.reported.at) + (hasTrouble ? urgency : .zero)
-        }
+        let waits: [Nanoseconds] = meters.map { now - $0.reported.at }
         let order = meters.indices.sorted { (waits[$1], $0) < (waits[$0], $1) }
-        return order.prefix(LinkMeasurement.countMax).sorted()
+        let troubled: [Int] = order.filter { meters[$0].hasTrouble }
+        let urgent = Array(troubled.prefix(LinkMeasurement.countMax / 2))
+        let others: [Int] = order.filter { !urgent.contains($0) }
+        let chosen: [Int] = urgent + Array(others.prefix(LinkMeasurement.countMax - urgent.count))
+        return chosen.sorted()
     }
 
     public mutating func takeReport(peer: NodeID, now: Instant) -> LinkMeasurement {

@@ -169,6 +169,33 @@ private final class Network {
         #expect(network.blamed.isEmpty && link?.interruptions == 0)
     }
 
+    @Test func theBadLinksOfALargeNetworkAreBounded() {
+        let ids: [NodeID] = (UInt32(1)...100).map { NodeID($0) }
+        let reports = ids.map {
+            LinkMeasurement(peer: $0, roundTrip: nil, interruptionAge: .seconds(3))
+        }
+        let now = Instant.origin + .seconds(1_000)
+        var diagnosis = NetworkDiagnosis()
+        for id in ids + ids { diagnosis.observe(reports, from: id, now: now) }
+        _ = diagnosis.judge(now: now) { ids }
+        #expect(diagnosis.faults.isEmpty && diagnosis.unattributed.count == LinkMatrix.troubledMax)
+    }
+
+    /// Each interruption is counted before the links report it, and long after the previous fault has ended.
+    @Test(arguments: [(180, 0), (400, 20)] as [(UInt64, UInt64)])
+    func interruptionsSoonAfterANetworkFaultScoreNothing(pause: UInt64, score: UInt64) {
+        var probation = Probation()
+        var now = Instant.origin + .seconds(1_000)
+        for _ in 0..<10 {
+            _ = probation.noteNetworkFault(now: now)
+            now = now + .seconds(pause)
+            probation.noteFailure(now: now)
+            now = now + .seconds(3)
+            _ = probation.advance(now: now, isIll: false) { 0 }
+        }
+        #expect(probation.score == score && probation.isReplacementDue == (score > 0))
+    }
+
     @Test func absurdReportsDoNotOverflow() {
         let network = Network(nodes: 3)
         network.run(seconds: 8, lossy: { $1 == 1 })

@@ -78,6 +78,17 @@ private struct MeteredLink {
         #expect(link.meter.roundTrip == .milliseconds(80))
     }
 
+    @Test func aLossyLinkIsReportedEverySecondInALargeCluster() {
+        var meters = [LinkMeter](repeating: LinkMeter(), count: 599)
+        for second: UInt32 in 1...30 {
+            let now = Instant.origin + .seconds(UInt64(second))
+            meters[598].observe(.init(sent: 10 * second, retransmitted: second), now: now)
+            let due = LinkMeter.due(meters, now: now)
+            #expect(due.contains(598))
+            for index in due { _ = meters[index].takeReport(peer: NodeID(1), now: now) }
+        }
+    }
+
     @Test(arguments: [1, 40])
     func manyPeersTakeTurnsAndTroubleGoesFirst(lossy: Int) {
         var meters = [LinkMeter](repeating: LinkMeter(), count: 99)

@@ -7,10 +7,7 @@ extension Controller {
     /// The node lost its connection, fell silent or fell ill.
     mutating func noteFailure(of id: NodeID, now: Instant) {
         guard settings.detectsGrayFailures, let node = nodes[id] else { return }
-        // Interruptions add up to a replacement, and a flapping network is no reason to copy intact replicas.
-        guard !node.isInMaintenance, !network.matrix.losesItsPeers(id) else {
-            return excuse([id], now: now)
-        }
+        guard !node.isInMaintenance else { return excuse([id], now: now) }
         nodes.update(id) { $0.probation.noteFailure(now: now) }
         let running = nodes.pulses.elements.lazy.filter { !$0.isDown }
         let failed: [Pulse] = running.filter { pulse in

@@ -34,6 +34,9 @@ public struct LinkMatrix: Sendable {
         var links = SortedRecords<NodeID, LinkHistory>()
     }
 
+    /// Bounds the work of a judgment when the whole network is bad. Further pairs enter as others recover.
+    static let troubledMax = 4_096
+
     private var rows = SortedRecords<NodeID, Row>()
     /// Pairs that were bad at a report. It spares a healthy cluster the walk over all links. For look-up and sorting only.
     private var troubled: Set<Pair> = []
@@ -57,12 +60,6 @@ public struct LinkMatrix: Sendable {
         return condition
     }
 
-    /// Whether the node's own connections to several peers were interrupted repeatedly. A machine that is paused sees
-    /// no such thing: only the connections of others to it are interrupted.
-    func losesItsPeers(_ node: NodeID) -> Bool {
-        (rows[node]?.links.elements.count { $0.interruptions >= 2 } ?? 0) >= 2
-    }
-
     mutating func add(_ reports: [LinkMeasurement], from node: NodeID, now: Instant) {
         // Taken out, so that it is changed in place.
         var row = rows.remove(node) ?? Row()
@@ -73,7 +70,9 @@ public struct LinkMatrix: Sendable {
             var link = row.links[report.peer] ?? LinkHistory(now: now)
             link.add(report, now: now)
             row.links.set(link, for: report.peer)
-            if link.isLossy || link.isFlapping { troubled.insert(Pair(node, report.peer)) }
+            if link.isLossy || link.isFlapping, troubled.count < Self.troubledMax {
+                troubled.insert(Pair(node, report.peer))
+            }
         }
         rows.set(row, for: node)
     }

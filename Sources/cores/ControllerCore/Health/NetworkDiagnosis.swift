@@ -63,6 +63,8 @@ public struct NetworkDiagnosis: Sendable {
     private static let interval = Nanoseconds.seconds(1)
     /// Peers examined per node, which keeps the work for one bad node linear in the size of the cluster.
     private static let witnessesMax = 8
+    /// Nodes examined per judgment, which keeps the work linear when every node has bad links.
+    private static let candidatesMax = 16
 
     public private(set) var matrix = LinkMatrix()
     public private(set) var faults = SortedRecords<NodeID, NetworkFault>()
@@ -116,13 +118,22 @@ public struct NetworkDiagnosis: Sendable {
             badPeers[pair.low, default: []].append(pair.high)
             badPeers[pair.high, default: []].append(pair.low)
         }
+        // Nodes with the most bad links go first, and make room for others once they are at fault.
+        let ranks: [(isKnown: Int, links: Int, node: NodeID)] = all.compactMap { node in
+            guard let count = badPeers[node]?.count, count >= 2 else { return nil }
+            return (isKnown: earlierFaults[node] == nil ? 0 : 1, links: count, node: node)
+        }
+        let ranked = ranks.sorted {
+            ($0.isKnown, $1.links, $0.node) < ($1.isKnown, $0.links, $1.node)
+        }
+        let candidates: [NodeID] = ranked.prefix(Self.candidatesMax).map { $0.node }
         var survey = Survey(matrix: matrix, nodes: all, now: now)
         for node in all {
             guard let peers = badPeers[node] else { continue }
             // A node stays at fault with a single bad link, because its other links fall idle when its leaders leave.
             var isAtFault =
                 earlierFaults[node] != nil && peers.contains { earlierFaults[$0] == nil }
-            if peers.count >= 2 {
+            if candidates.contains(node) {
                 isAtFault = isAtFault || survey.witnesses(against: node, .flapping) != nil
                 if let witnesses = survey.witnesses(against: node, .loss) {
                     var comparison = earlierComparisons[node] ?? LossComparison()

@@ -17,6 +17,9 @@ public struct Probation: Sendable {
     static let coincidence = Nanoseconds.seconds(2)
     /// Failures are forgotten after this long without a failure or a probation.
     private static let memory = Nanoseconds.seconds(600)
+    /// Interruptions this soon after a network fault are put down to it. The fault of a node that flaps slowly ends
+    /// between its interruptions, and the links report each of them only after it has been counted.
+    private static let networkFaultReach = Nanoseconds.seconds(300)
     private static let firstTerm = Nanoseconds.seconds(60)
     private static let termMax = Nanoseconds.seconds(32 * 60)
     /// Two crashes or three interruptions.
@@ -36,6 +39,7 @@ public struct Probation: Sendable {
     private var interruptions: UInt64 = 0
     /// Probations for lossy or flapping links. They score nothing, so they never lead to a replacement.
     private var networkFaults: UInt64 = 0
+    private var networkFaultAt: Instant?
     private var countedAt: Instant?
     private var cleanSince = Instant.origin
     private var term = Nanoseconds.zero
@@ -72,6 +76,7 @@ public struct Probation: Sendable {
     /// Call for as long as the node's links are bad. The term runs from the last call.
     mutating func noteNetworkFault(now: Instant) -> Change? {
         defer { end = now + term }
+        networkFaultAt = now
         guard !isActive else { return nil }
         networkFaults += 1
         lengthenTerm()
@@ -106,6 +111,8 @@ public struct Probation: Sendable {
         case .interruption:
             // A node that returns from a freeze then reports it as a delay of its loop or disk.
             if let countedAt, since - countedAt <= Self.coincidence { return false }
+            // Interruptions add up to a replacement, and a bad network is no reason to copy intact replicas.
+            if let networkFaultAt, now - networkFaultAt <= Self.networkFaultReach { return false }
             interruptions += 1
         }
         (countedAt, cleanSince) = (now, now)

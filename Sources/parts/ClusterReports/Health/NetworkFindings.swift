@@ -31,7 +31,9 @@ extension ClusterViews {
         let symptoms = NetworkFault.symptoms(
             conditions.filter(\.isLossy).map(\.lossPermille).max() ?? 0,
             conditions.filter(\.isFlapping).map(\.interruptions).max() ?? 0)
-        let names = pairs.map { "\(nodeName($0.low)) to \(nodeName($0.high))" }.abbreviated(to: 3)
+        let shown: [String] = pairs.prefix(3).map { "\(nodeName($0.low)) to \(nodeName($0.high))" }
+        let rest = pairs.count > shown.count ? " and \(pairs.count - shown.count) more" : ""
+        let names = shown.joined(separator: ", ") + rest
         let ends = Set(pairs.flatMap { [$0.low, $0.high] }).sorted()
         return [
             Finding(

@@ -41,6 +41,9 @@ final class ControllerLink {
 
     var isConnected: Bool { client?.connection != nil }
 
+    /// Whether a heartbeat would be sent now.
+    var canReport: Bool { isRegistered && client?.connection?.isCongested == false }
+
     var picture: NodeStatus.ControllerPicture {
         let peer = client?.connection?.peer
         return NodeStatus.ControllerPicture(

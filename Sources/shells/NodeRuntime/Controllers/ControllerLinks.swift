@@ -21,6 +21,7 @@ final class ControllerLinks {
     /// A controller that acts has taken this node in.
     var isRegistered: Bool { links.contains(where: \.isRegistered) }
     var connectedCount: Int { links.count(where: \.isConnected) }
+    var canReport: Bool { links.contains(where: \.canReport) }
     var pictures: [NodeStatus.ControllerPicture] { links.map(\.picture) }
     /// Why no controller takes this node, as the last one said that was asked.
     var refusal: String? { isRegistered ? nil : lastRefusal }

@@ -79,8 +79,12 @@ extension NodeServer {
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
         if level < .seventh { report.timings = nil }
-        let links = peers.measure(now: now)
-        if level >= .seventh { report.links = links }
+        peers.measure(now: now)
+        // A long interruption also breaks the connection to the controller, and must be reported once that is back.
+        if controllers.canReport {
+            let links = peers.takeReports(now: now)
+            if level >= .seventh { report.links = links }
+        }
         return report
     }
 }

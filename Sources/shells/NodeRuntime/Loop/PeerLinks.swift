@@ -184,9 +184,13 @@ final class PeerLinks {
     }
 
     /// Reads the kernel's counters of every connection. Call once a second.
-    func measure(now: Instant) -> [LinkMeasurement] {
+    func measure(now: Instant) {
+        for link in links.elements { link.measure(now: now) }
+    }
+
+    /// Each measurement is returned only once, so call this only when it can be sent.
+    func takeReports(now: Instant) -> [LinkMeasurement] {
         let all = Array(links.elements)
-        for link in all { link.measure(now: now) }
         return LinkMeter.due(all.map(\.meter), now: now).map { index in
             let link = all[index]
             return link.meter.takeReport(peer: link.target, now: now)
