@@ -118,7 +118,7 @@ struct DiskModel: GoalSource {
                     freeBytes: max(0, disk.total - disk.foreign - data(on: node)),
                     dataBytes: data(on: node))
                 report.isSpare = disk.isSpare
-                report.isGiving = copies.contains { $0.from == node }
+                report.leaving = copies.filter { $0.from == node }.map { GroupID(UInt32($0.group)) }
                 for copy in copies where copy.to == node {
                     report.isReceiving = true
                     report.awaitedBytes += groups[copy.group - 1].bytes - copy.done

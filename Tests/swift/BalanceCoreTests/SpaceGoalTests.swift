@@ -152,6 +152,40 @@ import Testing
         #expect(model.groups.allSatisfy { $0.members == [2] } && model.moves.count == 2)
     }
 
+    @Test(arguments: [false, true]) func aBurstOfAnotherProgramMovesNothing(isSpare: Bool) {
+        var model = DiskModel(disks: disks(950, 0), groups: groups(on: 1, each: 1))
+        model.disks[1].isSpare = isSpare
+        model.run(seconds: 60, step: 5)
+        model.run(seconds: 30, step: 5) { $0.disks[0].foreign += 1_000 << 20 }
+        model.run(seconds: 60, step: 5)
+        #expect(model.moves.isEmpty)
+        // Lasting growth counts, but takes no spare while 23 GiB are free.
+        model.run(seconds: 200, step: 5) { $0.disks[0].foreign += 500 << 20 }
+        #expect(model.moves.map(\.to) == (isSpare ? [] : [2]))
+    }
+
+    @Test func aLongCopyOfAnIdleGroupDoesNotHoldUpAGrowingOne() {
+        var model = DiskModel(
+            disks: disks(800, 0, 0),
+            groups: groups(on: 1, each: 100) + groups(on: 1, 2, 2, 3, 3, each: 1))
+        model.run(seconds: 360)
+        #expect(model.moves.map(\.group) == [1])
+        model.groups[1].bytesPerSecond = 200 << 20
+        model.run(seconds: 240)
+        #expect(model.moves.map(\.group) == [1, 2] && model.movedBytes == 0, "\(model.moves)")
+    }
+
+    @Test func aShardDoesNotMoveToAGroupInFewerZones() {
+        var model = DiskModel(
+            disks: disks(450, 0, 500, 500),
+            groups: [Group(members: [1, 2], bytes: 400 * gibibyte), Group(members: [3, 4])])
+        for (node, zone) in [1, 2, 3, 3].enumerated() { model.disks[node].zone = zone }
+        model.run(seconds: 600)
+        let actions = model.offers(.space).map(\.action)
+        #expect(!actions.isEmpty)
+        #expect(!actions.contains(.moveShard(ShardID(10), to: .group(GroupID(2)))))
+    }
+
     @Test func aNewControllerContinues() {
         var model = DiskModel(
             disks: disks(650, 0), groups: groups(on: 1, 1, 1, 1, 2, 2, 2, 2, each: 50))

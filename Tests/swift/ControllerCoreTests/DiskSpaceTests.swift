@@ -20,8 +20,12 @@ import Testing
         #expect(cluster.operations == Array(repeating: "rebalance replaceReplica done", count: 3))
         #expect(cluster.simulation.store.durable.operations[0].reason.contains("grows by"))
         // The counts of replicas are now as uneven as can be.
-        let plan = try? cluster.simulation.controller?.planRebalance(now: cluster.simulation.now)
-        #expect(plan?.bytes ?? 0 == 0 && plan?.after.nodes.count { $0.replicas > 0 } ?? 3 == 3)
+        do throws(DatabaseError) {
+            let plan = try cluster.simulation.controller?.planRebalance(now: cluster.simulation.now)
+            Issue.record("expected a refusal, got \(String(describing: plan))")
+        } catch {
+            #expect(error.message.hasPrefix("nothing to rebalance"), "\(error.message)")
+        }
     }
 
     @Test func aNewControllerFinishesTheWork() {

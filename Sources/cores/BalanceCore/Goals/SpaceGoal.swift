@@ -15,14 +15,18 @@ struct SpaceGoal: Goal {
         func urgency(_ volume: Volume) -> (Int, Int) {
             (volume.isFilling ? volume.strain : 0, volume.share(volume.used))
         }
-        // One move at a time leaves a volume, because the next may turn out to be needless.
-        let pressed = layout.space.volumes.filter { $0.needsRelief && !$0.isGiving }
-            .sorted { urgency($0) > urgency($1) }
+        let pressed = layout.space.volumes.filter {
+            $0.needsRelief && !layout.space.awaitsDepartures(from: $0)
+        }
+        .sorted { urgency($0) > urgency($1) }
+        let filling = pressed.filter(\.isFilling).count
         var (impasses, waiting) = ([Impasse](), 0)
         for (position, volume) in pressed.enumerated() where waiting < Self.waitingMax {
             var relief = VolumeRelief(volume, layout, source)
-            // Choosing a shard walks over all of them, so the volumes take turns at it.
-            let mayMoveShards = position == layout.space.turn % pressed.count
+            // Choosing a shard walks over all of them, so the volumes take turns at it. The filling ones come first
+            // in `pressed`, and take turns among themselves.
+            let peers = position < filling ? 0..<filling : filling..<pressed.count
+            let mayMoveShards = position == peers.lowerBound + layout.space.turn % peers.count
             if relief.search(mayMoveShards: mayMoveShards, offer) { return [] }
             if let impasse = relief.impasse { impasses.append(impasse) }
             if relief.isWaiting, !volume.isFilling { waiting += 1 }

@@ -40,14 +40,17 @@ struct VolumeRelief {
         guard !receivers.isEmpty else { return false }
         let candidates = candidates()
         if moveReplica(of: candidates, toSpare: false, offer) { return true }
-        guard !isWaiting, mayMoveShards else { return false }
+        // Shards are tried before a spare, so the spare waits for their turn, unless only spares have room.
+        guard !isWaiting, mayMoveShards || receivers.allSatisfy(\.isSpare) else { return false }
         if let largest = candidates.max(by: { $0.data.bytes < $1.data.bytes }),
             moveShard(of: largest.group, offer)
         {
             return true
         }
-        // Spares are kept for repairs until half of the lead time is gone.
-        return !isWaiting && volume.strain >= 2_000
+        // Spares are kept for repairs until half of the lead time is gone, and a burst does not take one.
+        let isCertain =
+            volume.isNearlyFull || volume.stored(volume.records).steadyGrowth >= volume.room
+        return !isWaiting && volume.strain >= 2_000 && isCertain
             && moveReplica(of: candidates, toSpare: true, offer)
     }
 
@@ -73,12 +76,13 @@ struct VolumeRelief {
     /// The groups that are worth moving, with the most relief per copied byte first. That favours fast growth.
     private func candidates() -> [Candidate] {
         func relief(_ data: Footprint) -> Int { data.bytes + data.outlook }
-        let own = volume.stored(volume.records)
+        let staying = volume.groups.filter { !volume.leaving.contains($0) }
+        let own = volume.stored(layout.space.records(ofAll: staying))
         guard isUrgent || volume.share(relief(own)) >= 10 else { return [] }
         // If other programs fill the volume, even the smallest group must leave.
         let isLost = isUrgent && volume.foreign.growth >= volume.room
-        let least = isLost ? 0 : relief(own) / (4 * volume.groups.count)
-        return volume.groups.compactMap { id -> Candidate? in
+        let least = isLost ? 0 : relief(own) / (4 * max(1, staying.count))
+        return staying.compactMap { id -> Candidate? in
             let data = volume.stored(layout.space.records(of: id))
             guard let group = layout[id], relief(data) >= least else { return nil }
             let merit = min(relief(data), excess).scaled(1_000, of: data.bytes + Self.operationCost)
@@ -170,13 +174,20 @@ struct VolumeRelief {
         return false
     }
 
-    /// The smallest group whose disks can all take the data, or else a new one that is as well spread as `group`.
+    /// The smallest group whose disks can all take the data, or else a new one. Either is as well spread as `group`.
     private func destination(for data: Footprint, from group: Layout.Group)
         -> BalanceStep.Destination?
     {
+        func overlap(_ nodes: [Int]) -> Int {
+            nodes.indices.reduce(0) {
+                $0 + layout.overlap(of: nodes[$1], with: Array(nodes[..<$1]))
+            }
+        }
+        let overlapMax = overlap(group.members)
         let fitting = receivers(of: data).filter { !$0.isSpare }
         let ids = Set(fitting.map(\.id))
         let existing = layout.groups.filter { other in
+            guard overlap(other.members) <= overlapMax else { return false }
             let volumes = layout.space.volumes(of: other.id)
             return other.facts.kind == group.facts.kind && !other.facts.isBusy
                 && other.facts.room ?? -1 >= data.bytes && volumes.count == other.members.count
@@ -196,12 +207,7 @@ struct VolumeRelief {
             guard let next else { return nil }
             members.append(next)
         }
-        func overlap(_ nodes: [Int]) -> Int {
-            nodes.indices.reduce(0) {
-                $0 + layout.overlap(of: nodes[$1], with: Array(nodes[..<$1]))
-            }
-        }
-        guard overlap(members) <= overlap(group.members) else { return nil }
+        guard overlap(members) <= overlapMax else { return nil }
         return .newGroup(members: members.map(layout.id), leader: layout.id(members[0]))
     }
 }

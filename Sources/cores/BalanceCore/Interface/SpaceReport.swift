@@ -28,8 +28,8 @@ public struct SpaceReport: Sendable {
         public var isSpare = false
         /// A copy to it is running, or a repair waits for it.
         public var isReceiving = false
-        /// A running or proposed operation takes data off it.
-        public var isGiving = false
+        /// The groups whose replica or shard a running or proposed operation takes off it.
+        public var leaving: [GroupID] = []
 
         public init(id: DiskID, totalBytes: Int, freeBytes: Int, dataBytes: Int) {
             self.id = id

@@ -64,6 +64,10 @@ public struct SpaceMap: Sendable {
     func volumes(of group: GroupID) -> [Volume] { groups[group]?.volumes.map { volumes[$0] } ?? [] }
     func records(of group: GroupID) -> Footprint { groups[group]?.records ?? Footprint() }
 
+    func records(ofAll ids: [GroupID]) -> Footprint {
+        ids.reduce(Footprint()) { $0 + records(of: $1) }
+    }
+
     private func volume(of group: GroupID, on node: NodeID) -> Volume? {
         groups[group]?.volumes.first { volumes[$0].node == node }.map { volumes[$0] }
     }
@@ -112,6 +116,15 @@ public struct SpaceMap: Sendable {
     }
 
     // MARK: Disks that need relief
+
+    /// One move at a time leaves a volume, because the next may turn out to be needless. That does not hold if it
+    /// would still be filling without the groups that are leaving.
+    func awaitsDepartures(from volume: Volume) -> Bool {
+        guard !volume.leaving.isEmpty else { return false }
+        let leaving = volume.groups.filter { volume.leaving.contains($0) }
+        guard volume.isFilling, leaving.count < volume.groups.count else { return true }
+        return !volume.adding(volume.stored(records(ofAll: leaving)).scaled(-1_000)).isFilling
+    }
 
     public var hasWork: Bool { volumes.contains(where: \.needsRelief) }
 

@@ -82,7 +82,8 @@ struct SpaceMonitor: Sendable {
     {
         Footprint(
             bytes: bytes, growth: trend.growth(within: leadTime),
-            outlook: trend.growth(within: outlook), bytesPerHour: trend.bytesPerHour)
+            outlook: trend.growth(within: outlook), bytesPerHour: trend.bytesPerHour,
+            steadyGrowth: trend.steady.growth(within: leadTime))
     }
 
     private mutating func follow(_ group: SpaceReport.Group, over elapsed: Nanoseconds) -> Trend {
@@ -118,9 +119,11 @@ struct SpaceMonitor: Sendable {
         if known != nil { history.foreign.add(foreignBytes - history.foreignBytes, over: elapsed) }
         history.foreignBytes = foreignBytes
         history.observe(records: volume.countedBytes, dataBytes: volume.dataBytes, now: now)
-        volume.foreign = Self.footprint(0, history.foreign, leadTime)
         volume.departed = history.departed
         volume.isReleasing = now - history.departedAt < Self.releaseTime
+        // Other programs often write in short bursts, which are no reason to move data while there is room.
+        let foreign = volume.isNearlyFull ? history.foreign : history.foreign.steady
+        volume.foreign = Self.footprint(0, foreign, leadTime)
         history.crowdedSince = volume.isCrowded ? history.crowdedSince ?? now : nil
         volume.staysCrowded = history.crowdedSince.map { now - $0 >= sustain } ?? false
         volumes[volume.id] = history

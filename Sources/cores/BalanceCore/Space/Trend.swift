@@ -33,7 +33,15 @@ struct Trend: Sendable {
     private var time = 0
     private var total = 0
     private var short = Window()
+    private var medium = Window()
     private var long = Window()
+
+    /// The same trend without bursts: its short window spans three minutes.
+    var steady: Trend {
+        var trend = self
+        trend.short = medium
+        return trend
+    }
 
     var bytesPerHour: Int { max(short.bytesPerHour, long.bytesPerHour) }
 
@@ -41,6 +49,7 @@ struct Trend: Sendable {
         time += Int(duration.count / 1_000_000)
         total &+= bytes
         short.add(total, at: time, spacing: 4_000, countMax: 7)
+        medium.add(total, at: time, spacing: 30_000, countMax: 7)
         long.add(total, at: time, spacing: 120_000, countMax: 16)
     }
 

@@ -10,19 +10,23 @@ struct Footprint: Sendable {
     /// Expected within hours. It is too uncertain to start a move, and only ranks them.
     var outlook = 0
     var bytesPerHour = 0
+    /// Like `growth`, but only at a rate that has lasted for minutes.
+    var steadyGrowth = 0
 
     static func + (left: Footprint, right: Footprint) -> Footprint {
         Footprint(
             bytes: left.bytes + right.bytes, growth: left.growth + right.growth,
             outlook: left.outlook + right.outlook,
-            bytesPerHour: left.bytesPerHour + right.bytesPerHour)
+            bytesPerHour: left.bytesPerHour + right.bytesPerHour,
+            steadyGrowth: left.steadyGrowth + right.steadyGrowth)
     }
 
     func scaled(_ part: Int, of whole: Int = 1_000) -> Footprint {
         Footprint(
             bytes: bytes.scaled(part, of: whole), growth: growth.scaled(part, of: whole),
             outlook: outlook.scaled(part, of: whole),
-            bytesPerHour: bytesPerHour.scaled(part, of: whole))
+            bytesPerHour: bytesPerHour.scaled(part, of: whole),
+            steadyGrowth: steadyGrowth.scaled(part, of: whole))
     }
 }
 
@@ -42,7 +46,7 @@ struct Volume: Sendable {
     private(set) var isFull = false
     private(set) var takesReplicas = true
     private(set) var isReceiving = false
-    private(set) var isGiving = false
+    private(set) var leaving: [GroupID] = []
     /// Once the running copies have arrived.
     var free: Int
     var groups: [GroupID] = []
@@ -70,7 +74,7 @@ struct Volume: Sendable {
         isFull = isFull || disk.isFull
         takesReplicas = takesReplicas && disk.takesReplicas && !disk.isFull
         isReceiving = isReceiving || disk.isReceiving
-        isGiving = isGiving || disk.isGiving
+        leaving += disk.leaving
     }
 
     // MARK: Amounts
@@ -106,6 +110,9 @@ struct Volume: Sendable {
     }
 
     // MARK: Judgements
+
+    /// It has too little room to wait and see whether a burst of writes ends.
+    var isNearlyFull: Bool { room <= min(16 << 30, total / 10) }
 
     var isCrowded: Bool { share(used - departed) > Self.crowded }
 

@@ -5,17 +5,25 @@ import ShardCore
 
 extension ClusterView {
     /// What is wrong with a node, so that its groups are not balanced; nil if nothing is.
-    func obstacle(on node: NodeStatus) -> String? {
+    func obstacle(on node: NodeStatus, ignoringFailures: Bool = false) -> String? {
         if !node.isLive { return "\(node.record.name) is \(node.health.rawValue)" }
-        if node.failedSince != nil { return "a disk or replica of \(node.record.name) failed" }
+        if node.failedSince != nil, !ignoringFailures {
+            return "a disk or replica of \(node.record.name) failed"
+        }
         if node.isSlow { return "\(node.record.name) is degraded" }
         return node.isInMaintenance ? "\(node.record.name) is in maintenance" : nil
     }
 
     /// Why balancing copies nothing into, out of or within a group; nil if it may.
-    func obstacle(in group: GroupStatus) -> String? {
-        for place in group.record.placements {
-            if let node = nodes[place.node], let obstacle = obstacle(on: node) { return obstacle }
+    /// A failed disk may stay in its node for weeks, so only the group's own failures stop an urgent step.
+    func obstacle(in group: GroupStatus, isUrgent: Bool = false) -> String? {
+        for (index, place) in group.record.placements.enumerated() {
+            guard let node = nodes[place.node] else { continue }
+            let disk = Int(place.disk)
+            let isUnaffected =
+                isUrgent && disk < node.disks.count && node.disks[disk].state != .failed
+                && group.reports[index]?.state == .active
+            if let found = obstacle(on: node, ignoringFailures: isUnaffected) { return found }
         }
         guard group.record.state == .active, group.stored.isComplete else {
             return "group \(group.record.id) is being formed"

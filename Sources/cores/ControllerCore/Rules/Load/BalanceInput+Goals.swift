@@ -9,7 +9,8 @@ extension BalanceInput: GoalSource {
         guard !cluster.operations.isBusy(id), let group = cluster.groups[id] else {
             return "group \(id) is busy with another operation"
         }
-        if goal == .space { return cluster.obstacle(in: group) }
+        // `StepHolds` is stricter with the steps that are not urgent.
+        if goal == .space { return cluster.obstacle(in: group, isUrgent: true) }
         guard goal == .groupRate else {
             return cluster.obstacle(in: group) ?? cluster.unrest(in: group, within: quiet)
         }

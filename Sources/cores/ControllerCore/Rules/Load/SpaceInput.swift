@@ -12,7 +12,7 @@ struct SpaceInput {
     // All for look-up only.
     private var awaited: [SpaceReport.DiskID: Int] = [:]
     private var receiving: Set<SpaceReport.DiskID> = []
-    private var giving: Set<SpaceReport.DiskID> = []
+    private var leaving: [SpaceReport.DiskID: [GroupID]] = [:]
     private var exchanging: Set<GroupID> = []
 
     init(_ cluster: any ClusterView) {
@@ -49,7 +49,9 @@ struct SpaceInput {
             !status.isProposed && !cluster.operations.isHeldBack(record)
             && !cluster.isHeldUp(status)
         if isRunning || status.isProposed && record.rule == .rebalance {
-            giving.formUnion(copy.from.map(\.diskID))
+            let group =
+                record.kind.bringsReplica ? record.group : record.work?.source ?? record.group
+            for place in copy.from { leaving[place.diskID, default: []].append(group) }
         }
         guard !status.isProposed else { return }
         let left = min(Self.bytesMax, copy.bytes - min(copy.bytes, status.copied.bytes))
@@ -76,7 +78,7 @@ struct SpaceInput {
                 (disk.fileSystem, disk.isFull) = (report.fileSystem, report.state == .full)
                 (disk.takesReplicas, disk.isSpare) = (takesReplicas, node.record.isSpare)
                 disk.awaitedBytes = awaited[id] ?? 0
-                (disk.isReceiving, disk.isGiving) = (receiving.contains(id), giving.contains(id))
+                (disk.isReceiving, disk.leaving) = (receiving.contains(id), leaving[id] ?? [])
                 disks.append(disk)
             }
         }

@@ -27,7 +27,8 @@ struct StepHolds {
             else { return .held }
             let found =
                 step.isUrgent
-                ? cluster.obstacle(in: group) : obstacle(toMoving: group, from: from, to: receiver)
+                ? cluster.obstacle(in: group, isUrgent: true)
+                : obstacle(toMoving: group, from: from, to: receiver)
             return found.map(StepResponse.blocked)
         case (_, .transferLeader(_, let to)):
             // A node on probation gets no leaders, so there is no point in waiting for it.
@@ -44,7 +45,10 @@ struct StepHolds {
         // Below that level, moves go through the log, which needs space on the disk that they relieve.
         case (.space, _) where cluster.level < .sixth: return .skip
         case (.space, .splitAndMove) where cluster.mode(of: .largeShard) == .off: return .skip
-        case (.groupBytes, _), (.space, _):
+        case (.space, _) where !step.isUrgent:
+            return (cluster.obstacle(in: group) ?? cluster.rules.repair.brake).map(
+                StepResponse.blocked)
+        case (.groupBytes, _):
             return step.isUrgent ? nil : cluster.rules.repair.brake.map(StepResponse.blocked)
         default: return nil
         }
