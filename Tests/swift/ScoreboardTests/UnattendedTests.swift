@@ -36,8 +36,10 @@ import Testing
         }
         // Those misses must not grow into others.
         #expect(report.needlessPages.allSatisfy { $0.condition.alert == .diskFailed }, figures)
-        #expect(report.redundancy.worst?.ratio ?? 0 < 3, figures)
-        #expect(report.copies.moved < 10 * report.copies.minimum, figures)
+        // At worst, a tiny group waits for the copy of one that fills half a disk.
+        #expect(report.redundancy.worst?.ratio ?? 0 < 8, figures)
+        // At worst, the three replicas of the log, 52 GB, are copied twice.
+        #expect(report.copies.moved < report.copies.minimum + 104e9, figures)
     }
 
     @Test func aDeathAndRebootsCostLittle() {
