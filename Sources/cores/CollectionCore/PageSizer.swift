@@ -3,12 +3,19 @@
 import KVBase
 import ValueCore
 
+public enum SizeSampling {
+    /// The samples of a plain MEMORY USAGE. Tools send that for every key, so this count also selects small budgets.
+    public static let defaultCount = 64
+}
+
 struct PageSizer {
     /// What the lookup of a page counts against the budgets, beside its bytes.
     private static let lookupBytes = 1_024
     /// A measurement may spend this once, and `sampleBudget` for each tree: three quarters of the limit in all.
     private static let walkBudget = Limits.programReadBytesMax * 3 / 8
     private static let sampleBudget = Limits.programReadBytesMax * 3 / 16
+    /// Replaces both budgets for the default count: about a millisecond of work.
+    private static let defaultBudget = 384 << 10
     /// 2^32 divided by the golden ratio. Any number of its multiples is spread evenly, so sampling can end at any time.
     private static let sampleStep: UInt32 = 0x9E37_79B9
     /// Among this many samples, one that outweighs all others together is taken for a single large element.
@@ -22,23 +29,31 @@ struct PageSizer {
         trees = [record.primary, record.secondary].filter { !$0.root.isLeaf && $0.count > 0 }
     }
 
-    /// Exact if `samples` covers all elements and the budget all pages. Precondition: `samples` is positive.
+    /// Exact if `samples` is the default or covers all elements, and the budget covers all pages. The largest page is
+    /// exempt from each budget, so that one large element does not end the measurement. Precondition: `samples` is positive.
     func byteCount(samples: Int) throws(DatabaseError) -> Int {
-        if trees.allSatisfy({ $0.count <= samples }), let exact = try walk() { return exact }
+        let isDefault = samples == SizeSampling.defaultCount
+        if isDefault || trees.allSatisfy({ $0.count <= samples }),
+            let exact = try walk(budget: isDefault ? Self.defaultBudget : Self.walkBudget)
+        {
+            return exact
+        }
+        let budget = isDefault ? Self.defaultBudget : Self.sampleBudget
         var total = 0
-        for tree in trees { total += try estimate(tree, samples: samples) }
+        for tree in trees { total += try estimate(tree, samples: samples, budget: budget) }
         return total
     }
 
     /// Nil if the pages exceed the budget.
-    private func walk() throws(DatabaseError) -> Int? {
-        let bytesMax = Self.walkBudget - min(pages.count, Self.walkBudget) * Self.lookupBytes
-        var (branches, total) = (trees.map(\.root), 0)
+    private func walk(budget: Int) throws(DatabaseError) -> Int? {
+        let bytesMax = budget - min(pages.count, budget) * Self.lookupBytes
+        var (branches, total, largest) = (trees.map(\.root), 0, 0)
         while let parent = branches.popLast() {
             for slot in try parent.slots() {
-                guard total <= bytesMax else { return nil }
+                guard total - largest <= bytesMax else { return nil }
                 let page = try pages.child(slot, of: parent, keepsLeaf: false)
                 total += page.size
+                largest = max(largest, page.size)
                 if !page.isLeaf { branches.append(page) }
             }
         }
@@ -46,12 +61,14 @@ struct PageSizer {
     }
 
     /// Each sampled element bears an equal share of every page on its path.
-    private func estimate(_ tree: CountedTree, samples: Int) throws(DatabaseError) -> Int {
+    private func estimate(_ tree: CountedTree, samples: Int, budget: Int) throws(DatabaseError)
+        -> Int
+    {
         // `shares` is in bytes, with 32 fractional bits.
         var (shares, taken, cost) = (Int128(0), 0, 0)
         var fraction: UInt32 = 1 << 31
         var heaviest = (share: Int128(0), leafBytes: 0)
-        while taken < samples, cost < Self.sampleBudget {
+        while taken < samples, cost - heaviest.leafBytes < budget {
             var (page, position) = (tree.root, Int((UInt64(fraction) * UInt64(tree.count)) >> 32))
             var share = Int128(0)
             while !page.isLeaf {

@@ -217,7 +217,10 @@ public struct RestoreInquiry: Sendable {
         // For look-up only.
         let sets = Dictionary(grouping: requests) { $0.source.colocation?.set }.mapValues {
             members in
-            (names: members.map(\.name), bytes: members.map(\.tableBytes).reduce(0, +))
+            (
+                names: members.map(\.name), bytes: members.map(\.tableBytes).reduce(0, +),
+                wasSpread: members.contains(where: \.wasSpread)
+            )
         }
         return requests.map { request in
             guard let number = request.source.colocation?.set, let set = sets[number] else {
@@ -225,6 +228,7 @@ public struct RestoreInquiry: Sendable {
             }
             var request = request
             (request.setMembers, request.setBytes) = (set.names, set.bytes)
+            request.wasSpread = set.wasSpread
             return request
         }
     }

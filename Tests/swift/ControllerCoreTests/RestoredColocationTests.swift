@@ -109,6 +109,22 @@ import Testing
         #expect(try groups(of: Self.members + ["copy"]).count == 1)
     }
 
+    @Test(arguments: [true, false])
+    func aSpreadPartnerIsNotGathered(isLive: Bool) throws {
+        var (large, small) = (request("users"), request("orders"))
+        (large.wasSpread, large.uncompressedBytes) = (true, 1 << 40)
+        // Only a restore of the whole site knows that another member was spread.
+        small.wasSpread = !isLive
+        start([large])
+        if isLive { simulation.run(for: .seconds(10)) }
+        start([small], from: 10)
+        simulation.run(for: .seconds(20))
+        #expect(try stored("orders").colocation?.set == stored("users").colocation?.set)
+        #expect(try groups(of: ["users"]).count == 2)
+        #expect(try stored("orders").colocation?.isDisplaced == false)
+        #expect(moveCount == 0)
+    }
+
     @Test func aLargeTableWithoutPartnersStaysSpread() throws {
         var large = request("events", with: ["events"])
         (large.wasSpread, large.uncompressedBytes) = (true, 1 << 40)

@@ -56,6 +56,20 @@ import ValueCore
         #expect(abs(try size(samples: 100) - storedBytes) <= storedBytes / 100)
     }
 
+    @Test func theDefaultFindsOneLargeElementInASmallCollection() throws {
+        try fill("RPUSH k", count: 100, bytes: 30)
+        try fill("RPUSH k", count: 1, bytes: 900_000)
+        try fill("RPUSH k", count: 500, bytes: 30)
+        #expect(try size(samples: SizeSampling.defaultCount) == storedBytes)
+    }
+
+    @Test func theDefaultReadsFewLargePages() throws {
+        try fill("RPUSH k", count: 40, bytes: 200_000)
+        let estimate = try size(samples: SizeSampling.defaultCount)
+        #expect(client.store.usage.pageReads <= 12)
+        #expect(abs(estimate - storedBytes) <= storedBytes / 100)
+    }
+
     @Test func aCollectionAboveTheLimitOnWorkIsExtrapolated() throws {
         try fill("RPUSH k", count: 80, bytes: 500_000)
         #expect(storedBytes > Limits.programReadBytesMax)

@@ -86,7 +86,7 @@ import Testing
         ).requests
         #expect(requests.map(\.setMembers) == [["t", "u"], ["t", "u"], ["v"]])
         #expect(requests.map(\.setBytes) == [300, 300, 100])
-        #expect(requests.map(\.wasSpread) == [true, false, false])
+        #expect(requests.map(\.wasSpread) == [true, true, false])
     }
 
     @Test func aLargeKeyspaceIsCutOnlyBetweenItsFormerGroups() throws {

@@ -10,7 +10,9 @@ struct RestoredColocation {
     let colocation: Colocation?
     /// Of the table and the partners that are restored with it.
     let bytes: UInt64
-    /// False for a table without partners that served its transactions from several groups.
+    /// Those that have been restored or are being restored, or never left. For a copy, the original.
+    let presentPartners: [TableID]
+    /// False for an undeclared set that serves its transactions from several groups, or did so in the backup.
     let needsOneGroup: Bool
     /// Where its partners are. For a copy, where the table is that it may be swapped with.
     private(set) var preferredGroup: GroupID?
@@ -23,16 +25,21 @@ struct RestoredColocation {
         let present = (isCopy ? [wanted.source.name] : partners).compactMap { tables.id(named: $0) }
         let sets = tables.colocated
         bytes = max(wanted.tableBytes, wanted.setBytes)
+        presentPartners = present
+        // Partners that are hidden or displaced are apart by accident, whereas others may have been spread on purpose.
+        let settled = Set(present.filter { tables.isActive($0) && !sets.isDisplaced($0) })
+        let isTogether = settled.isEmpty || shards.onlyGroup(of: settled) != nil
         needsOneGroup =
-            former.isDeclared || former.awaitsReunion || !partners.isEmpty || !wanted.wasSpread
+            former.isDeclared || (isTogether && (former.isDisplaced || !wanted.wasSpread))
         former.set =
             present.lazy.compactMap { tables[$0]?.colocation?.set ?? sets.reservation(of: $0)?.set }
             .first ?? sets.unusedSet
         // Partners can move while the table is hidden, so `ReunionRule` checks in any case once it appears.
         (former.awaitsReunion, former.isDisplaced) = (needsOneGroup, needsOneGroup)
         colocation = isCopy ? nil : former
-        guard let first = present.first else { return }
-        preferredGroup = sets.reservation(of: first)?.group ?? shards.onlyGroup(of: [first])
+        for partner in present where preferredGroup == nil {
+            preferredGroup = sets.reservation(of: partner)?.group ?? shards.onlyGroup(of: [partner])
+        }
     }
 }
 

@@ -152,8 +152,9 @@ extension Controller {
             takers = change.newGroups.map(\.group.id)
         }
         // Transactions need their shards in one group. Above `split.bytes` they may not fit there.
-        let fitsOneGroup = (change.record.restore?.bytes ?? 0) <= runtime[.splitBytes]
-        if let set, let group = group(for: set, among: takers) {
+        let tableBytes = change.record.restore?.bytes ?? 0
+        let fitsOneGroup = tableBytes <= runtime[.splitBytes]
+        if let set, let group = group(for: set, tableBytes: tableBytes, among: takers) {
             takers = [group]
         } else if servesTransactions, fitsOneGroup, let group = emptiest(of: takers) {
             takers = [group]
@@ -170,12 +171,63 @@ extension Controller {
 
     /// Nil if the set needs no common group, or none has room for it. The records are then restored wherever they fit,
     /// and health reports a set that stays apart.
-    private func group(for set: RestoredColocation, among takers: [GroupID]) -> GroupID? {
-        guard set.needsOneGroup else { return nil }
-        let roomy = takers.filter {
-            capacity(of: $0)?.hasRoom(for: set.bytes) ?? (set.bytes <= runtime[.splitBytes])
+    private func group(
+        for set: RestoredColocation, tableBytes: UInt64, among takers: [GroupID]
+    ) -> GroupID? {
+        let incoming = incomingRestoreBytes()
+        func hasRoom(_ id: GroupID, for bytes: UInt64) -> Bool {
+            capacity(of: id)?.hasRoom(for: bytes + incoming[id, default: 0])
+                ?? (bytes <= runtime[.splitBytes])
         }
-        return roomy.first { $0 == set.preferredGroup } ?? emptiest(of: roomy)
+        func room(_ id: GroupID) -> UInt64 {
+            let reported = capacity(of: id)?.room ?? 0
+            return reported - min(reported, incoming[id, default: 0])
+        }
+        let preferred = takers.first { $0 == set.preferredGroup }
+        guard set.needsOneGroup else {
+            // A small table still joins a partner, which costs the spread ones nothing.
+            guard let preferred, tableBytes <= runtime[.splitBytes],
+                hasRoom(preferred, for: tableBytes)
+            else { return nil }
+            return preferred
+        }
+        // The partners that came first count as reported or incoming bytes of their group already.
+        let earlier = restoredBytes(of: set.presentPartners)
+        let outstanding = max(tableBytes, set.bytes - min(set.bytes, earlier))
+        if let preferred, hasRoom(preferred, for: outstanding) { return preferred }
+        let roomy = takers.filter { hasRoom($0, for: set.bytes) }
+        let most = roomy.map { room($0) }.max()
+        return emptiest(of: roomy.filter { room($0) == most })
+    }
+
+    /// The sizes that the latest restores of these tables were planned with.
+    private func restoredBytes(of ids: [TableID]) -> UInt64 {
+        var planned: [TableID: UInt64] = [:]
+        for status in operations.elements {
+            if let work = status.record.restore { planned[work.table] = work.bytes }
+        }
+        return ids.reduce(UInt64(0)) { $0 + planned[$1, default: 0] }
+    }
+
+    /// What open restores will add to the reported size of each group. For look-up only.
+    private func incomingRestoreBytes() -> [GroupID: UInt64] {
+        var incoming: [GroupID: UInt64] = [:]
+        let works = operations.open.compactMap { $0.record.restore }
+        var parts: [TableID: [Shard]] = [:]
+        for work in works { parts[work.table] = [] }
+        for shard in shards.elements { parts[shard.table]?.append(shard) }
+        for work in works {
+            // Its shards are known only once they are stored.
+            if let group = tables.colocated.reservation(of: work.table)?.group {
+                incoming[group, default: 0] += work.bytes
+                continue
+            }
+            let own = parts[work.table] ?? []
+            let reported = own.reduce(UInt64(0)) { $0 + (shards.size(of: $1.id)?.bytes ?? 0) }
+            let missing = work.bytes - min(work.bytes, reported)
+            for shard in own { incoming[shard.group, default: 0] += missing / UInt64(own.count) }
+        }
+        return incoming
     }
 
     private func emptiest(of groups: [GroupID]) -> GroupID? {

@@ -37,7 +37,7 @@ public struct RestoreRequest: Hashable, Sendable {
     public var setMembers: [String] = []
     /// The `tableBytes` of all members, if they are restored together.
     public var setBytes: UInt64 = 0
-    /// The shards of `source` were in several groups.
+    /// The shards of `source`, or of a member that is restored with it, were in several groups.
     public var wasSpread = false
 
     public init(

@@ -72,8 +72,8 @@ extension CommandTable {
 
 extension ClientSession {
     fileprivate func measure(_ command: ParsedCommand) {
-        // Unlike Redis, which takes 5: a few samples can be wrong by any factor, and the work is bounded anyway.
-        var samples = Int.max
+        // A table's samples travel to the router, so it takes as few as Redis does.
+        var samples = isTable(command[2]) ? 5 : SizeSampling.defaultCount
         if command.count > 3 {
             guard command.count == 5, command.argument(3, is: "SAMPLES"),
                 let wanted = command.integer(4), wanted >= 0
