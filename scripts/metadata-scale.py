@@ -12,7 +12,7 @@ embedded, etcd: three controllers with it, a router and three spare nodes that f
 again the acting controller is ended (kill -9; it is started again). Measured is the time from the kill
 until a kvctl command that changes something has returned: the next controller has decided, and stored it.
 For etcd the metadata is moved there first (kvctl metadata migrate), into one local etcd.
-restore: kvctl restore from a backup, with nodes that tell what they hold: 750 ports of this program.
+restore: kvctl metadata restore from a backup, with nodes that tell what they hold: 750 ports of this program.
 
 Everything is below a directory of its own (on the disk of TMPDIR) and ends with the program, after half an
 hour at most. Needs nothing but Python.
@@ -264,10 +264,10 @@ def restore(cluster):
     _, status, usage = os.wait4(child.pid, 0)
     child.returncode = os.waitstatus_to_exitcode(status)
     if child.returncode != 0:
-        raise SystemExit(f"metadata-scale: kvctl restore ended with {child.returncode}: {output[-2000:]}")
+        raise SystemExit(f"metadata-scale: kvctl metadata restore ended with {child.returncode}: {output[-2000:]}")
     told = json.loads(output)
     assert told["shards"] == cluster.arguments.shards and told["written"] and not told["findings"]
-    print(f"kvctl restore: {told['shards']} shards, {told['groups']} groups, {len(told['nodes'])} nodes "
+    print(f"kvctl metadata restore: {told['shards']} shards, {told['groups']} groups, {len(told['nodes'])} nodes "
           f"asked twice at least, in {time.monotonic() - began:.1f} s; CPU time "
           f"{usage.ru_utime + usage.ru_stime:.1f} s, memory at most {usage.ru_maxrss >> 10} MiB "
           f"({load()}, this program answers for the nodes)")

@@ -16,7 +16,7 @@ OPERATOR_TOOL = 4
 
 class AdminClient:
     """One connection to a controller at `address` (`host:port`): by TLS with the certificate in `identity`, a
-    directory as `kvctl login` makes it, else as plain text."""
+    directory as `kvctl user login` makes it, else as plain text."""
 
     def __init__(self, address: str, identity: Path | None = None) -> None:
         host, _, port = address.rpartition(":")

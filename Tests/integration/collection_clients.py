@@ -173,7 +173,7 @@ class Collections(Clients):
         return [history.check(self._reader(history.database)) for history in self.histories]
 
     def check_restored_database(self, point: RecoveryPoint, database: int) -> None:
-        """`database` was restored with `kvctl restore-table`."""
+        """`database` was restored with `kvctl table restore`."""
         point.history.check(self._reader(database), point)
 
     def check_restore_of_keys(self, point: RecoveryPoint) -> None:

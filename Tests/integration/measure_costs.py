@@ -110,7 +110,7 @@ def measure(cluster: Cluster, is_together: bool) -> None:
     percents = {client["name"]: client["nodesPercent"] for client in cluster.json("who", "--limit", "50")["clients"]}
     shards = {name: seconds - loading[name] for name, seconds in shard_times(cluster, reported).items()}
     clients = {name: percents[table] for name, (_, table) in reported.items()}
-    print("| load | operating system | client in `kvctl who` | shard in `kvctl heat` |\n|---|---|---|---|")
+    print("| load | operating system | client in `kvctl load who` | shard in `kvctl load heat` |\n|---|---|---|---|")
     for name in LOADS:
         truth, *shares = (times[name] / sum(times.values()) for times in (actual, clients, shards))
         print(f"| {name} | {truth:.1%} |", *(f"{share:.1%} ({share / truth - 1:+.0%}) |" for share in shares))

@@ -1,4 +1,4 @@
-"""What `kvctl whatif` foretells, beside what came when it was made to happen: a line of a table for each event.
+"""What `kvctl cluster whatif` foretells, beside what came when it was made to happen: a line of a table for each event.
 
     RANGEKEEPER_BIN=.build/release python3 measure_forecasts.py            # all: twenty minutes
     RANGEKEEPER_BIN=.build/release python3 measure_forecasts.py rack load

@@ -249,7 +249,7 @@ def test_a_runbook_has_the_answers_of_what_only_looks(cluster):
     noted = commands(cluster)
     shown = cluster.kvctl("runbook", "KVNodeDown", "node", "node-2")
     assert shown.returncode == 0 and shown.stdout.startswith("Action needed now? "), shown
-    assert "$ kvctl why node node-2\n" in shown.stdout and "admitted new node" in shown.stdout
+    assert "$ kvctl cluster why node node-2\n" in shown.stdout and "admitted new node" in shown.stdout
     assert "[ ] kvctl node remove node-2 --yes" in shown.stdout
     assert "(not run) kvctl replace NODE --wait" in cluster.kvctl("runbook", "kvnodedown").stdout
     assert "there is no node named node-99" in cluster.kvctl("runbook", "KVNodeDown", "node", "node-99").stderr

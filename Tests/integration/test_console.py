@@ -193,7 +193,7 @@ def test_the_loss_of_a_node_is_foretold(page):
     go(page, "nodes")
     page.locator(".zone-node").first.click()
     page.locator("[data-key=details]").get_by_role("link", name="Simulate failure").click()
-    expect(page.locator("code.line")).to_contain_text("kvctl whatif --lose node:")
+    expect(page.locator("code.line")).to_contain_text("kvctl cluster whatif --lose node:")
     expect(page.locator("[data-tile=Replicas]")).to_contain_text("Fully replicated after", timeout=60_000)
     page.get_by_role("button", name="Review plan").first.click()
     expect(page.locator("dialog .plan")).to_be_visible()
@@ -269,7 +269,7 @@ def test_an_operation_is_taken_back_by_what_takes_it_back(page):
         if place != "operations":
             entry.locator("summary time").click()
         entry.get_by_role("button", name="Revert").click()
-        expect(page.locator("dialog code.line")).to_contain_text("kvctl merge ")
+        expect(page.locator("dialog code.line")).to_contain_text("kvctl shard merge ")
 
 
 def asks(request, verb):
@@ -278,7 +278,7 @@ def asks(request, verb):
 
 def test_no_answer_stands_under_another_question(page):
     go(page, "whatif?lose=a;b")
-    expect(page.locator("code.line")).to_have_text("kvctl whatif --lose 'a;b'")
+    expect(page.locator("code.line")).to_have_text("kvctl cluster whatif --lose 'a;b'")
     expect(page.locator("main .warning")).to_contain_text("a;b")
     page.route("**/call", lambda route: None if asks(route.request, "forecast") else route.fallback())
     go(page, "whatif?add=2")
@@ -381,7 +381,7 @@ def test_now_is_compared_with_yesterday(page, cluster):
     assert cluster.kvctl("config", "set", "split.rate", "901").returncode == 0
     go(page, "events")
     page.get_by_role("link", name="Compare with yesterday 18:00").click()
-    expect(page.locator("main code.line")).to_contain_text(re.compile(r"TZ=\S+ kvctl events --compare '[\d-]+ 18:00:00'"))
+    expect(page.locator("main code.line")).to_contain_text(re.compile(r"TZ=\S+ kvctl cluster events --compare '[\d-]+ 18:00:00'"))
     expect(page.locator("[data-key=table] .differences")).to_contain_text("table orders")
     row = page.locator(".differences tr").filter(has_text="split.rate")
     expect(row).to_contain_text("901")

@@ -96,7 +96,7 @@ def test_a_forecast_that_dies_takes_nothing_along(whole):
         os.kill(held.pid, signal.SIGKILL)
     answer = held.answer.result()
     assert answer["code"] == "unavailable", answer
-    assert "its process was ended by signal 9" in answer["message"] and "kvctl whatif" in answer["message"]
+    assert "its process was ended by signal 9" in answer["message"] and "kvctl cluster whatif" in answer["message"]
     assert not place.exists(), "no zombie stays"
     assert is_alive(held.parent)
     assert "a forecast failed" in (whole.directory / f"logs/{held.controller['name']}.log").read_text()

@@ -222,7 +222,7 @@ def test_backups_page_follows_the_destination(page, cluster, backup):
     press(card(page, "windows"), "Load")
     expect(rows(page, "windows").filter(has_text="orders")).to_contain_text(re.compile(r"\d\d:\d\d:\d\d"))
     press(card(page, "data"), "Verify")
-    apply(page, "kvctl data-backup verify")
+    apply(page, "kvctl backup verify --scope data")
     expect(tile(page, "Last data verification")).to_contain_text("Passed")
     moved = backup.rename(backup.with_suffix(".moved"))
     try:

@@ -102,7 +102,7 @@ def test_a_drain_makes_room_on_a_full_disk(small_log_cluster, small_disk):
     drained = cluster.kvctl("drain", victim, "--wait")
     assert drained.returncode == 0, drained.stdout + drained.stderr
     wait_for(lambda: table_bytes(*disks) < 5 << 20, 60, "room")
-    assert f"kvctl drain {victim}" not in cluster.kvctl("doctor").stdout
+    assert f"kvctl node drain {victim}" not in cluster.kvctl("doctor").stdout
 
 
 def test_connections_leave_descriptors_to_the_disks(small_log_cluster):

@@ -1,4 +1,4 @@
-"""Typed events in the JSON of `kvctl why` and `kvctl story`."""
+"""Typed events in the JSON of `kvctl cluster why` and `kvctl cluster events`."""
 
 
 def test_why_and_story_report_types_and_fields(cluster):

@@ -1,4 +1,4 @@
-"""`kvctl export` and `kvctl import`: what a table has, to a file and back."""
+"""`kvctl table export` and `kvctl table import`: what a table has, to a file and back."""
 
 import gzip
 import json

@@ -184,7 +184,7 @@ def test_a_replica_that_differs_keeps_the_former_copy(tree_cluster):
     found = wait_for(lambda: finding(cluster, "RK044"), 60, "the finding")
     assert found["severity"] == "critical" and f"on {node}: {RECORDS + 1} records" in found["text"]
     # A leader would hand its damage to its replacement.
-    assert found["advice"].index("kvctl transfer") < found["advice"].index("kvctl replace")
+    assert found["advice"].index("kvctl group transfer-leader") < found["advice"].index("kvctl replace")
     left = shown(cluster, operation)["formerCopy"]
     assert left["group"] == shard["group"] and node in left["note"], left
     assert "keeps its former copy of shard" in do(cluster, "why", "op", operation)

@@ -11,7 +11,7 @@ from console_blocks import blocks
 
 PAGES = [REPOSITORY / "README.md", REPOSITORY / "docs/start.md"]
 #: The reader repeats these until they show what the page does.
-REPEATED = ("kvctl why", "kvctl who", "kvctl shards", "kvctl backup now")
+REPEATED = ("kvctl cluster why", "kvctl load who", "kvctl shard list", "kvctl backup now")
 
 
 def gist(line):

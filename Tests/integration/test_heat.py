@@ -24,10 +24,10 @@ def answer(**changes):
             {"table": "orders", "start": "m", "end": None, "amounts": [60 * 130] * 8}],
         "marks": [
             {"at": START + 185_000, "column": 3, "row": None, "kind": "leaders",
-             "text": "node-1 leads group 2 instead of node-3", "show": "kvctl story group 2",
+             "text": "node-1 leads group 2 instead of node-3", "show": "kvctl cluster events group 2",
              "undo": None},
             {"at": START + 310_000, "column": 5, "row": 0, "kind": "operation", "operation": 7,
-             "text": "operation 7 is done", "show": "kvctl story op 7",
+             "text": "operation 7 is done", "show": "kvctl cluster events op 7",
              "undo": "kvctl ops reverse 7"}],
         "omitted": 0}
     return entry | changes
@@ -53,9 +53,9 @@ def test_the_picture_has_load_and_decisions():
         ".:-=+*#%@  up to 512 requests/s, each twice the one before; ?: no data",
         "",
         "a  22:17:05  node-1 leads group 2 instead of node-3",
-        "   kvctl story group 2",
+        "   kvctl cluster events group 2",
         "b  22:19:10  operation 7 is done",
-        "   kvctl story op 7; to undo: kvctl ops reverse 7",
+        "   kvctl cluster events op 7; to undo: kvctl ops reverse 7",
     ]
 
 
@@ -175,7 +175,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         assert split.returncode == 0, split.stderr
         mark = wait_for(lambda: [one for one in cluster.json("heat", "orders")["marks"]
                                  if one["kind"] == "operation"], what="the split in the picture")[-1]
-        assert mark["row"] == 0 and mark["show"] == f"kvctl story op {mark['operation']}"
+        assert mark["row"] == 0 and mark["show"] == f"kvctl cluster events op {mark['operation']}"
         shown = wait_for(lambda: cluster.json("heat", "--client", "other"), what="the picture of a client of another table")
         assert [row["table"] for row in shown["rows"]] == ["events"]
         assert not [one for one in shown["marks"] if one["kind"] == "operation"]

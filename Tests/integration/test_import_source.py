@@ -1,4 +1,4 @@
-"""kvctl import --from with a source that is incomplete, outdated or changing; and the state of streams in a copy."""
+"""kvctl database import --from with a source that is incomplete, outdated or changing; and the state of streams in a copy."""
 
 import contextlib
 import json

@@ -226,7 +226,7 @@ def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, fa
                 # A reader looks again until all is well.
                 wait_for(lambda command=command: told.update({command: first.do(command)}) or True,
                          what=command)
-        assert told["kvctl get first hello"] == "world\n"
+        assert told["kvctl record get first hello"] == "world\n"
         assert are_in_place()
         assert redis("m2", "HSET", "kept", "k", "v") == "1"
 

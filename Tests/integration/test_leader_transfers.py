@@ -1,4 +1,4 @@
-"""`kvctl why` explains the leader transfers that the controller makes."""
+"""`kvctl cluster why` explains the leader transfers that the controller makes."""
 
 import pytest
 from conftest import _running, wait_for

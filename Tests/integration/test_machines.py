@@ -203,7 +203,7 @@ def test_daemons_join_a_closed_cluster_by_one_command_each(site):
     def good():
         return {one["name"] for one in site.json("certs")["certificates"] if one["state"] == "good"}
     wait_for(lambda: good() == {"node-1", "node-2", "node-3", "router-1"}, what="certificates of all")
-    assert "kvctl login" in site.kvctl("nodes", machine="m2").stderr
+    assert "kvctl user login" in site.kvctl("nodes", machine="m2").stderr
 
 
 @pytest.mark.parametrize("program", ["kvcontrollerd", "kvnode"])

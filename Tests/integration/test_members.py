@@ -100,7 +100,7 @@ def test_doors_close_and_open_while_clients_work(unlocked):
         with pytest.raises(redis.RedisError, match="TLS"):
             cluster.stranger().hget("plain", "client-0")
         out = run("kvctl", "status", "--controllers", controllers)
-        assert out.returncode != 0 and "kvctl login" in out.stderr, out
+        assert out.returncode != 0 and "kvctl user login" in out.stderr, out
         # A daemon that is started anew is in again, and so is kvctl: by the files of a controller.
         cluster.do("playground", "stop", "node-2")
         cluster.start("node-2")
@@ -242,7 +242,7 @@ def test_a_node_joins_by_a_token_and_is_sent_away(closed, tmp_path):
         [lost] = wait_for(lambda: [one for one in closed.json("doctor")["findings"] if one["code"] == "RK020"],
                           what="the node's silence")
         assert lost["text"].endswith(": its certificates were revoked"), lost
-        assert "kvctl join-token --role node --name node-9; if not: kvctl node remove node-9" in lost["advice"], lost
+        assert "kvctl join-token create --role node --name node-9; if not: kvctl node remove node-9" in lost["advice"], lost
     newcomer.token.write_text(make_token())
     with newcomer:
         newcomer.wait_until_ready()

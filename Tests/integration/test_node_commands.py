@@ -95,7 +95,7 @@ def test_the_spare_pool(pool):
     assert node(pool, "node-5")["state"] == "up"
     do(pool, "node", "spare", "node-5")
     assert node(pool, "node-5")["state"] == "spare"
-    assert "kvctl drain node-1" in refusal(pool, "node", "spare", "node-1")
+    assert "kvctl node drain node-1" in refusal(pool, "node", "spare", "node-1")
 
 
 def test_maintenance_moves_leaders_and_ends(pool):
@@ -129,7 +129,7 @@ def test_maintenance_moves_leaders_and_ends(pool):
 
 @pytest.mark.extended
 def test_removal_of_a_node(pool):
-    assert "kvctl drain node-2" in refusal(pool, "node", "remove", "node-2", "--yes")
+    assert "kvctl node drain node-2" in refusal(pool, "node", "remove", "node-2", "--yes")
     assert "is still running" in refusal(pool, "node", "remove", "node-5", "--yes")
     pool.kvctl("playground", "stop", "node-5")
     assert "--yes" in refusal(pool, "node", "remove", "node-5")
@@ -263,7 +263,7 @@ def test_a_proposal_is_shown_dropped_and_applied(fresh_cluster):
         assert first["origin"] == "split.hot" and not first["finished"], first
         listed = do(cluster, "ops", "list").stdout
         assert "proposed" in listed and "split.hot" in listed, listed
-        assert f"kvctl apply {first['id']}" in do(cluster, "ops", "show", first["id"]).stdout
+        assert f"kvctl ops apply {first['id']}" in do(cluster, "ops", "show", first["id"]).stdout
         plan = cluster.json("apply", first["id"], "--dry-run")
         assert plan["verb"] == first["kind"] and plan["steps"], plan
         assert plan["grounds"] == first["reason"]

@@ -221,7 +221,7 @@ def test_a_rule_s_proposals_are_listed_with_their_reason():
     assert "shard 3 of stocks at m\\x00" in first and "proposed" in first
     assert first.endswith("4310 requests/s") and "split.hot" in first
     assert "shard 3 of stocks: from group 1 to 2" in second
-    assert "kvctl apply 7" in shown.stdout
+    assert "kvctl ops apply 7" in shown.stdout
 
 
 PLAN = {

@@ -1,4 +1,4 @@
-"""kvctl import --from, with a redis-server as the source; and lists, sets, sorted sets and streams in kvctl keys."""
+"""kvctl database import --from, with a redis-server as the source; and lists, sets, sorted sets and streams in kvctl keys."""
 
 import contextlib
 import json

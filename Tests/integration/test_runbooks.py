@@ -290,7 +290,7 @@ def test_procedure(page, tmp_path):
         shell.take_settings(page)
         if "kvctl split" in page.read_text():
             wait_for_sizes(cluster)
-        if "kvctl restore-table" in page.read_text():
+        if "kvctl table restore" in page.read_text():
             look = "kvctl restore-table TABLE --at 3s --as other --dry-run"
             wait_for(lambda: shell.run(look)[1] == 0, what="a moment to go back to")
         if page.stem == "lose-a-quorum":

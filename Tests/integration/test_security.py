@@ -204,7 +204,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     cluster.wait_until_risen()
     anna = Person(cluster, tmp_path)
     made = cluster.kvctl("security", "admin", "anna", "--password-file", "-", input="one")
-    assert made.returncode == 0 and "kvctl login anna" in made.stdout, made
+    assert made.returncode == 0 and "kvctl user login anna" in made.stdout, made
     assert cluster.redis().hset("table", "k", "v") == 1
 
     unknown = cluster.kvctl("security", "require", "--dry-run", "--without", "node-9")
@@ -218,7 +218,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert cluster.json("security", "require", "--yes")["mode"] == "require"
 
     stranger = run("kvctl", "nodes", "--controllers", anna.controllers)
-    assert stranger.returncode == UNAUTHENTICATED and "kvctl login" in stranger.stderr, stranger
+    assert stranger.returncode == UNAUTHENTICATED and "kvctl user login" in stranger.stderr, stranger
     anna.first_login("anna", "one")
     opened = anna.kvctl("security", "open", "--yes")
     assert opened.returncode == REFUSED and "kvctl security accept" in opened.stderr, opened

@@ -89,7 +89,7 @@ def test_doctor_advises_to_wait_for_a_snapshot(cluster):
         return any(replica["state"] == "restoring" for replica in cluster.group_of("t")["replicas"])
     wait_for(is_restoring, what="a snapshot")
     said = cluster.kvctl("doctor").stdout
-    assert f"behind on {table.lagging}" in said and "kvctl wait" in said and "start it" not in said
+    assert f"behind on {table.lagging}" in said and "kvctl cluster wait" in said and "start it" not in said
 
 
 @pytest.mark.parametrize("older", ["sender", "receiver"])

@@ -1,4 +1,4 @@
-"""`kvctl verify` and `kvctl keys salvage` with real processes. ClusterScenarioTests has the cases with damage."""
+"""`kvctl table verify` and `kvctl keys salvage` with real processes. ClusterScenarioTests has the cases with damage."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""`kvctl whatif`: what the controller would do, and what it does when that happens."""
+"""`kvctl cluster whatif`: what the controller would do, and what it does when that happens."""
 
 import json
 
@@ -36,7 +36,7 @@ def test_asking_changes_nothing_and_gives_a_plan(cluster, tmp_path):
     node, plan = leader(cluster), tmp_path / "plan.json"
     shown = cluster.kvctl("whatif", "--lose", node, "--plan", plan)
     assert shown.returncode == 0, shown.stderr
-    assert f"{node} is suspect" in shown.stdout and f"kvctl drain {node}" in shown.stdout
+    assert f"{node} is suspect" in shown.stdout and f"kvctl node drain {node}" in shown.stdout
     assert json.loads(plan.read_text())["verb"] == "drain"
     assert cluster.json("ops", "list")["operations"] == []
     grown = cluster.json("whatif", "--load", "3x", "--data", "orders=2x", "--add", "2", "--until", "30d")

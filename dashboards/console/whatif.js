@@ -58,7 +58,7 @@ function line(address) {
         if (field === 'days') return [`--until ${quoted(`${text}d`)}`];
         return (['lose', 'fill'].includes(field) ? [words(text).join(',')] : field === 'set' ? words(text) : factors(text)).map((word) => `--${flags[field]} ${quoted(word)}`);
     });
-    return ['kvctl whatif', ...values].join(' ');
+    return ['kvctl cluster whatif', ...values].join(' ');
 }
 
 /** A simulation can take a minute, so it is not repeated automatically. */

@@ -20,7 +20,7 @@ scrape_configs:
     honor_labels: true
     file_sd_configs:
       - files: [targets/kvcontrollerd.yml]
-    # In each job whose daemons have admin.tls: the file is what `kvctl certs authority` prints.
+    # In each job whose daemons have admin.tls: the file is what `kvctl certs ca` prints.
     # scheme: https
     # tls_config: {ca_file: authority.pem}
     # Where admin.open leaves metrics out: a file with admin.token.

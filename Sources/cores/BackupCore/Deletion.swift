@@ -133,7 +133,7 @@ extension Coverage {
             throw DatabaseError(
                 .unavailable,
                 "the last \(query.kind.rawValue) of table \(name) is unknown: \(lag); "
-                    + "choose one from kvctl data-backup list")
+                    + "choose one from kvctl backup points")
         }
         // An earlier table of the same name must not stand in for a quorum table.
         if tables.contains(where: { $0.quorum != nil && $0.id > found?.table.id ?? .none }),
@@ -149,7 +149,7 @@ extension Coverage {
                 .refused,
                 "the backup has no \(query.kind.rawValue) of table \(name)"
                     + (query.until == .highest ? "" : " up to \(query.until.utc)")
-                    + "; see: kvctl data-backup list")
+                    + "; see: kvctl backup points")
         }
         return found
     }

@@ -43,7 +43,7 @@ extension RecordStore {
             throw DatabaseError(
                 .tooLarge,
                 "collection too large: it has pages, and the table _keys was split: merge it with"
-                    + " kvctl merge, or use another database")
+                    + " kvctl shard merge, or use another database")
         }
         let owner = try claimPageOwner(for: key)
         for page in image.pages {

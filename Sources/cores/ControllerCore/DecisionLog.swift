@@ -1,4 +1,4 @@
-// What was decided and noticed, as `kvctl why` and `kvctl story` read it, and where the audit log stands. Both are durable.
+// What was decided and noticed, as `kvctl cluster why` and `kvctl cluster events` read it, and where the audit log stands. Both are durable.
 
 import BalanceCore
 import KVBase

@@ -1,4 +1,4 @@
-// What would happen: the answer to a question. Its fields are those of `kvctl whatif -o json`. Times are in milliseconds,
+// What would happen: the answer to a question. Its fields are those of `kvctl cluster whatif -o json`. Times are in milliseconds,
 // moments by the wall clock since 1970.
 
 import KVBase
@@ -18,7 +18,7 @@ public struct Forecast: Hashable, Sendable, Codable {
 
     public struct Node: Hashable, Sendable, Codable {
         public var name: String
-        /// `lost`, `added`, `full`, or else as `kvctl nodes` has it.
+        /// `lost`, `added`, `full`, or else as `kvctl node list` has it.
         public var state: String
         /// Nil of one that was added.
         public var before: Figures?
@@ -96,8 +96,8 @@ extension Forecast.Advice {
             Shell.kvctl(
                 verb, table ?? "",
                 flags: ["--shard", "\(shard ?? 0)"] + flag("--at", at) + flag("--to", to))
-        case "move": Shell.kvctl(verb, "\(shard ?? 0)", flags: flag("--to", to))
-        default: Shell.kvctl(verb, node ?? "")
+        case "move": Shell.kvctl("shard move", "\(shard ?? 0)", flags: flag("--to", to))
+        default: Shell.kvctl("node \(verb)", node ?? "")
         }
     }
 }

@@ -10,7 +10,7 @@ public enum FindingSeverity: Comparable, CaseIterable, Sendable {
     case risk
     /// Degraded, although nodes and replicas are in order. Fails `kvctl doctor` only.
     case impaired
-    /// Something has failed. Also fails `kvctl status`, and holds back `kvctl wait`.
+    /// Something has failed. Also fails `kvctl status`, and holds back `kvctl cluster wait`.
     case warning
     case critical
 

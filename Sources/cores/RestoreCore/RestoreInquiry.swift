@@ -247,7 +247,7 @@ public struct RestoreInquiry: Sendable {
             .tableNotFound,
             "the backup has no table \(table)" + time
                 + (times.isEmpty
-                    ? "; see: kvctl data-backup list"
+                    ? "; see: kvctl backup points"
                     : ": there was one " + times.joined(separator: ", and one "))
                 + (others.isEmpty ? "" : "; it lacks the names of: \(others)"))
     }

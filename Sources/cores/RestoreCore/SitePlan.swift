@@ -41,7 +41,7 @@ public struct SitePlan: Sendable {
         guard wanted != own else {
             throw DatabaseError(
                 .refused,
-                "this cluster wrote the backup: restore it into a new cluster, or use kvctl restore-table"
+                "this cluster wrote the backup: restore it into a new cluster, or use kvctl table restore"
             )
         }
         let others = try clusters().filter { $0 != own }

@@ -44,7 +44,7 @@ final class Workspace: RecordStore {
     private static let otherShard = DatabaseError(
         .refused,
         "the keys are in different shards, because the table _keys was split: merge it with"
-            + " kvctl merge, or use another database; nothing was applied")
+            + " kvctl shard merge, or use another database; nothing was applied")
 
     private(set) var now: Timestamp
     let allowsPages: Bool

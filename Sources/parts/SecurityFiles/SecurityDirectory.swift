@@ -98,7 +98,7 @@ public struct SecurityDirectory: Sendable {
         let remedy =
             "restore it from a backup; or remove \(File.key.rawValue) and"
             + " \(File.certificate.rawValue) there, and let this daemon join again (kvctl"
-            + " join-token)"
+            + " join-token create)"
         if let bytes = try bytes(of: .key, in: directory) {
             content.key = PrivateKey(pem: bytes)
             guard content.key != nil else { throw damage(.key, directory, remedy) }

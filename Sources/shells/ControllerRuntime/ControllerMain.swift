@@ -38,7 +38,7 @@ public enum ControllerMain {
         Setting(
             "log.redact-keys", .boolean, default: "false",
             help:
-                "Omit the text of decisions, which may quote keys, from the log. `kvctl why` still shows it."
+                "Omit the text of decisions, which may quote keys, from the log. `kvctl cluster why` still shows it."
         ),
         Setting(
             "peers", .list,

@@ -102,7 +102,7 @@ extension ControllerServer {
         return DatabaseError(
             .unknownOutcome,
             "the active controller changed before responding: the request may have taken effect; "
-                + "check kvctl audit before you retry")
+                + "check kvctl audit list before you retry")
     }
 }
 

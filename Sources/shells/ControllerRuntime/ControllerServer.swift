@@ -439,7 +439,8 @@ final class ControllerServer: LoopService {
         case .decided(let text):
             // The text may quote a hot key or a shard boundary.
             log.info(
-                settings.redactsKeys ? "decision (redacted): see kvctl why" : text, event: .decision
+                settings.redactsKeys ? "decision (redacted): see kvctl cluster why" : text,
+                event: .decision
             )
         }
     }

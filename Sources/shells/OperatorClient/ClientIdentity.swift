@@ -6,7 +6,7 @@ import KVBase
 import SecurityCore
 import SecurityFiles
 
-/// What a directory proves: one that `kvctl login` made, that of a daemon's own certificate, or one with the seal and the
+/// What a directory proves: one that `kvctl user login` made, that of a daemon's own certificate, or one with the seal and the
 /// cluster's state.
 public struct ClientIdentity: Sendable {
     public let identity: Identity
@@ -69,7 +69,7 @@ public struct ClientIdentity: Sendable {
         if let own = content.chain.first, own.identity != nil {
             return now < own.validity.lowerBound
                 ? "the certificate in \(place) is not valid yet: check the clock of this machine"
-                : "the certificate in \(place) has expired: run kvctl login for a new one"
+                : "the certificate in \(place) has expired: run kvctl user login for a new one"
         }
         if !content.chain.isEmpty {
             return
@@ -77,7 +77,7 @@ public struct ClientIdentity: Sendable {
         }
         guard content.seal != nil else {
             return
-                "\(place) has no certificate: kvctl login creates one, and each controller "
+                "\(place) has no certificate: kvctl user login creates one, and each controller "
                 + "has one in DATA/security; with an external CA, put key.pem and "
                 + "certificate.pem there"
         }

@@ -289,8 +289,8 @@ public final class RPCConnection {
                 .unauthenticated,
                 "\(hello.name) requires authentication: "
                     + (greeting.role == .operatorTool
-                        ? "use kvctl login, or kvctl --identity DIR"
-                        : "give \(greeting.name) a token in join.token (create one with kvctl join-token)")
+                        ? "use kvctl user login, or kvctl --identity DIR"
+                        : "give \(greeting.name) a token in join.token (create one with kvctl join-token create)")
             )
         }
         way = speaker == .nobody ? nil : (greeting.role, hello.role)

@@ -82,7 +82,7 @@ public enum RouterMain {
         Setting(
             "log.redact-keys", .boolean, default: "false",
             help:
-                "Omit the keys of slow requests from the log, SLOWLOG, `kvctl slow` and the console."
+                "Omit the keys of slow requests from the log, SLOWLOG, `kvctl load slow` and the console."
         ),
         Setting(
             "stop.delay", .duration(.zero...(.seconds(30))), default: "2s", reloads: true,

@@ -217,7 +217,7 @@ public struct Credentials: Sendable {
                     "security.mode = require: the controllers of a new cluster need the same CA"
                         + " root secret. Give each of them the same file in security.seal (openssl"
                         + " rand -hex 32). To join an existing cluster, set join.token (kvctl"
-                        + " join-token --role controller)")
+                        + " join-token create --role controller)")
             }
             content.seal = RootSecret.generate()
             unsaved.insert(.seal)
@@ -282,7 +282,7 @@ extension Credentials {
         case nil: break
         }
         let joining =
-            "run kvctl join-token --role \(identity.kind.rawValue) and set join.token to the result"
+            "run kvctl join-token create --role \(identity.kind.rawValue) and set join.token to the result"
         guard certificate == nil else {
             return .stuck(dismissal ?? "its certificate was revoked: \(joining)")
         }

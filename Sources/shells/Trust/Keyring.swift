@@ -513,7 +513,7 @@ extension Keyring: ConnectionSecurity {
             return DatabaseError(
                 .unauthenticated,
                 "the certificate of \(claimed) was revoked; to let it rejoin, run: kvctl"
-                    + " join-token --role \(claimed.kind.rawValue) --name"
+                    + " join-token create --role \(claimed.kind.rawValue) --name"
                     + " \(Shell.quote(claimed.name))")
         }
         guard let identity = certificate.identity else {

@@ -56,7 +56,7 @@ public struct KeyringSettings: Sendable {
             Setting(
                 "join.token", .path, credential: true,
                 help:
-                    "File with the token by which this daemon joins its cluster (kvctl join-token). It is not read"
+                    "File with the token by which this daemon joins its cluster (kvctl join-token create). It is not read"
                     + " any more once the daemon has a certificate."),
             Setting(
                 "security.dir", .path,

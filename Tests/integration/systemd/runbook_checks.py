@@ -24,18 +24,18 @@ NOT_RUN = {
     "mkfs.ext4": "wants a block device",
     "journalctl -k": "containers see nothing of the kernel's log",
     "kvctl group unsafe-recover": "wants a majority whose disks are lost for good",
-    "for group in $(kvctl groups": "the same, for all groups",
-    "kvctl recover": "wants a majority of controllers whose disks are lost for good",
+    "for group in $(kvctl group list": "the same, for all groups",
+    "kvctl metadata recover": "wants a majority of controllers whose disks are lost for good",
     "kvctl backup restore": "needs an empty cluster and the backup of a lost one; test_site_restore.py runs it",
     "kvctl keys restore": "needs a data backup from before a flush; test_key_transfer.py runs the command",
-    "kvctl restore-table _db3": "the same; test_databases.py runs the command",
+    "kvctl table restore _db3": "the same; test_databases.py runs the command",
     "kvctl user add": "asks for a password at a terminal",
-    "kvctl login": "asks for a password at a terminal",
+    "kvctl user login": "asks for a password at a terminal",
     "kvctl cluster": "needs several hosts with sshd; the test_cluster_*.py files run these commands",
     "kvctl certs rotate --finish": "is for daemons that are missing; here none is, and it ends by itself",
     "kvctl certs revoke controller CONTROLLER": "is for a controller that was taken out of the cluster",
     "kvctl certs revoke node NODE --yes": "is for a node that a thief has made",
-    "kvctl join-token --end NUMBER": "the same, for tokens",
+    "kvctl join-token revoke NUMBER": "the same, for tokens",
     "kvctl user remove USER": "the same, for users",
 }
 #: Addresses of the pages: controllers, nodes, the router, etcd.
@@ -254,14 +254,14 @@ def install_makes_a_cluster():
 def who_proves_nothing_is_not_heard():
     plain = subprocess.run(["kvctl", "status", "--controllers", exported["KVCTL_CONTROLLERS"]],
                            capture_output=True, text=True)
-    assert plain.returncode != 0 and "kvctl login" in plain.stdout + plain.stderr, plain
+    assert plain.returncode != 0 and "kvctl user login" in plain.stdout + plain.stderr, plain
     assert "NOAUTH" in run("redis-cli", "HSET", "t", "k", "v", code=None).stdout
 
 
 @check
 def a_machine_without_a_controller_joins_by_a_token():
     page = Page("add-nodes")
-    page.run("kvctl join-token --role node")
+    page.run("kvctl join-token create --role node")
     page.run("install -D -m 600 node-6.token")
     page.end()
     (ETC / "node-6.ini").write_text(
@@ -285,14 +285,14 @@ def stolen_keys_are_of_no_use():
     revoked = kvctl("certs", "revoke", "node", "node-3", "--yes")
     assert revoked.returncode == 0, revoked.stderr
     wait_for(lambda: "waiting to join the cluster" in status("kvnode@node-3"), "a node that is out")
-    page.run("kvctl join-token --role node")
+    page.run("kvctl join-token create --role node")
     page.run("install -D -m 600 NODE.token")
     page.run("systemctl restart kvnode@NODE")
     wait_for(healthy, "a healthy cluster")
     page.run("kvctl certs rotate --new-root-secret")
-    page.run("kvctl certs")
+    page.run("kvctl certs list")
     wait_for(lambda: "CAs:" not in kvctl("certs").stdout, "the end of the exchange", 120)
-    page.run("kvctl certs")
+    page.run("kvctl certs list")
     page.run("kvctl user list", says="anna")
     page.run("install -m 600 /var/lib/rangekeeper/controller/security/seal")
     assert SEAL not in (STORE / "kvcontrollerd.security.seal").read_text()
@@ -679,8 +679,8 @@ def metadata_that_etcd_lost_is_made_anew():
     for number in (2, 3):
         (DATA / f"controller-{number}").rename(DATA / f"controller-{number}.lost")
     page.run("etcdctl")
-    page.run("kvctl restore --from PLACE")
-    page.run("kvctl restore --from PLACE")
+    page.run("kvctl metadata restore --from PLACE")
+    page.run("kvctl metadata restore --from PLACE")
     systemctl("start", *CONTROLLERS[1:])
     page.run("systemctl start kvcontrollerd")
     wait_for(healthy, "a healthy cluster")

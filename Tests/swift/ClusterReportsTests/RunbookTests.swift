@@ -16,13 +16,13 @@ import Testing
         Look
         closely:
         ```console
-        $ kvctl why node NODE
+        $ kvctl cluster why node NODE
         once
         upon a time
         ```
         ```
         kvctl ops show ID   # how far
-        kvctl why group ID
+        kvctl cluster why group ID
         ```
         ```console elsewhere
         $ kvctl status
@@ -32,7 +32,7 @@ import Testing
         ```console changes
         $ systemctl stop kvnode@NODE
         $ kvctl replace NODE --wait
-        $ kvctl transfer GROUP NODE
+        $ kvctl group transfer-leader GROUP NODE
         $ kvctl node maintenance NODE --end
         ```
         """
@@ -54,9 +54,11 @@ import Testing
         let commands = view("KVDown").blocks.filter { $0.kind == "command" }
         #expect(
             commands.map(\.text) == [
-                #"kvctl why node 'a'\''; b'"#, "kvctl ops show 7", "kvctl why group ID",
+                #"kvctl cluster why node 'a'\''; b'"#, "kvctl ops show 7",
+                "kvctl cluster why group ID",
                 "kvctl status", "systemctl stop kvnode@NODE", #"kvctl replace 'a'\''; b' --wait"#,
-                "kvctl transfer GROUP NODE", #"kvctl node maintenance 'a'\''; b' --end"#,
+                "kvctl group transfer-leader GROUP NODE",
+                #"kvctl node maintenance 'a'\''; b' --end"#,
             ])
         #expect(
             commands.compactMap(\.words) == [

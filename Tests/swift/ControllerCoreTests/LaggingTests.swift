@@ -240,7 +240,7 @@ import Testing
         // 25 large writes in a second; node-3 comes back after 10 s and then takes in 20 a beat.
         func last(_ count: Int) -> UInt64 { 1_000 + UInt64(count) * 5 / 2 }
         pass(bench, seconds: 10) { count in (last(count), [3: 1_000], nil) }
-        let wish = "first wait until node-3 has caught up, with kvctl wait"
+        let wish = "first wait until node-3 has caught up, with kvctl cluster wait"
         #expect(maintain(bench, 1, "node-2")?.hasSuffix(wish) == true)
         #expect(!bench.controller.isUpToDate(ReplicaID(3)) && lagging(bench).isEmpty)
         pass(bench, seconds: 1, from: 100) { count in

@@ -1,4 +1,4 @@
-// Balancing by cost inside the controller: modes, holds and `kvctl rebalance`. The scoreboard rates its results.
+// Balancing by cost inside the controller: modes, holds and `kvctl cluster rebalance`. The scoreboard rates its results.
 
 import FleetCore
 import KVBase

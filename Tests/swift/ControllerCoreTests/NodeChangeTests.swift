@@ -68,7 +68,7 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.operate(1, .setSpare(node: "node-1", true))
         #expect(simulation.refusal(1).contains("holds 2 replicas"))
-        #expect(simulation.refusal(1).contains("kvctl drain node-1"))
+        #expect(simulation.refusal(1).contains("kvctl node drain node-1"))
         simulation.operate(2, .setSpare(node: "node-4", true))
         #expect(Golden.mismatch(simulation.refusal(2), "already a spare") == nil)
         simulation.operate(3, .replace(node: "node-1", group: nil, with: nil))

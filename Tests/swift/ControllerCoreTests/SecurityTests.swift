@@ -184,7 +184,7 @@ private let node2 = Identity(.node, "node-2")
         let old = try bench.certify(node1, "a", try bench.token(1))
         let free = try bench.token(2)
         let refusal = bench.objection(node1, "b", free)
-        #expect(refusal?.contains("kvctl join-token --role node --name node-1") == true)
+        #expect(refusal?.contains("kvctl join-token create --role node --name node-1") == true)
         // It is still good for another one.
         try bench.certify(node2, "b", free)
         #expect(bench.bench.controller.rivals(now: bench.bench.now).count == 1)

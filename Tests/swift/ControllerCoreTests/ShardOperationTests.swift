@@ -92,7 +92,7 @@ import Testing
         #expect(try wayBack(2) == "kvctl ops reverse ID")
         simulation.operate(3, .split(SplitRequest(table: "t", at: Bytes("f".utf8), to: nil)))
         simulation.run(for: .seconds(2))
-        #expect(try wayBack(3) == "kvctl merge 1")
+        #expect(try wayBack(3) == "kvctl shard merge 1")
         simulation.operate(4, .merge(ShardID(1)))
         simulation.run(for: .seconds(2))
         #expect(try wayBack(3) == nil)

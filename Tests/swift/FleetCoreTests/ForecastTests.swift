@@ -315,7 +315,8 @@ import Testing
             advice.commandLine
                 == #"kvctl split 'a$(b)' --shard 3 --at 'it'\''s; \x00' --to new"#)
         #expect(
-            Forecast.Advice(verb: "drain", node: "n-1", reason: "").commandLine == "kvctl drain n-1"
+            Forecast.Advice(verb: "drain", node: "n-1", reason: "").commandLine
+                == "kvctl node drain n-1"
         )
     }
 

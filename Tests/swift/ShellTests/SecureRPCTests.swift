@@ -236,7 +236,7 @@ private final class Talker: RPCConnectionDelegate {
     func plainTextIsToldWhatToDo(_ role: Hello.Role) throws {
         let dialling = try meet(member(.controller), nil, as: role)
         #expect(dialling.reasons.first??.code == .unauthenticated)
-        let advice = role == .node ? "kvctl join-token" : "kvctl login"
+        let advice = role == .node ? "kvctl join-token create" : "kvctl user login"
         #expect(dialling.reasons.first??.message.contains(advice) == true)
     }
 

@@ -82,7 +82,7 @@ private final class Controller: RPCConnectionDelegate {
         try body("\(address)")
     }
 
-    /// Makes the directory that `kvctl login` would, or a controller.
+    /// Makes the directory that `kvctl user login` would, or a controller.
     private func write(
         _ identity: Identity, authority: TestAuthority? = nil, ended: Bool = false,
         seal: Bytes? = nil
@@ -126,7 +126,7 @@ private final class Controller: RPCConnectionDelegate {
         try withController { address in
             #expect {
                 try ask(address, as: nil)
-            } throws: { "\($0)".contains("kvctl login") }
+            } throws: { "\($0)".contains("kvctl user login") }
         }
     }
 

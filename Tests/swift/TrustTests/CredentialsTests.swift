@@ -129,7 +129,7 @@ import Testing
             Issue.record("a revoked certificate is renewed")
             return
         }
-        #expect(why.contains("revoked") && why.contains("kvctl join-token --role node"))
+        #expect(why.contains("revoked") && why.contains("kvctl join-token create --role node"))
         credentials.token = .success(authorities.token(2))
         #expect(credentials.step(at: now + 2) == .ask(.token(authorities.token(2))))
         #expect(credentials.prepareKey() == true)
@@ -183,7 +183,7 @@ import Testing
             Issue.record("it joins without a token")
             return
         }
-        #expect(why.contains("kvctl join-token --role node"))
+        #expect(why.contains("kvctl join-token create --role node"))
         #expect(renamed.prepareKey() == true)
         #expect(renamed.content.key?.publicKey != former.content.key?.publicKey)
     }

@@ -52,7 +52,7 @@ BOARD = board(
                  " or 0 * count(" + whole("job:kv_targets_up:sum") + " > 0)",
                  steps=RED_ABOVE_ZERO)),
         row("Findings and alerts",
-            table("Findings", "As in kvctl doctor. Run kvctl runbook CODE for an explanation.",
+            table("Findings", "As in kvctl doctor. Run kvctl debug runbook CODE for an explanation.",
                   cluster("kvcontroller_finding_info", by="code, severity, nodes, tables, subjects"),
                   ["code", "severity", "nodes", "tables", "subjects"], width=12, runbook="KVFinding"),
             table("Alerts", "Firing and pending alerts.", f"ALERTS{{{ALERTS}}}",

@@ -36,7 +36,7 @@ groups:
             {{- with printf `kvcontroller_finding_info{cluster=%q, code=%q}` $labels.cluster $labels.code | query }}
             {{- with first . }}{{ with .Labels.nodes }} on {{ . }}{{ end }}{{ with .Labels.subjects }} ({{ . }}){{ end }}
             {{- with .Labels.tables }}, tables: {{ . }}{{ end }}{{ end }}{{ end }}.
-            Run kvctl runbook {{ $labels.code }}.
+            Run kvctl debug runbook {{ $labels.code }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVReplicasDiverged.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVClientsAffected

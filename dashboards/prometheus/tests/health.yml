@@ -258,6 +258,6 @@ tests:
             exp_annotations:
               summary: "A connection or file descriptor limit is near"
               description: >-
-                kvctl doctor reports RK086 on router-1. Run kvctl runbook RK086.
+                kvctl doctor reports RK086 on router-1. Run kvctl debug runbook RK086.
               runbook_url: /KVLimitNear.md
               dashboard_url: ""

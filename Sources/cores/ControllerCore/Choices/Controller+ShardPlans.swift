@@ -129,7 +129,7 @@ extension Controller {
                         + "\(rangeText(shard, table))"
                         + (cuts.middleVirtualRange.map {
                             ", split it with: \(splitAdvice($0, of: table.id))"
-                        } ?? "; move it as it is with: kvctl move \(shard.id)"))
+                        } ?? "; move it as it is with: kvctl shard move \(shard.id)"))
             }
             guard shard.range.contains(wanted) else {
                 throw DatabaseError(
@@ -169,7 +169,7 @@ extension Controller {
                 throw DatabaseError(
                     .refused,
                     "shard \(shard.id) is one virtual range of HASH table \(table.name) and cannot "
-                        + "be split; move it as it is with: kvctl move \(shard.id)")
+                        + "be split; move it as it is with: kvctl shard move \(shard.id)")
             }
             return (key, "virtual range \(keyText(key, of: table.id)) is the midpoint of the shard")
         }
@@ -263,7 +263,7 @@ extension Controller {
                 .refused,
                 "shard \(id) is the last one of table \(table.name) and has no right "
                     + "neighbour to merge with"
-                    + (left.map { "; merge it from the left with: kvctl merge \($0.id)" }
+                    + (left.map { "; merge it from the left with: kvctl shard merge \($0.id)" }
                         ?? ": it is the only one, there is nothing to merge"))
         }
         try checkFree(right)
@@ -355,7 +355,7 @@ extension Controller {
     func find(shard id: ShardID) throws(DatabaseError) -> Shard {
         guard let shard = shards[id] else {
             throw DatabaseError(
-                .refused, "there is no shard \(id); see: kvctl shards")
+                .refused, "there is no shard \(id); see: kvctl shard list")
         }
         return shard
     }

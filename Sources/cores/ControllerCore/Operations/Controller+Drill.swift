@@ -27,7 +27,7 @@ extension Controller {
                 throw DatabaseError(
                     .refused,
                     "table \(name) is a quorum table, so a drill has no single state to compare "
-                        + "with; test its backup with kvctl restore-table")
+                        + "with; test its backup with kvctl table restore")
             }
             table = named
         } else {

@@ -31,7 +31,7 @@ extension Controller {
                 .refused,
                 hasSubstitute(node.record.id)
                     ? "\(name) holds only hints, so there is nothing to replace; use: "
-                        + Shell.kvctl("drain", name)
+                        + Shell.kvctl("node drain", name)
                     : "\(name) holds no replica: there is nothing to replace")
         }
         // Groups without a majority wait for it, the others need not.

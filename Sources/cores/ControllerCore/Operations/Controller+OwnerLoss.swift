@@ -72,7 +72,7 @@ extension Controller {
                 "no replica of group \(id) is left: start one of "
                     + lost.compactMap { nodes[$0.node]?.startTarget }.joined(separator: ", ")
                     + "; if all are permanently lost, drop the tables that it holds: kvctl "
-                    + "shards")
+                    + "shard list")
         }
         let losing = Set(
             shards.compactMap { status in

@@ -1,4 +1,4 @@
-// `kvctl rebalance`: the planner's steps without their waiting times, one after the other until none is left.
+// `kvctl cluster rebalance`: the planner's steps without their waiting times, one after the other until none is left.
 //
 // It ends: a replica moves only to a node that stays the less filled one, one operation moves no leader
 // or shard twice, and its steps for load are limited in number.

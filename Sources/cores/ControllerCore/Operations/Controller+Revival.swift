@@ -97,7 +97,7 @@ extension Controller {
                 usable.isEmpty
                     ? "no replica of group \(id) is left: start one of "
                         + "\(names.joined(separator: ", ")); if all are permanently lost, drop "
-                        + "the tables that it holds: kvctl shards"
+                        + "the tables that it holds: kvctl shard list"
                     : "\(wanted ?? "") has no surviving replica of group \(id); "
                         + "\(names.joined(separator: ", ")) \(names.count == 1 ? "does" : "do")")
         }

@@ -81,7 +81,7 @@ extension Controller {
             guard record.step != .proposed else {
                 throw DatabaseError(
                     .refused,
-                    "operation \(id) is only proposed: start it with kvctl apply \(id), or "
+                    "operation \(id) is only proposed: start it with kvctl ops apply \(id), or "
                         + "withdraw it with kvctl ops cancel \(id)")
             }
             let restless: [OperationRecord.Kind] = [
@@ -147,7 +147,7 @@ extension Controller {
         guard work.moving != .none else {
             throw DatabaseError(
                 .refused,
-                "operation \(id) moved nothing; merge the halves again with: kvctl merge "
+                "operation \(id) moved nothing; merge the halves again with: kvctl shard merge "
                     + "\(work.shard)")
         }
         guard shards[work.moving]?.group != work.source else {
@@ -161,7 +161,7 @@ extension Controller {
                 "shard \(work.moving) is no longer where operation \(id) put it, so the "
                     + "operation cannot be undone"
                     + (shards[work.moving].map {
-                        ": it is in group \($0.group); move it with: kvctl move \(work.moving) "
+                        ": it is in group \($0.group); move it with: kvctl shard move \(work.moving) "
                             + "--to \(work.source)"
                     } ?? ": it is gone"))
         }
@@ -191,10 +191,10 @@ extension Controller {
                 + Shell.quote(name(record.new.node))
         case .replaceNode, .drain:
             "cannot be reversed; let \(name(record.old.node)) hold replicas again with: "
-                + Shell.kvctl("drain", name(record.old.node), flags: ["--end"])
+                + Shell.kvctl("node drain", name(record.old.node), flags: ["--end"])
         case .transfer:
             "handed over the leadership; hand it back with: "
-                + Shell.kvctl("transfer \(record.group)", name(record.old.node))
+                + Shell.kvctl("group transfer-leader \(record.group)", name(record.old.node))
         case .backup, .backupData: "wrote a backup: there is nothing to undo"
         case .verifyBackup, .verifyData, .drill: "read a backup: there is nothing to undo"
         case .verifyTables: "only read tables: there is nothing to undo"

@@ -82,7 +82,7 @@ extension Controller {
 
     // MARK: Proposals
 
-    /// Stores a transfer that waits for `kvctl apply`, one for a group at most.
+    /// Stores a transfer that waits for `kvctl ops apply`, one for a group at most.
     mutating func proposeTransfer(
         of id: GroupID, to node: NodeID, by rule: RuleName, because reason: String,
         into effects: inout ControllerEffects

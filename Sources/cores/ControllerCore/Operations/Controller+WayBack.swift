@@ -14,11 +14,11 @@ extension Controller {
         guard record.isFinished else { return record.isCancelled ? nil : "kvctl ops cancel \(id)" }
         guard record.step == .done else { return nil }
         if record.kind == .transfer, let former = nodes[record.old.node]?.record.name {
-            return Shell.kvctl("transfer \(record.group)", former)
+            return Shell.kvctl("group transfer-leader \(record.group)", former)
         }
         guard let work = record.work, work.neighbour == .none else { return nil }
         guard work.moving != .none else {
-            return shards[work.upper] == nil ? nil : "kvctl merge \(work.shard)"
+            return shards[work.upper] == nil ? nil : "kvctl shard merge \(work.shard)"
         }
         return shards[work.moving]?.group == work.target ? "kvctl ops reverse \(id)" : nil
     }

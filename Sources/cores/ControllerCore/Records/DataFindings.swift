@@ -10,7 +10,7 @@ public struct DataFindings: Hashable, Sendable {
         public let table: String
         public let damage: CollectionReport.DamagedKey
 
-        /// Escaped as for `kvctl get`.
+        /// Escaped as for `kvctl record get`.
         public var keyText: String { KeyText.text(damage.key) + (damage.isTruncated ? "..." : "") }
     }
 

@@ -61,7 +61,7 @@ public struct RouterMembers: Sendable {
     mutating func remove(named name: String) throws(DatabaseError) {
         guard entries.contains(where: { $0.member.identity.name == name }) else {
             throw DatabaseError(
-                .refused, "there is no router named \(name.prefix(140)); see: kvctl routers")
+                .refused, "there is no router named \(name.prefix(140)); see: kvctl router list")
         }
         guard !remove(where: { $0.member.identity.name == name && !$0.isConnected }).isEmpty else {
             throw DatabaseError(.refused, "router \(name) is running: stop it first")

@@ -35,7 +35,7 @@ struct Proposal: Sendable {
     }
 
     var action: Action
-    /// Its mode decides whether the action is started, waits for `kvctl apply`, or is dropped. Nil for what no mode governs;
+    /// Its mode decides whether the action is started, waits for `kvctl ops apply`, or is dropped. Nil for what no mode governs;
     /// operations and refusals need one.
     var origin: RuleName?
     /// Replaces the mode of `origin`, for a rule whose mode depends on the subject.
@@ -51,6 +51,6 @@ extension OperationRecord {
     /// The rule that started or proposed it, if any.
     var rule: RuleName? { RuleName(rawValue: origin) }
 
-    /// The controller chose its shards and groups: for a rule, or as a part of `kvctl rebalance`.
+    /// The controller chose its shards and groups: for a rule, or as a part of `kvctl cluster rebalance`.
     var isAutomatic: Bool { rule != nil || parent != .none }
 }

@@ -12,7 +12,7 @@ protocol Rule: Sendable {
     /// order, before the next rule is evaluated. Meanwhile `cluster.rules` has this rule's previous state.
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal]
 
-    /// Why an operation that waits for `kvctl apply` is to be withdrawn. Every rule is asked about every such operation,
+    /// Why an operation that waits for `kvctl ops apply` is to be withdrawn. Every rule is asked about every such operation,
     /// and returns nil for those of other rules.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String?
 

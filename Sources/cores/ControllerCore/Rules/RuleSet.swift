@@ -62,7 +62,7 @@ struct RuleSet: Sendable {
         for slot in Self.order { slot.observe(&self, event, now) }
     }
 
-    /// Why a rule wants an operation that waits for `kvctl apply` withdrawn, or nil.
+    /// Why a rule wants an operation that waits for `kvctl ops apply` withdrawn, or nil.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
         var rules = self
         for slot in Self.order {

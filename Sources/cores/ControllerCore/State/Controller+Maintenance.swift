@@ -150,7 +150,7 @@ extension Controller {
             .refused,
             "group \(id) would have \(others.count - ways.count) of \(places.count) replicas left; "
                 + (ways.isEmpty
-                    ? "drain the node instead: " + Shell.kvctl("drain", name(node))
+                    ? "drain the node instead: " + Shell.kvctl("node drain", name(node))
                     : "first " + ways.joined(separator: " and ")))
     }
 
@@ -172,7 +172,8 @@ extension Controller {
         case .failed: return "repair its replica on \(name), see kvctl doctor"
         case nil where group.createdMask & (1 << index) != 0:
             return "repair its lost replica on \(name), see kvctl doctor"
-        case .active, .restoring, nil: return "wait until \(name) has caught up, with kvctl wait"
+        case .active, .restoring, nil:
+            return "wait until \(name) has caught up, with kvctl cluster wait"
         }
     }
 

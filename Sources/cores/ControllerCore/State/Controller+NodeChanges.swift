@@ -55,7 +55,7 @@ extension Controller {
             case .failure(let error): return "replicas stay there: \(error.message)"
             case .success(let plan) where plan.isSpare:
                 return "replicas stay there, because only spares could take over: "
-                    + Shell.kvctl("drain", node.record.name)
+                    + Shell.kvctl("node drain", node.record.name)
             case .success: break
             }
         }
@@ -187,7 +187,7 @@ extension Controller {
         guard node.groups.isEmpty else {
             let way =
                 node.isLive
-                ? Shell.kvctl("drain", name)
+                ? Shell.kvctl("node drain", name)
                 : "\(Shell.kvctl("replace", name)), or start it and drain it"
             throw DatabaseError(
                 .refused,
@@ -199,7 +199,7 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "\(name) holds hints for other nodes and cannot \(wish); first: "
-                    + Shell.kvctl("drain", name)
+                    + Shell.kvctl("node drain", name)
             )
         }
         if let arrival = arrival(at: node) { throw arrival }

@@ -208,7 +208,7 @@ extension Controller {
                     .tooLarge,
                     "group \(group) would hold \(count) shards, but the limit is "
                         + "\(Limits.groupShardsMax); request fewer shards, drop tables, or move "
-                        + "shards to a new group (kvctl move)"
+                        + "shards to a new group (kvctl shard move)"
                 )
             }
             if keyBytes[group] ?? 0 > Limits.groupStateBytesMax {
@@ -217,7 +217,7 @@ extension Controller {
                     "the shard boundary keys in group \(group) would total "
                         + "\(keyBytes[group] ?? 0) bytes, but the limit is "
                         + "\(Limits.groupStateBytesMax); use shorter split keys, drop tables, or "
-                        + "move shards to a new group (kvctl move)")
+                        + "move shards to a new group (kvctl shard move)")
             }
         }
         return nil

@@ -33,7 +33,7 @@ public enum RuleName: String, CaseIterable, Sendable {
 public enum RuleMode: String, CaseIterable, Sendable {
     /// Not even looked for.
     case off
-    /// Plans are stored and wait for `kvctl apply`.
+    /// Plans are stored and wait for `kvctl ops apply`.
     case propose
     case auto
 

@@ -13,7 +13,7 @@ public struct DesiredHost: Equatable, Sendable {
     /// To enable and start, in this order.
     public var units: [String] = []
     public var ports: [DesiredPort] = []
-    /// Where Prometheus expects the output of `kvctl certs authority`, with mode 644. It rereads the
+    /// Where Prometheus expects the output of `kvctl certs ca`, with mode 644. It rereads the
     /// file by itself.
     public var authorityPath: String?
 }

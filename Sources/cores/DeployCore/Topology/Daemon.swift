@@ -1,7 +1,7 @@
 // One daemon of a topology, and the names and paths that the packages give it.
 import KVBase
 
-/// In starting order. The raw value is the `--role` of `kvctl join-token`.
+/// In starting order. The raw value is the `--role` of `kvctl join-token create`.
 public enum DaemonRole: String, CaseIterable, Sendable {
     case controller, node, router
 

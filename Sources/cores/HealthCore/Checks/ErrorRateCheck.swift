@@ -23,7 +23,8 @@ public struct ErrorRateCheck: Sendable {
             .clientErrors, .impaired, related: traffic.routers { failedPercent($0) >= threshold },
             text: "\(percent) % of client requests fail"
                 + (traffic.total.overdueRequests > 0 ? " or are overdue" : ""),
-            advice: "resolve the findings above first; kvctl slow lists requests that timed out")
+            advice:
+                "resolve the findings above first; kvctl load slow lists requests that timed out")
     }
 
     /// Blocked clients complete nothing until they time out, so overdue requests count as failed.

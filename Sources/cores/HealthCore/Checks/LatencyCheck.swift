@@ -47,7 +47,7 @@ public struct LatencyCheck: Sendable {
             .highLatency, .impaired, related: traffic.routers { Self.tail($0) ?? 0 >= threshold },
             text:
                 "the p99 latency of client requests is \(Self.text(current)); it is usually \(Self.text(usual))",
-            advice: "find the slow requests with kvctl slow, and new load with kvctl who")
+            advice: "find the slow requests with kvctl load slow, and new load with kvctl load who")
     }
 
     private mutating func learn(_ window: TelemetryWindow, now: Instant) {

@@ -66,7 +66,7 @@ public struct NoisyTenantCheck: Sendable {
                 "client \(client.name) causes \(client.cost.percent(of: total)) % of the load, far more than usual"
                 + (client.tables.isEmpty ? "" : ", mostly on \(client.tables.abbreviated())"),
             advice:
-                "find its user and address with kvctl who; limit the user or table with kvctl quota set"
+                "find its user and address with kvctl load who; limit the user or table with kvctl quota set"
         )
     }
 }

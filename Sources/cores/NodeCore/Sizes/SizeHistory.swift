@@ -9,7 +9,7 @@ public struct SizeHistory<ID: Hashable & Sendable>: Sendable {
         var time: Instant
     }
 
-    /// Growth covers one to two of these, as the other figures of `kvctl who` do.
+    /// Growth covers one to two of these, as the other figures of `kvctl load who` do.
     private static var period: Nanoseconds { .seconds(60) }
 
     /// For look-up only.

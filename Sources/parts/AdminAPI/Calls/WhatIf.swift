@@ -1,4 +1,4 @@
-// The call that gives `kvctl whatif` the cluster state to simulate.
+// The call that gives `kvctl cluster whatif` the cluster state to simulate.
 
 import SecurityCore
 

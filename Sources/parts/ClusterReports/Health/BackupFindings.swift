@@ -55,7 +55,7 @@ extension ClusterViews {
                                 ? "; too few of its replicas are up to send them"
                                 : worst.0.node == .none ? "; no node can send them" : "")),
                     advice:
-                        "kvctl data-backup status; the backup catches up once its destination works",
+                        "kvctl backup status --scope data; the backup catches up once its destination works",
                     // Up to the target, a lag is normal.
                     since: wallClock - min(wallClock, (worst.1 - target).count / 1_000_000),
                     isKnownError: !problems.isEmpty

@@ -13,7 +13,7 @@ extension ClusterViews {
             let names = Controller.list(members)
             let advice =
                 "repair moves them together; if that does not end, see: "
-                + Shell.kvctl("why table", table.name)
+                + Shell.kvctl("cluster why table", table.name)
             if sets.isDisplaced(table.id) {
                 guard controller.shards.onlyGroup(of: Set(members.map(\.id))) == nil else {
                     return nil

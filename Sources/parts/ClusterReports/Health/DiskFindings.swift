@@ -50,7 +50,8 @@ extension ClusterViews {
                         advice: node.replicas == 0
                             ? "free space there: it holds no replicas"
                             : node.groups.contains(where: controller.canReplace)
-                                ? "free space there, or: " + Shell.kvctl("drain", node.record.name)
+                                ? "free space there, or: "
+                                    + Shell.kvctl("node drain", node.record.name)
                                 : "free space there, or add a node: no other node can take its replicas",
                         isKnownError: disk.state == .full
                     ))

@@ -15,7 +15,7 @@ extension Finding {
                 + "\(risk.groupList): there is no quorum without it",
             advice: risk.isAvoidable
                 ? "bring back or add a node \(risk.domain.kind == .zone ? "in" : "on") another \(kind) if none is free, then: "
-                    + "kvctl rebalance; to use a spare or a node that has its share: "
+                    + "kvctl cluster rebalance; to use a spare or a node that has its share: "
                     + "kvctl replace --group GROUP --replica NODE --with OTHER"
                 : "no layout of these nodes avoids that: add nodes, so that at least three \(kind)s share the replicas"
         )

@@ -111,7 +111,7 @@ extension ClusterViews {
                     text:
                         "most followers of group \(id) are behind its leader on \(nodeName(leader))",
                     advice:
-                        "the leader is overloaded: see kvctl top, and transfer leadership: kvctl transfer \(id) NODE"
+                        "the leader is overloaded: see kvctl load top, and transfer leadership: kvctl group transfer-leader \(id) NODE"
                 ))
         }
         for (replica, entries) in controller.stranded {
@@ -201,7 +201,7 @@ extension ClusterViews {
                     : failed.contains(node) ? "check its disk and log" : "start it"
                 return canReplace
                     ? "\(start), or: kvctl replace --group \(id) --replica \(Shell.quote(node))"
-                    : "\(start): no other node can take its replica, see: kvctl why group \(id)"
+                    : "\(start): no other node can take its replica, see: kvctl cluster why group \(id)"
             } ?? advice(toCatchUp: group)
         return Finding(
             .underReplicated, .warning, about: [.group(id)],
@@ -216,7 +216,7 @@ extension ClusterViews {
             return "it lacks the disk space to catch up (RK015)"
         }
         let losing = group.record.placements.first { controller.isLosingGround($0.replica) }
-        guard let losing else { return "it is catching up: kvctl wait" }
+        guard let losing else { return "it is catching up: kvctl cluster wait" }
         return "it is losing ground: check the disk and network of \(nodeName(losing.node)); "
             + "it counts as lagging (RK012) if that continues for lag.after"
     }
@@ -228,7 +228,7 @@ extension ClusterViews {
         guard busy.contains(id) else { return nil }
         return controller.operation(replacing: lost, of: id).map { record in
             record.step == .proposed
-                ? "operation \(record.id) is proposed to repair it: kvctl apply \(record.id)"
+                ? "operation \(record.id) is proposed to repair it: kvctl ops apply \(record.id)"
                 : "operation \(record.id) is repairing it: kvctl ops show \(record.id)"
         }
     }

@@ -17,7 +17,7 @@ extension ClusterViews {
         }
         let elsewhere =
             found.hasCompany
-            ? "; to protect the other shards of group \(found.shard.group): kvctl move \(shard)"
+            ? "; to protect the other shards of group \(found.shard.group): kvctl shard move \(shard)"
             : ""
         switch found.pattern {
         case .oneKey(let key, let percent):
@@ -41,7 +41,7 @@ extension ClusterViews {
                 .sequentialScan, .notice, about: [.shard(shard)], related: related,
                 text: "table \(table.name) is scanned sequentially, with \(load.reads) "
                     + "reads/s of shard \(shard) in group \(found.shard.group)",
-                advice: "find the client: kvctl who" + elsewhere)
+                advice: "find the client: kvctl load who" + elsewhere)
         }
     }
 }

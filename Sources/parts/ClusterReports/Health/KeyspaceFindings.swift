@@ -19,7 +19,7 @@ extension Finding {
                     : ": MSET, MGET and DEL are atomic only within one shard")
                 + "; scripts and blocking pops need their keys in one shard, and collections are limited to 1 MiB",
             advice:
-                "if applications need these, leave split.keys off and repeat until one shard is left: kvctl merge \(first.id)"
+                "if applications need these, leave split.keys off and repeat until one shard is left: kvctl shard merge \(first.id)"
         )
     }
 
@@ -31,6 +31,6 @@ extension Finding {
                 + (database.hasTables
                     ? "to see what a split would break: "
                         + Shell.kvctl("split", Table.ofNames, flags: ["--dry-run"])
-                    : "or copy its keys to a sharded database: kvctl runbook RK054"))
+                    : "or copy its keys to a sharded database: kvctl debug runbook RK054"))
     }
 }

@@ -46,7 +46,7 @@ extension ClusterViews {
                         + "\((wallClock - since) / 3_600_000) h"
                         + (names.isEmpty ? "" : ": \(names) must acknowledge them first"),
                     advice: names.isEmpty
-                        ? "check the load on its replicas: kvctl groups"
+                        ? "check the load on its replicas: kvctl group list"
                         : "start the nodes that are down, or: kvctl replace NODE"))
         }
         return findings

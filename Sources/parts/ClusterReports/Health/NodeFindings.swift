@@ -174,14 +174,15 @@ extension ClusterViews {
         return node.groups.contains(where: controller.canReplace)
             ? "\(start), or: " + Shell.kvctl("replace", name)
             : "\(start): no other node can take its replicas, see: "
-                + Shell.kvctl("why node", name)
+                + Shell.kvctl("cluster why node", name)
     }
 
     /// Of a node that holds no replica.
     private func removal(of node: NodeStatus) -> String {
         let name = node.record.name
         let drain =
-            controller.hasSubstitute(node.record.id) ? "\(Shell.kvctl("drain", name)), then " : ""
+            controller.hasSubstitute(node.record.id)
+            ? "\(Shell.kvctl("node drain", name)), then " : ""
         return drain + Shell.kvctl("node remove", name)
     }
 
@@ -195,7 +196,7 @@ extension ClusterViews {
                 ? Shell.kvctl("replace", name)
                 : "add a node, no other node can take its replicas"
         return
-            "if it should rejoin: kvctl join-token --role node --name \(Shell.quote(node.configuredName)); if not: "
+            "if it should rejoin: kvctl join-token create --role node --name \(Shell.quote(node.configuredName)); if not: "
             + other
     }
 }

@@ -60,7 +60,7 @@ extension ClusterViews {
                     text: "group \(record.group) still has the copy of shard \(record.shard) that "
                         + "operation \(record.operation) left there: \(former.note)",
                     advice: former.isDisputed
-                        ? "if the replica that differs leads, first: kvctl transfer GROUP OTHER; then replace it: "
+                        ? "if the replica that differs leads, first: kvctl group transfer-leader GROUP OTHER; then replace it: "
                             + "kvctl replace --group GROUP --replica NODE; the copy is deleted once the others agree"
                         : "kvctl ops show \(record.operation)"))
         }
@@ -73,7 +73,7 @@ extension ClusterViews {
                         "proposals wait for an operator: operation\(proposals.count == 1 ? "" : "s") "
                         + list,
                     advice:
-                        "kvctl ops show \(first), then kvctl apply \(first) or kvctl ops cancel "
+                        "kvctl ops show \(first), then kvctl ops apply \(first) or kvctl ops cancel "
                         + "\(first)"))
         }
         return findings

@@ -29,7 +29,8 @@ extension Finding {
                 "group \(hot.group) stays above split.rate (\(hot.limit)) with \(hot.rate) requests/s"
                 + (hot.obstacle.map { ": \($0)" } ?? ""),
             advice:
-                "raise split.rate if its nodes have capacity, or see: kvctl why group \(hot.group)")
+                "raise split.rate if its nodes have capacity, or see: kvctl cluster why group \(hot.group)"
+        )
     }
 }
 
@@ -53,7 +54,7 @@ extension Obstacle {
         case .hotKey(let shard, let share):
             (
                 "one key has \((share + 5) / 10) % of the load of shard \(shard)",
-                "find it with kvctl top; cache it, spread it over several keys, or \(limit)"
+                "find it with kvctl load top; cache it, spread it over several keys, or \(limit)"
             )
         case .sequentialKeys(let shard):
             (
@@ -63,7 +64,7 @@ extension Obstacle {
         case .keyspace(let shard):
             (
                 "shard \(shard) belongs to a Redis database that is not split automatically",
-                "see what splitting it would cost: kvctl runbook RK054"
+                "see what splitting it would cost: kvctl debug runbook RK054"
             )
         case .transactions(let shard):
             (
@@ -73,32 +74,35 @@ extension Obstacle {
         case .held(let shard):
             (
                 "shard \(shard) changed recently, or an operator stopped work on it",
-                "wait for split.quiet or hold.cancel, or: kvctl move \(shard)"
+                "wait for split.quiet or hold.cancel, or: kvctl shard move \(shard)"
             )
         case .indivisible(let shard):
             (
                 "no known split point divides the load of shard \(shard)",
-                "see kvctl who; split the shard at a key of your choice, or \(limit)"
+                "see kvctl load who; split the shard at a key of your choice, or \(limit)"
             )
         case .splitRate:
             ("split.rate decides when its shards are split", "lower or reset split.rate")
         case .sharedHost:
             (
                 "all nodes run on one host, where spreading writes over more groups would slow them down",
-                "add nodes on other hosts; to spread the writes anyway: kvctl rebalance"
+                "add nodes on other hosts; to spread the writes anyway: kvctl cluster rebalance"
             )
         case .inProgress:
-            ("load balancing is in progress", "follow it with: " + Shell.kvctl("why node", node))
+            (
+                "load balancing is in progress",
+                "follow it with: " + Shell.kvctl("cluster why node", node)
+            )
         case .budget:
             (
                 "the hourly budget for moving data is too small for the next rebalancing step",
-                "raise balance.budget, or: kvctl rebalance"
+                "raise balance.budget, or: kvctl cluster rebalance"
             )
         case .backoff(let until):
             (
                 "earlier steps helped less than predicted, so balancing pauses for another "
                     + "\((max(until, now) - now).count / 1_000_000_000) s",
-                "see the measurements in kvctl why; to try again now: kvctl rebalance"
+                "see the measurements in kvctl cluster why; to try again now: kvctl cluster rebalance"
             )
         case .modeOff:
             (
@@ -108,14 +112,17 @@ extension Obstacle {
         case .awaitingApproval:
             (
                 "a proposed operation is waiting for operator approval",
-                "kvctl ops list, then: kvctl apply OPERATION"
+                "kvctl ops list, then: kvctl ops apply OPERATION"
             )
         case .refused(let message):
-            ("the next step was refused: \(message)", "see: " + Shell.kvctl("why node", node))
+            (
+                "the next step was refused: \(message)",
+                "see: " + Shell.kvctl("cluster why node", node)
+            )
         case .noEligibleNode:
             (
                 "no other node can take its load",
-                "check states, weights, zones and free space with kvctl nodes, or add a node"
+                "check states, weights, zones and free space with kvctl node list, or add a node"
             )
         case .allNodesBusy: ("all nodes are busy", "add nodes, or \(limit)")
         }

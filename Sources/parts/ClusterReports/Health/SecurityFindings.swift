@@ -37,7 +37,7 @@ extension ClusterViews {
                     text:
                         "\(address) requests a certificate for \(identity), which another machine already holds",
                     advice:
-                        "if \(address) is the right one: kvctl join-token --role \(identity.kind.rawValue) --name "
+                        "if \(address) is the right one: kvctl join-token create --role \(identity.kind.rawValue) --name "
                         + "\(Shell.quote(identity.name)); else find out what runs there"))
         }
         for holder in security.certificates(inUseBy: controller.securityMembers)
@@ -72,7 +72,7 @@ extension ClusterViews {
                     .rotationBlocked, .notice, related: missing.map { Subject($0.identity) },
                     text: "the CA rotation is waiting for \(names)"
                         + (missing.count > 8 ? " and \(missing.count - 8) more" : ""),
-                    advice: "kvctl certs"))
+                    advice: "kvctl certs list"))
         }
         return findings
     }

@@ -38,7 +38,7 @@ extension ClusterViews {
                     text: "group \(large.group) \(large.predicate)",
                     advice: controller.groups[large.group]?.record.isLed == false
                         ? "shards of quorum tables do not move: add a spare with a larger disk"
-                        : "split.large moves shards away if other disks have room, see: kvctl why group \(large.group)"
+                        : "split.large moves shards away if other disks have room, see: kvctl cluster why group \(large.group)"
                 )
             }
     }

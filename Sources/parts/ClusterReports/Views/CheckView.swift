@@ -1,4 +1,4 @@
-// The prediction of a decision and its result, as `kvctl why --json` has them.
+// The prediction of a decision and its result, as `kvctl cluster why --json` has them.
 
 import AdminAPI
 import BalanceCore

@@ -91,12 +91,13 @@ extension ClusterViews {
     private func wayToMore(of entry: EventEntry) -> String? {
         guard entry.operation == .none else {
             let isAboutKeys = controller.storedOperation(entry.operation)?.record.work != nil
-            return isAboutKeys || entry.shard != nil ? "kvctl story op \(entry.operation)" : nil
+            return isAboutKeys || entry.shard != nil
+                ? "kvctl cluster events op \(entry.operation)" : nil
         }
         guard let decision = entry.decisions.first else { return nil }
         return switch decision.kind {
-        case .leaders: decision.groups.first.map { "kvctl story group \($0)" }
-        case .decision: entry.shard.map { "kvctl why shard \($0)" }
+        case .leaders: decision.groups.first.map { "kvctl cluster events group \($0)" }
+        case .decision: entry.shard.map { "kvctl cluster why shard \($0)" }
         case .daemon, .finding, .relief, .alert: nil
         }
     }

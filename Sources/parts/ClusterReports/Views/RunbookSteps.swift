@@ -148,7 +148,7 @@ extension ClusterViews {
     private func standing(whileOpen record: OperationRecord) -> RunbookStep.Standing {
         if record.step == .proposed { return .needless("operation \(record.id) is only proposed") }
         return record.isPaused
-            ? .needless("operation \(record.id) is paused; see: kvctl runbook RK041")
+            ? .needless("operation \(record.id) is paused; see: kvctl debug runbook RK041")
             : .running(record.id)
     }
 

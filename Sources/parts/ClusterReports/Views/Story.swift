@@ -6,7 +6,7 @@ import HealthCore
 import KVBase
 import ShardCore
 
-/// What `kvctl why` and `kvctl story` are asked about.
+/// What `kvctl cluster why` and `kvctl cluster events` are asked about.
 public enum EventSubject {
     case table(String)
     /// `.none`: neither the cluster nor the log has a node of this name.
@@ -278,7 +278,7 @@ extension ClusterViews {
     public func view(_ entry: EventEntry) -> StoryEntryView {
         let decisions = entry.decisions
         var texts = decisions.map(text)
-        // What an operation did in between is told by `kvctl story op ID`.
+        // What an operation did in between is told by `kvctl cluster events op ID`.
         if entry.operation != .none, texts.count > 2 { texts = [texts[0], texts[texts.count - 1]] }
         let groups = Set(decisions.flatMap { [$0.group] + $0.groups }).filter { $0 != .none }
         let last = decisions.last?.at ?? 0

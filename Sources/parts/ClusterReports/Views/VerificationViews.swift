@@ -44,10 +44,10 @@ extension DivergentShardView {
         }
         let advice =
             divergence.hasMajority
-            ? "if it leads the group, first: kvctl transfer \(group) OTHER; then: "
+            ? "if it leads the group, first: kvctl group transfer-leader \(group) OTHER; then: "
                 + replacements.joined(separator: "; ")
             : "no majority agrees: start any replica that is down and verify again, or restore "
-                + "the table with kvctl restore-table"
+                + "the table with kvctl table restore"
         self.init(
             table: divergence.table, shard: divergence.shard.rawValue, group: group.rawValue,
             nodes: divergence.nodes, hasMajority: divergence.hasMajority, advice: advice)

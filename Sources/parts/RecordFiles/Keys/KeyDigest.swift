@@ -3,7 +3,7 @@
 import KVBase
 
 public struct KeyDigest: Sendable {
-    /// Raw values are those of `kvctl import -o json`.
+    /// Raw values are those of `kvctl table import -o json`.
     public enum Difference: String, Sendable {
         case missing, type, value, ttl
     }

@@ -1,7 +1,7 @@
 // What a Redis server reports about itself, and whether that makes it a valid source of an import.
 
 public struct SourceStatus: Sendable {
-    /// Why the server's data may be incomplete or outdated. Raw values are those of `kvctl import -o json`.
+    /// Why the server's data may be incomplete or outdated. Raw values are those of `kvctl table import -o json`.
     public enum Problem: String, Sendable {
         case unknownRole = "unknown-role"
         case sentinel

@@ -13,7 +13,7 @@ extension ClientSession {
             host: address.host)
     }
 
-    /// The name, user and address by which `kvctl who` identifies the client.
+    /// The name, user and address by which `kvctl load who` identifies the client.
     var clientDescription: String {
         let key = key
         let origin = "\(key.user) at \(key.host)"

@@ -1,4 +1,4 @@
-// The last commands that took longer than `slow.request`, for SLOWLOG and `kvctl slow`.
+// The last commands that took longer than `slow.request`, for SLOWLOG and `kvctl load slow`.
 
 import KVBase
 import RouterCore
@@ -25,7 +25,7 @@ public struct SlowLog {
         /// The beginning of a long one; of a command with several that of the last, or the first if a leader evaluates
         /// the command. Empty for scans.
         public var key: Bytes = []
-        /// The SHA-1 digest of a script in hexadecimal, as in `kvctl who`. Empty for other commands.
+        /// The SHA-1 digest of a script in hexadecimal, as in `kvctl load who`. Empty for other commands.
         public var script = ""
         /// That nodes have answered.
         public var bytes = 0

@@ -315,7 +315,7 @@ struct ArchivedKeys {
             throw DatabaseError(
                 .refused,
                 "key '\(Self.shown(matches.first?.key ?? []))' takes more than \(Self.ownPagesBytesMax >> 20) MiB: "
-                    + "use a pattern without it, or restore its whole database with kvctl restore-table"
+                    + "use a pattern without it, or restore its whole database with kvctl table restore"
             )
         }
     }
@@ -390,7 +390,7 @@ struct ArchivedKeys {
     private static func missing(_ table: String) -> DatabaseError {
         DatabaseError(
             .unavailable,
-            "the backup has no table \(table) at that point in time; see: kvctl data-backup list")
+            "the backup has no table \(table) at that point in time; see: kvctl backup points")
     }
 }
 

@@ -128,7 +128,7 @@ extension ControllerServer {
             known.kept.removeAll { $0.moment == moment }
             guard !ends || known.kept.count < before else {
                 throw DatabaseError(
-                    .refused, "no such recovery point is kept; see: kvctl data-backup list")
+                    .refused, "no such recovery point is kept; see: kvctl backup points")
             }
             if !ends {
                 if let oldest = known.oldest, moment < oldest {

@@ -209,7 +209,7 @@ final class DataBackupManager {
             DatabaseError(
                 .refused,
                 "table \(table.name) has no current recovery point until its full backup "
-                    + "completes: see kvctl data-backup status"))
+                    + "completes: see kvctl backup status --scope data"))
     }
 
     /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.

@@ -255,7 +255,7 @@ final class SiteRestores {
         if controller.level < .seventh, !plan.incompleteCollections.isEmpty {
             view.notes.append(
                 "below format version 7, nodes of release 0.4 may restore these collections damaged, "
-                    + "and nothing checks them: finalize the upgrade first, or run kvctl verify after it"
+                    + "and nothing checks them: finalize the upgrade first, or run kvctl table verify after it"
             )
         }
         var requests = plan.requests

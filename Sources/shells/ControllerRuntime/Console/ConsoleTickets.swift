@@ -6,7 +6,7 @@ import KVBase
 import SecurityCore
 
 struct ConsoleTickets {
-    /// As long as a certificate of `kvctl login`.
+    /// As long as a certificate of `kvctl user login`.
     private static let seconds: UInt64 = 12 * 3_600
     /// By so many milliseconds the clock may be set back; one that is dated further ahead would outlast a revocation.
     private static let tolerance: UInt64 = 60_000

@@ -33,8 +33,8 @@ final class ConsoleState {
 
     init(_ loop: EventLoop) {
         inquiries = ConsoleJobs(
-            loop, instead: "kvctl who and kvctl slow query the daemons directly")
-        forecasts = ConsoleJobs(loop, instead: "kvctl whatif runs the simulation locally")
+            loop, instead: "kvctl load who and kvctl load slow query the daemons directly")
+        forecasts = ConsoleJobs(loop, instead: "kvctl cluster whatif runs the simulation locally")
         heat = ConsoleJobs(loop, instead: "retry, or choose a measure other than slow requests")
         runbooks = ConsoleJobs(loop, instead: "the runbooks are served at /runbooks/")
     }

@@ -17,7 +17,7 @@ extension API {
             "forecast", .viewer, .reads, "Simulate a failure or a change for the web console",
             isInternal: true)
         var question: Question
-        /// Names of nodes, zones and controllers, as for `kvctl whatif`.
+        /// Names of nodes, zones and controllers, as for `kvctl cluster whatif`.
         var lose: [String]
         var fill: [String]
         /// Identifies the browser page. A new request cancels the page's previous one.

@@ -79,7 +79,7 @@ enum ForecastProcess {
         DatabaseError(
             .unavailable,
             "the forecast failed: \(reason). The cluster is not affected; to run the "
-                + "simulation locally, use kvctl whatif"
+                + "simulation locally, use kvctl cluster whatif"
         )
     }
 

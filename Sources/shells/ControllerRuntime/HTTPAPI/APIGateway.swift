@@ -134,7 +134,7 @@ final class APIGateway {
             DatabaseError(
                 .unknownOutcome,
                 "the request with \(subject) may have taken effect, but its response was "
-                    + "not stored; check kvctl ops list and kvctl audit before you retry with a "
+                    + "not stored; check kvctl ops list and kvctl audit list before you retry with a "
                     + "new Idempotency-Key"), status: 409)
     }
 

@@ -73,7 +73,7 @@ extension ControllerServer {
         case .member(let identity) where identity.kind == .user:
             return CompiledPermissions(keyring.state.user(named: identity.name)?.rules ?? [])
         case .member, .joiner:
-            throw DatabaseError(.refused, "only a user can read keys; log in with kvctl login")
+            throw DatabaseError(.refused, "only a user can read keys; log in with kvctl user login")
         }
     }
 }

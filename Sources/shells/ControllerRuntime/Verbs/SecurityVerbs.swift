@@ -102,7 +102,7 @@ extension ControllerServer {
         let kind = try kind(named: request.kind)
         guard kind != .user else {
             throw DatabaseError(
-                .invalidRequest, "join tokens are for daemons; users run kvctl login")
+                .invalidRequest, "join tokens are for daemons; users run kvctl user login")
         }
         let hash = try HexText.decode(request.secret)
         guard hash.count == SHA256.byteCount else {

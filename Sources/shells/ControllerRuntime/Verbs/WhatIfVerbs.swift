@@ -1,4 +1,4 @@
-// The verb that hands out the cluster as this controller knows it, so that `kvctl whatif` can try things out elsewhere.
+// The verb that hands out the cluster as this controller knows it, so that `kvctl cluster whatif` can try things out elsewhere.
 
 import AdminAPI
 import Compression

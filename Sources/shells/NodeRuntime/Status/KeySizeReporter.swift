@@ -1,4 +1,4 @@
-// The large keys and the growth of tables that a node publishes for `kvctl who`.
+// The large keys and the growth of tables that a node publishes for `kvctl load who`.
 
 import CollectionCore
 import KVBase

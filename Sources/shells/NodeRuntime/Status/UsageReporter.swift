@@ -1,4 +1,4 @@
-// The usage by table and command that a node publishes for `kvctl who`.
+// The usage by table and command that a node publishes for `kvctl load who`.
 
 import KVBase
 import ShardCore

@@ -45,7 +45,7 @@ struct MinorityLoss {
         node.crash()
     }
 
-    /// What cannot be repaired must be logged once, or it would push all else out of `kvctl why`.
+    /// What cannot be repaired must be logged once, or it would push all else out of `kvctl cluster why`.
     func expectQuietDecisionLog() throws {
         // Rebalancing may still move replicas one by one. If it never ends, that fails below.
         for _ in 0..<6 {

@@ -10,7 +10,7 @@ struct BalanceInput {
     private let scope: CopyScope
     private let host: SharedHost
     let holds: ShardHolds
-    /// For `kvctl rebalance`, in place of waiting times and holds.
+    /// For `kvctl cluster rebalance`, in place of waiting times and holds.
     let requested: RebalanceLimits?
 
     init(

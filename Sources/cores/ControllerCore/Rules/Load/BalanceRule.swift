@@ -10,7 +10,7 @@ struct BalanceRule: Rule {
     /// A proposal is withdrawn at this imbalance, which is below the one that starts a round.
     private static let evenImbalance = 1_050
 
-    /// A step for the cost goal that waits for `kvctl apply`.
+    /// A step for the cost goal that waits for `kvctl ops apply`.
     private struct Proposed: Sendable {
         var proposal: Proposal
         var node: NodeLoad

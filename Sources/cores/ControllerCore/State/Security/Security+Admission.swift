@@ -61,8 +61,8 @@ extension Security {
 
     private static func wayBack(_ identity: Identity) -> String {
         identity.kind == .user
-            ? "log in again: " + Shell.kvctl("login", identity.name)
-            : "to readmit it: kvctl join-token --role \(identity.kind.rawValue) --name "
+            ? "log in again: " + Shell.kvctl("user login", identity.name)
+            : "to readmit it: kvctl join-token create --role \(identity.kind.rawValue) --name "
                 + Shell.quote(identity.name)
     }
 
@@ -76,14 +76,14 @@ extension Security {
         guard var grant = grant(number), grant.secretHash == secretHash else {
             throw DatabaseError(
                 .unauthenticated,
-                "the join token is unknown or has expired: create one with kvctl join-token")
+                "the join token is unknown or has expired: create one with kvctl join-token create")
         }
         if let use = grant.use {
             guard use.identity == identity, use.key == request.key else {
                 throw DatabaseError(
                     .refused,
                     "the join token was used by \(use.identity) \(Self.since(use.at, clock)), and "
-                        + "is single-use: create another with kvctl join-token")
+                        + "is single-use: create another with kvctl join-token create")
             }
             guard use.at > revokedThrough(identity) else {
                 throw DatabaseError(
@@ -97,7 +97,7 @@ extension Security {
             throw DatabaseError(
                 .refused,
                 "the join token expired \(Self.since(grant.end, clock)): create one with kvctl "
-                    + "join-token"
+                    + "join-token create"
             )
         }
         guard grant.kind == identity.kind else {
@@ -117,7 +117,7 @@ extension Security {
                 throw DatabaseError(
                     .refused,
                     "\(identity) already exists. Choose another name; or if this machine replaces "
-                        + "it: kvctl join-token --role \(identity.kind.rawValue) --name "
+                        + "it: kvctl join-token create --role \(identity.kind.rawValue) --name "
                         + "\(Shell.quote(identity.name))"
                 )
             }
@@ -175,7 +175,7 @@ extension Security {
         DatabaseError(
             .refused,
             "another machine has the certificates of \(identity). If both are to stay, give one "
-                + "of them another name; if this one replaces it: kvctl join-token --role "
+                + "of them another name; if this one replaces it: kvctl join-token create --role "
                 + "\(identity.kind.rawValue) --name \(Shell.quote(identity.name))"
         )
     }

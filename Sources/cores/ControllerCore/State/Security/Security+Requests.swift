@@ -120,7 +120,7 @@ extension Security {
     private mutating func withdraw(_ number: UInt64, at clock: UInt64) throws(DatabaseError) {
         guard var grant = grant(number) else {
             throw DatabaseError(
-                .refused, "there is no join token \(hex(number)); see: kvctl certs")
+                .refused, "there is no join token \(hex(number)); see: kvctl certs list")
         }
         if let use = grant.use {
             throw DatabaseError(
@@ -197,7 +197,8 @@ extension Security {
         guard state.authorities.allSatisfy({ $0.phase == .signing || lost.contains($0.number) })
         else {
             return DatabaseError(
-                .refused, "a CA rotation is in progress: kvctl certs shows what it is waiting for")
+                .refused,
+                "a CA rotation is in progress: kvctl certs list shows what it is waiting for")
         }
         return nil
     }
@@ -228,7 +229,7 @@ extension Security {
             throw DatabaseError(
                 .refused,
                 state.authorities.contains { $0.phase == .coming }
-                    ? "the new CA is not signing yet: kvctl certs shows what it is waiting for"
+                    ? "the new CA is not signing yet: kvctl certs list shows what it is waiting for"
                     : "no CA rotation is in progress")
         }
         try change { $0.authorities.removeAll { $0.phase == .leaving } }

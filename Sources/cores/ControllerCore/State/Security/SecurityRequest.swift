@@ -138,7 +138,7 @@ extension SecurityRequest {
         switch self {
         case .accept: "security accept"
         case .require: "security require"
-        case .open: "security open"
+        case .open: "security disable"
         case .issue(let grant): "a join token for a \(grant.kind.rawValue)"
         case .withdraw(let number): "the revocation of join token \(hex(number))"
         case .revoke(let identity): "the revocation of \(identity)"
