@@ -23,6 +23,8 @@ struct SimulatedTraffic {
     var transactionalTables: [TableID] = []
     /// Whether a complete copy reports the bytes of these keys, rather than those of its chunks.
     var sizesCopies = false
+    /// Whether keys are requested in order, so that leaders find no median.
+    var isInOrder = false
 
     func copiedBytes(of range: KeyRange) -> UInt64? {
         sizesCopies ? keys.reduce(0) { $0 + (range.contains($1.key) ? $1.bytes : 0) } : nil
@@ -87,7 +89,8 @@ struct SimulatedTraffic {
         return ShardLoad(
             shard: shard.id, epoch: shard.epoch, reads: isWriting ? 0 : UInt32(rate),
             writes: isWriting ? UInt32(rate) : 0,
-            median: half(of: inside) { $0.rate }, hottest: percent >= 10 ? hottest?.key : nil,
+            median: isInOrder ? nil : half(of: inside, { $0.rate }),
+            hottest: percent >= 10 ? hottest?.key : nil,
             hottestPercent: percent >= 10 ? UInt8(percent) : 0,
             spread: spread(of: inside) { $0.rate })
     }

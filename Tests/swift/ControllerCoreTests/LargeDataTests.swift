@@ -116,6 +116,39 @@ import Testing
         #expect(Base.steps(simulation) == [.cancelled])
     }
 
+    /// Shard 1 is written in key order. It has 20 records of 1 GiB at first, and then each of `counts`.
+    private func orderedWrites(counts: [Int], mode: String = "auto") -> ClusterSimulation {
+        let simulation = Base.cluster(seed: 2)
+        simulation.controller?.rise = FormatUpgrade(level: .sixth)
+        simulation.operate(1, .configure(name: "split.large", value: mode))
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
+        simulation.run(for: .seconds(1))
+        for count in [20] + counts {
+            var traffic = SimulatedTraffic.even(count, rate: 10, bytes: 1 << 30)
+            traffic.isWriting = true
+            traffic.isInOrder = true
+            simulation.traffic = traffic
+            simulation.run(for: .seconds(8))
+        }
+        return simulation
+    }
+
+    @Test func aLogIsCutOnceAtItsEndAndOnlyTheTailMoves() {
+        let simulation = orderedWrites(counts: [21, 25])
+        #expect(Base.steps(simulation) == [.done], "\(simulation.log.suffix(10))")
+        let tail = Base.shards(simulation).first { $0.range.start == Bytes("k00020".utf8) }
+        #expect(tail?.group == GroupID(2))
+        #expect(simulation.bytes(of: GroupID(1)) == 20 << 30)
+    }
+
+    @Test func updatesInKeyOrderAreNotALog() {
+        #expect(Base.steps(orderedWrites(counts: [20])).isEmpty)
+    }
+
+    @Test(arguments: ["propose", "off"]) func aTailIsCutOnlyInAutomaticMode(mode: String) {
+        #expect(Base.steps(orderedWrites(counts: [21], mode: mode)).isEmpty)
+    }
+
     @Test(arguments: [true, false])
     func aFormerCopyWaitsForAMemberThatMissedTheMove(hasMissed: Bool) throws {
         var options = Base.options()

@@ -23,7 +23,7 @@ public struct GroupCapacity: Sendable {
     }
 
     /// Leaves time to move shards away while the group keeps growing.
-    private var bytesAllowed: UInt64 { bytesMax / 4 * 3 }
+    var bytesAllowed: UInt64 { bytesMax / 4 * 3 }
 
     var room: UInt64 { bytesAllowed - min(bytes, bytesAllowed) }
 

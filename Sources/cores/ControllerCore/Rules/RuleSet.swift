@@ -16,6 +16,7 @@ struct RuleSet: Sendable {
     var balancing = BalanceRule()
 
     // Size and layout.
+    var logTails = LogTailRule()
     var largeShards = LargeShardRule()
     var largeGroups = LargeGroupRule()
     var coldShards = ColdShardRule()
@@ -36,6 +37,7 @@ struct RuleSet: Sendable {
         RuleSlot(\.balancing),
 
         // Size and layout.
+        RuleSlot(\.logTails),
         RuleSlot(\.largeShards),
         RuleSlot(\.largeGroups),
         RuleSlot(\.coldShards),

@@ -1,0 +1,136 @@
+// The part of the rule `split.large` for shards that grow at their end: cut at the newest key, and move the nearly
+// empty tail. The growth then lands in another group, and the older records are never copied.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+struct LogTailRule: Rule {
+    /// A shard that is written in key order.
+    private struct Watch: Sendable {
+        var epoch: Epoch
+        /// Its greatest key when the watch began. Writes beyond it are appends, not updates in key order.
+        var end: Bytes
+        var retryAt = Instant.origin
+    }
+
+    private typealias Log = (shard: Shard, size: ShardReport, newest: Bytes)
+
+    private static let retryInterval = Nanoseconds.seconds(60)
+    /// The least part of the bytes that a cut must leave behind, of `KeySpread.whole`.
+    private static let stayingMin: UInt64 = 900
+
+    /// For look-up only.
+    private var watches: [ShardID: Watch] = [:]
+
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        // Below that level, moves go through the log. A proposed key would be far from the end once it is approved.
+        guard cluster.level >= .sixth, cluster.mode(of: .largeShard) == .auto else {
+            watches = [:]
+            return []
+        }
+        let logs = findLogs(in: cluster)
+        guard cluster.hasRoomToAct(.largeShard),
+            let log = logs.first(where: { isDue($0, in: cluster) })
+        else { return [] }
+        // One plan per evaluation: each walks over all shards.
+        watches[log.shard.id]?.retryAt = cluster.now + Self.retryInterval
+        // A failure is not a refusal, which would also hold back the rules that enforce the limits.
+        guard let plan = planCut(of: log, among: logs, in: cluster) else { return [] }
+        let reason =
+            "\(cluster.title(of: log.shard)) has \(quantity(log.size.bytes)) and grows at its end"
+        return [Proposal(action: .shards(plan), origin: .largeShard, reason: reason)]
+    }
+
+    /// Returns the shards that are appended to, and forgets those that are no longer written in key order.
+    private mutating func findLogs(in cluster: any ClusterView) -> [Log] {
+        var logs: [Log] = []
+        var watched: [ShardID: Watch] = [:]
+        for load in cluster.loads.shards.elements
+        where load.pattern(in: .range) == LoadPattern.writesInOrder {
+            guard let shard = cluster.shards[load.shard], shard.epoch == load.epoch,
+                let size = cluster.shards.count(of: shard),
+                let stored = size.spread.marks.last?.key, let written = load.spread.marks.last?.key
+            else { continue }
+            var watch = Watch(epoch: shard.epoch, end: stored)
+            if let known = watches[shard.id], known.epoch == shard.epoch { watch = known }
+            watched[shard.id] = watch
+            guard compareBytes(written, watch.end) > 0 else { continue }
+            logs.append((shard, size, compareBytes(written, stored) > 0 ? written : stored))
+        }
+        watches = watched
+        return logs
+    }
+
+    /// How much a log adds to a group before its tail moves on. That is half of the difference that `GroupBytesGoal`
+    /// tolerates, or less on small disks, but never so little that the pieces would be merged again.
+    private func pieceBytes(in group: GroupID, _ cluster: any ClusterView) -> UInt64 {
+        let allowed = cluster.capacity(of: group)?.bytesAllowed ?? UInt64.max
+        return max(cluster.runtime[.mergeBytes], min(cluster.runtime[.splitBytes], allowed) / 4)
+    }
+
+    private func isDue(_ log: Log, in cluster: any ClusterView) -> Bool {
+        let (shard, now) = (log.shard, cluster.now)
+        guard log.size.bytes > pieceBytes(in: shard.group, cluster),
+            let watch = watches[shard.id], now >= watch.retryAt,
+            cluster.rate(of: shard.group, now: now) != nil,
+            cluster.operations.working(on: shard.id) == nil,
+            !cluster.operations.isBusy(shard.group),
+            cluster.balancingKeyspace.allowsSplit(of: shard),
+            cluster.stopped(.largeShard, now: now, where: { $0.work?.names(shard.id) == true })
+                == nil
+        else { return false }
+        let changedAt = cluster.histories[shard.id]?.lastChange ?? 0
+        return cluster.isPast(changedAt, by: cluster.runtime.time(.splitQuiet), now: now)
+    }
+
+    private func planCut(of log: Log, among logs: [Log], in cluster: any ClusterView) -> ShardPlan?
+    {
+        let shard = log.shard
+        guard let table = cluster.tables[shard.table], table.state == .active,
+            table.partitioning == .range,
+            let cut = ShardCuts(shard: shard, table: table).cut(near: log.newest),
+            let staying = cluster.shards.bytesBelow(cut, in: shard.id), staying >= Self.stayingMin,
+            let to = target(for: table, from: shard.group, among: logs, in: cluster)
+        else { return nil }
+        var request = SplitRequest(table: table.name, shard: shard.id, at: cut, to: to)
+        request.movesLower = false
+        guard var plan = try? cluster.plan(split: request, now: cluster.now) else { return nil }
+        plan.grounds = "new records go to the upper half, so the older ones need no copy"
+        return plan
+    }
+
+    /// The smallest group with room for a piece, counting a piece for each log that it already takes. Nil if the
+    /// source is as good a choice.
+    private func target(
+        for table: Table, from source: GroupID, among logs: [Log], in cluster: any ClusterView
+    ) -> MoveTarget? {
+        let piece = pieceBytes(in: source, cluster)
+        func fits(_ id: GroupID) -> Bool { cluster.capacity(of: id)?.hasRoom(for: piece) != false }
+        var best: (bytes: UInt64, group: GroupID)?
+        for group in cluster.groups.elements
+        where group.record.id != source && group.record.state == .active
+            && group.kind == GroupKind(table)
+        {
+            let id = group.record.id
+            guard cluster.serving(id) != nil, cluster.shards.isCounted(id),
+                !cluster.operations.isBusy(id), fits(id), cluster.space.headroom(in: id) >= piece
+            else { continue }
+            let tails = logs.count(where: { $0.shard.group == id })
+            let bytes = cluster.shards.bytes(in: id) + UInt64(tails) * piece
+            if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }
+        }
+        if let best {
+            let isCramped = !fits(source) || cluster.space.headroom(in: source) < piece
+            guard isCramped || best.bytes < cluster.shards.bytes(in: source) else { return nil }
+            return .found(best.group)
+        }
+        // The source is about to become large, which justifies a new group.
+        guard !fits(source),
+            let choice = try? cluster.choose(
+                .any, for: table, from: source, bytes: piece, operations: 0, isForRelief: false,
+                forcesCopy: false, now: cluster.now)
+        else { return nil }
+        return choice.group == .none ? MoveTarget.new : MoveTarget.found(choice.group)
+    }
+}
