@@ -12,13 +12,14 @@ private final class Network {
 
     var diagnosis = NetworkDiagnosis()
     var now = Instant.origin + .seconds(1_000)
-    var isBusy: Link = { $0 == 1 || $1 == 1 }
+    var isBusy: Link
     /// Every node that has been at fault.
     private(set) var blamed: Set<UInt32> = []
     private let nodes: [UInt32]
     private var random: SeededRandom
 
-    init(nodes count: UInt32, seed: UInt64 = 1) {
+    init(nodes count: UInt32, seed: UInt64 = 1, isBusy: @escaping Link = { $0 == 1 || $1 == 1 }) {
+        self.isBusy = isBusy
         (nodes, random) = (Array(1...count), SeededRandom(seed: seed))
         run(seconds: 30)
     }
@@ -68,6 +69,17 @@ private final class Network {
         #expect(network.blamed == [1] && network.diagnosis.unattributed.isEmpty)
         let fault = try #require(network.diagnosis.faults[NodeID(1)])
         #expect(fault.peers.count == Int(size.nodes) - 1 && (30...150).contains(fault.lossPermille))
+    }
+
+    /// Node 1 has eight busy links, and every other node has about a hundred.
+    @Test(arguments: [false, true])
+    func aQuietNodeOfALargeClusterIsNamedUnlessAllLosePackets(isEverywhere: Bool) {
+        let network = Network(nodes: 100, isBusy: { min($0, $1) > 1 || max($0, $1) <= 9 })
+        network.run(
+            seconds: 15, lossPermille: isEverywhere ? 30 : 100,
+            lossy: { isEverywhere || $0 == 1 || $1 == 1 })
+        let expected: Set<UInt32> = isEverywhere ? [] : [1]
+        #expect(network.blamed == expected)
     }
 
     @Test func aNodeStaysAtFaultWithOneBusyLinkAndRecoversAfterTheWindow() {

@@ -52,9 +52,11 @@ public struct NetworkDiagnosis: Sendable {
         }
 
         /// Old evidence gives way, so that a node stands out once the rest of the network has recovered. That also
-        /// keeps the sums from overflowing.
+        /// keeps the sums from overflowing. Both tallies are halved together, so that they cover the same period, and
+        /// only when both can spare it: in a large cluster, the control links carry many times the suspect's traffic.
         mutating func age() {
-            guard expected > 60 || max(suspect.sent, control.sent) > 1 << 40 else { return }
+            guard min(expected, suspect.lost) > 60 || max(suspect.sent, control.sent) > 1 << 40
+            else { return }
             suspect.halve()
             control.halve()
         }
