@@ -112,7 +112,7 @@ INCIDENTS = {
         "KVShardsUnavailable KVControllerNotServing KVNoRouter",
         "",
     ),
-    "quorum, then a disk": ([*QUORUM, ("disk failed", 12, 25)], "KVShardsUnavailable KVDiskFailed", ""),
+    "quorum, then a disk": ([*QUORUM, ("disk failed", 12, 25)], "KVShardsUnavailable", "KVDiskFailed"),
     "quorum, later errors": ([*QUORUM, ("errors", 33, 38)], "KVShardsUnavailable KVErrorBudgetFast", ""),
     "quorum twice": (QUORUM + down(NODES[:2], 32, 40), "KVShardsUnavailable KVShardsUnavailable", ""),
     "controllers": (down(CONTROLLERS[:2]), "KVControllerNotServing", ""),
@@ -149,7 +149,9 @@ INCIDENTS = {
     "full disk": (down(["disk full"]), "KVDiskLow", "KVClientsAffected"),
     "low disk, then errors": ([("disk low", 5, 40), ("errors", 15, 25)], "KVDiskLow KVErrorBudgetFast", ""),
     "slow disk": (down(["disk slow"]), "KVLatencyBudget", "KVWalFsyncSlow"),
-    "corrupt disk": ([("checksum", 5, 5.25), ("disk failed", 5.25, 25)], "KVDiskFailed", ""),
+    "corrupt disk": ([("checksum", 5, 5.25), ("disk failed", 5.25, 25)], "KVChecksumFailure", "KVDiskFailed"),
+    "failed disk": (down(["disk failed"]), "", "KVDiskFailed"),
+    "failed disk with a last replica": (down(["disk failed", "no leader"]), "KVShardsUnavailable", "KVDiskFailed"),
 }
 
 

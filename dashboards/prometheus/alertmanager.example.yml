@@ -140,7 +140,7 @@ inhibit_rules:
     equal: [cluster]
   # A failed disk is slow and holds its followers up, too.
   - source_matchers: ['alertname = "KVDiskFailed"']
-    target_matchers: ['alertname =~ "KVChecksumFailure|KVWalFsyncSlow|KVWriteStall|KVCompactionDebt"']
+    target_matchers: ['alertname =~ "KVWalFsyncSlow|KVWriteStall|KVCompactionDebt"', 'severity = "warning"']
     equal: [cluster, instance]
   # Findings that another alert has reported.
   - source_matchers: ['alertname =~ "KVDiskFailed|KVWalFsyncSlow|KVNodeUnwell"']

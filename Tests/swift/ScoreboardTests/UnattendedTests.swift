@@ -29,13 +29,13 @@ import Testing
         #expect(!report.misses.contains(.space) && !report.misses.contains(.reboots), figures)
         // A leader that stays behind a slow link fails about one request in a hundred.
         #expect(report.clients.errors < report.clients.requests / 1_000, figures)
+        #expect(report.needlessPages.isEmpty, figures)
 
         withKnownIssue("see the known misses in docs/internals/unattended.md", isIntermittent: true)
         {
             #expect(report.misses == [])
         }
         // Those misses must not grow into others.
-        #expect(report.needlessPages.allSatisfy { $0.condition.alert == .diskFailed }, figures)
         // At worst, a tiny group waits for the copy of one that fills half a disk.
         #expect(report.redundancy.worst?.ratio ?? 0 < 8, figures)
         // At worst, the three replicas of the log, 52 GB, are copied twice.
@@ -85,7 +85,7 @@ import Testing
             (1_000, []),
         ] {
             report.pager.evaluate(
-                at: second, criticalFindings: findings, [], [], ClientLedger(),
+                at: second, criticalFindings: findings, [], ClientLedger(),
                 recoveredAt: recoveredAt)
         }
         #expect(report.pager.pages.map(\.second) == [120])

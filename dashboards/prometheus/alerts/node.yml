@@ -73,7 +73,8 @@ groups:
         expr: kvnode_disk_failed == 1
         keep_firing_for: 3m
         labels:
-          severity: critical
+          # Repair rebuilds the replicas. KVShardsUnavailable pages if a group has lost too many.
+          severity: warning
         annotations:
           summary: "A disk has failed on {{ $labels.instance }}"
           description: >-
@@ -155,7 +156,7 @@ groups:
         expr: |2
             increase(kvnode_checksum_failures_total[1h]) > 0
           unless
-            # KVDiskFailed has paged for these. Do not page again once the disk has been replaced.
+            # Resolves once the failed disk has been replaced.
             (
                 increase(kvnode_checksum_failures_total{source!="network"}[1h])
               and on (job, cluster, instance)
@@ -163,7 +164,6 @@ groups:
               unless on (job, cluster, instance)
                 kvnode_disk_failed == 1
             )
-        # Lets KVDiskFailed, which inhibits it, fire first.
         for: 30s
         labels:
           severity: critical

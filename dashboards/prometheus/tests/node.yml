@@ -160,7 +160,7 @@ tests:
       - expr: 'ALERTS{alertname="KVDiskFailed", alertstate="firing"}'
         eval_time: 1m
         exp_samples:
-          - labels: 'ALERTS{alertname="KVDiskFailed", alertstate="firing", severity="critical", disk="/srv/1", instance="node-1", job="kvnode"}'
+          - labels: 'ALERTS{alertname="KVDiskFailed", alertstate="firing", severity="warning", disk="/srv/1", instance="node-1", job="kvnode"}'
             value: 1
   - name: KVDiskFailed is quiet
     interval: 1m

@@ -6,13 +6,11 @@ struct Pager: Equatable {
     enum Alert: String, CaseIterable {
         /// Stands for every critical finding of the health model.
         case shardsUnavailable = "KVShardsUnavailable"
-        case diskFailed = "KVDiskFailed"
         case diskLow = "KVDiskLow"
         case errorBudget = "KVErrorBudgetFast"
 
         var pendingSeconds: Int {
             switch self {
-            case .diskFailed: 0
             case .shardsUnavailable, .diskLow: 60
             case .errorBudget: 120
             }
@@ -54,15 +52,12 @@ struct Pager: Equatable {
 
     /// `criticalFindings` holds their codes. `recoveredAt` is when a node or link last recovered, or a spare arrived.
     mutating func evaluate(
-        at second: Int, criticalFindings: [String], _ groups: [GroupState], _ nodes: [NodeState],
+        at second: Int, criticalFindings: [String], _ nodes: [NodeState],
         _ clients: ClientLedger, recoveredAt: Int?
     ) {
         var conditions = criticalFindings.map { Condition(alert: .shardsUnavailable, subject: $0) }
         for (number, node) in nodes.enumerated() {
-            // The alert fires until the machine is switched off, but its harm ends with the last replica there.
-            if node.fault == .deadDisk, groups.contains(where: { $0.isHeld(by: number) }) {
-                conditions.append(Condition(alert: .diskFailed, subject: "node-\(number)"))
-            } else if node.fault?.isPermanent != true,
+            if node.fault?.isPermanent != true,
                 node.freeBytes < Self.freeShareMin * node.totalBytes
             {
                 conditions.append(Condition(alert: .diskLow, subject: "node-\(number)"))

@@ -181,7 +181,7 @@ public struct UnattendedRun {
             ).sorted()
         }
         report.pager.evaluate(
-            at: bed.second, criticalFindings: criticalFindings, groups, nodes, report.clients,
+            at: bed.second, criticalFindings: criticalFindings, nodes, report.clients,
             recoveredAt: faults.recoveredAt)
     }
 
