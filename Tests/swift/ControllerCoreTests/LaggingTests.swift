@@ -161,6 +161,32 @@ import Testing
         #expect(!bench.store.notices().contains { $0.hasSuffix("has caught up") })
     }
 
+    /// The follower takes a quarter of the entries, and is 10 s behind after about 14 s.
+    @Test(arguments: [0, 8])
+    func anImportExcusesOnlyALagThatBeganWithIt(importFrom: Int) throws {
+        let bench = try cluster(("lag.after", "20s"))
+        var rule = LagRule()
+        for count in 0..<450 {
+            beat(bench, last: 10, match: [:])
+            bench.pass(.milliseconds(100))
+            let last = 1_000 + UInt64(count) * 4
+            let slow = 1_000 + UInt64(count)
+            var report = Bench.report(replica: 1, leads: true, term: 1, last: (1, last))
+            for replica: UInt32 in 1...3 {
+                report.members.append(
+                    MemberReport(
+                        replica: ReplicaID(replica), role: .voter,
+                        match: LogIndex(replica == 3 ? slow : last), snapshotBytes: nil))
+            }
+            let group = try #require(bench.controller.groups[GroupID(1)])
+            _ = rule.observe(
+                report, of: group, isFirst: false, entriesMax: 10_000, now: bench.now,
+                isCopying: { count >= importFrom * 10 })
+            _ = rule.evaluate(bench.controller)
+        }
+        #expect(rule.isLagging(ReplicaID(3)) == (importFrom > 0))
+    }
+
     @Test func aFollowerThatMakesUpForALongPauseIsLeftAlone() throws {
         let bench = try cluster(("lag.after", "20s"))
         pass(bench, seconds: 15) { count in (1_000 + UInt64(count) * 4, [3: 1_000], nil) }

@@ -45,6 +45,8 @@ public struct Lag: Hashable, Sendable {
     /// It was within `delayMax` and `lag.entries` when it last received entries.
     fileprivate var isTolerated: Bool
     fileprivate var trend = LagTrend()
+    /// It was losing ground while its group copied no shard, and has not gained since.
+    fileprivate var losesWithoutImport = false
 
     /// A follower that receives entries may stay this far behind, at any write rate.
     fileprivate static let delayMax = Nanoseconds.seconds(10)
@@ -116,9 +118,16 @@ struct LagRule: Rule {
                 continue
             }
             lag.take(member, entries, bound: entriesMax, now: now)
-            // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
-            if lag.isMoving, !lag.isTolerated, isCopying() {
-                lag.restart(now: now)
+            if lag.isClose || lag.trend.isShrinking { lag.losesWithoutImport = false }
+            if lag.isMoving, !lag.isClose || !lag.isTolerated {
+                if !isCopying() {
+                    lag.losesWithoutImport = !lag.isClose && lag.trend.isGrowing
+                } else if !lag.isTolerated,
+                    !lag.losesWithoutImport || !othersKeepUp(with: report, except: member.replica)
+                {
+                    // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
+                    lag.restart(now: now)
+                }
             }
             if lag.declaredAt != nil, lag.isMoving, entries <= entriesMax / 2,
                 lag.isWithin(Nanoseconds(Lag.delayMax.count / 2), now: now)
@@ -130,6 +139,12 @@ struct LagRule: Rule {
             lags.set(lag, for: member.replica)
         }
         return recovered
+    }
+
+    private func othersKeepUp(with leader: ReplicaReport, except replica: ReplicaID) -> Bool {
+        leader.members.allSatisfy {
+            $0.role != .voter || $0.replica == replica || isUpToDate($0.replica)
+        }
     }
 
     /// Declares followers lagging that have been behind for too long.
