@@ -199,6 +199,20 @@ import Testing
         #expect(bench.store.notices(group: GroupID(1)).isEmpty)
     }
 
+    /// Both followers fall behind, so no repair starts and only the time limit ends the wait.
+    @Test func optionalCopiesWaitAWhileForFollowersThatLoseGround() throws {
+        let bench = try cluster(("lag.after", "20s"), ("rebalance.quiet", "0s"))
+        func step(_ count: Int) -> (last: UInt64, match: [UInt32: UInt64], snapshot: UInt64?) {
+            (1_000 + UInt64(count), [2: 1_000, 3: 1_000], nil)
+        }
+        pass(bench, seconds: 1, step)
+        #expect(bench.controller.isFreeToRebalance)
+        pass(bench, seconds: 14, from: 10, step)
+        #expect(!bench.controller.isFreeToRebalance)
+        pass(bench, seconds: 30, from: 150, step)
+        #expect(bench.controller.isFreeToRebalance)
+    }
+
     @Test func aFollowerThatCatchesUpAfterABurstIsLeftAlone() throws {
         let bench = try cluster(("lag.after", "30s"))
         // The leader writes 200 entries per second for 20 s, and the follower takes 50.

@@ -68,6 +68,13 @@ extension ClusterView {
             && !operations.open.contains {
                 $0.isProposed ? $0.record.rule == .rebalance : makesProgress($0)
             }
+            && !expectsRepair
+    }
+
+    /// An optional copy could occupy the disk that the repair of a lagging follower is about to need.
+    private var expectsRepair: Bool {
+        mode(of: .repair) == .auto
+            && rules.lag.expectsRepair(patience: runtime.time(.lagAfter), now: now)
     }
 
     /// What is paused, finds no node or waits for a failed group may stay so for days.

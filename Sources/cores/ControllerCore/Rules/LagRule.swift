@@ -80,6 +80,14 @@ struct LagRule: Rule {
         return lag.trend.isGrowing || now - max(lag.movedAt, lag.since) > Lag.delayMax
     }
 
+    /// Whether a follower is losing ground and may soon be replaced. One that is still there after twice `patience`
+    /// without progress no longer counts, because repair evidently cannot help it.
+    func expectsRepair(patience: Nanoseconds, now: Instant) -> Bool {
+        lags.elements.contains {
+            now - $0.since < patience * 2 && isLosingGround($0.replica, now: now)
+        }
+    }
+
     /// Takes in how far a leader's followers are, and returns the nodes of those that no longer lag.
     /// `isFirst`: this controller knows nothing of the age of its entries. `isCopying`: the group is copying a shard.
     mutating func observe(
