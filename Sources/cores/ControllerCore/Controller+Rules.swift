@@ -74,6 +74,7 @@ extension Controller: ClusterView {
         case .substitutes(let group, let change):
             changeSubstitutes(of: group, change, because: reason, into: &effects)
         case .dissolve(let group): dissolve(group, because: reason, into: &effects)
+        case .makeSpare(let node): makeSpare(node, because: reason, into: &effects)
         case .drill:
             // Refused while another drill runs, or without a table. The rule proposes it again.
             try? drill(

@@ -220,6 +220,41 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "repair")
     }
 
+    /// Repair has replaced node-2 with the spare, and node-2 has been back for longer than `rebalance.quiet`.
+    private func recovered(raisesLevels: Bool = true) -> ClusterSimulation {
+        var options = options()
+        options.raisesLevels = raisesLevels
+        let simulation = ClusterSimulation(seed: 5, options)
+        simulation.run(for: .seconds(4))
+        simulation.operate(1, .configure(name: "rebalance.quiet", value: "2s"))
+        simulation.crash(node: 1)
+        simulation.run(for: .seconds(20))
+        simulation.start(node: 1)
+        simulation.run(for: .seconds(20))
+        return simulation
+    }
+
+    @Test(arguments: [false, true])
+    func aRepairedNodeBecomesTheNextSpareFromFormatSeven(raisesLevels: Bool) {
+        let simulation = recovered(raisesLevels: raisesLevels)
+        #expect(isSpare(simulation, 1) == raisesLevels)
+        #expect(placed(simulation, on: 1).isEmpty == raisesLevels)
+    }
+
+    @Test(arguments: [false, true])
+    func anOperatorHasTheLastWordOnARepairedNode(staysSpare: Bool) throws {
+        let simulation = recovered()
+        // Without this, a refill would hide a second return to the pool.
+        simulation.operate(2, .configure(name: "rebalance", value: "propose"))
+        simulation.operate(3, .setSpare(node: "node-2", staysSpare))
+        simulation.run(for: .seconds(1))
+        let answer = try #require(simulation.operationAnswers[RequestID(3)])
+        _ = try answer.get()
+        simulation.crashController()
+        simulation.run(for: .seconds(25))
+        #expect(isSpare(simulation, 1) == staysSpare)
+    }
+
     @Test func aNodeThatComesBackInTimeIsNotReplaced() {
         for delay in stride(from: UInt64(9_000), to: 12_000, by: 100) {
             let simulation = ClusterSimulation(seed: 6, options())

@@ -150,7 +150,8 @@ public struct OperationRecord: Hashable, Sendable {
     public var old: Placement
     /// What takes it; node `.none` when the controller chooses. For a transfer: the next leader.
     public var new: Placement
-    /// The node of `new` was a spare before it took over from the node of `old`.
+    /// The node of `new` was a spare before it took over from the node of `old`. Cleared in a finished
+    /// repair once an operator has decided whether the node of `old` is a spare.
     public var wasSpare: Bool
     /// Nodes that were tried and failed.
     public var avoided: [NodeID]

@@ -18,6 +18,8 @@ struct Proposal: Sendable {
         case endReunion(TableID)
         case substitutes(GroupID, HintedHandoffRule.Change)
         case dissolve(GroupID)
+        /// Puts an empty node into the spare pool.
+        case makeSpare(NodeID)
         /// Tests the data backup with the table whose turn it is.
         case drill
         /// Stores state of the rule itself, for the next controller.

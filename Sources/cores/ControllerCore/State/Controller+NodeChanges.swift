@@ -68,7 +68,9 @@ extension Controller {
     ) throws(DatabaseError) {
         let node = try find(node: name)
         let id = node.record.id
-        guard node.record.isSpare != isSpare else {
+        let repair = level >= .seventh ? SpareReturn.repair(of: id, in: operations) : nil
+        // A script that returns a repaired node to the pool must not fail because the controller was faster.
+        guard node.record.isSpare != isSpare || (isSpare && repair != nil) else {
             throw DatabaseError(
                 .refused, isSpare ? "\(name) is a spare already" : "\(name) is not a spare")
         }
@@ -76,9 +78,36 @@ extension Controller {
             try checkEmpty(node, "become a spare")
             try checkUnoccupied(node)
         }
+        var transaction = MetadataTransaction()
+        if var repair {
+            // The operator's choice is final: no controller returns the node to the pool for this repair again.
+            repair.wasSpare = false
+            transaction.put(StoreKey.operation(repair.id)) { repair.encode(into: &$0) }
+            operations.forgetSpare(of: repair.id)
+        }
+        changePool(
+            node, isSpare: isSpare, because: OperationRecord.operatorReason, with: transaction,
+            request, now: now, into: &effects)
+    }
+
+    /// Does nothing if the node has just been chosen for a replica.
+    mutating func makeSpare(
+        _ id: NodeID, because reason: String, into effects: inout ControllerEffects
+    ) {
+        guard let node = nodes[id], (try? checkEmpty(node, "become a spare")) != nil else { return }
+        changePool(
+            node, isSpare: true, because: reason, with: MetadataTransaction(), nil, now: now,
+            into: &effects)
+    }
+
+    private mutating func changePool(
+        _ node: NodeStatus, isSpare: Bool, because reason: String, with other: MetadataTransaction,
+        _ request: RequestID?, now: Instant, into effects: inout ControllerEffects
+    ) {
+        let (id, name) = (node.record.id, node.record.name)
         var record = node.record
         record.isSpare = isSpare
-        var transaction = MetadataTransaction()
+        var transaction = other
         transaction.put(record)
         if isSpare, node.isHeld {
             transaction.changes.append(.delete(key: StoreKey.held(id)))
@@ -86,8 +115,8 @@ extension Controller {
         // From now on nobody counts on it; a later decision is stored behind this.
         nodes.update(id) { $0.record.isSpare = isSpare }
         decide(
-            "\(name) is \(isSpare ? "a spare" : "no longer a spare"): "
-                + OperationRecord.operatorReason, event: .plain(.spareChanged),
+            "\(name) is \(isSpare ? "a spare" : "no longer a spare"): \(reason)",
+            event: .plain(.spareChanged),
             nodes: [id], now: now, into: &effects)
         store(transaction, then: .nodeChanged(.pool(record), request), into: &effects)
     }

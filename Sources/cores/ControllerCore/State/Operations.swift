@@ -279,6 +279,9 @@ struct Operations: RecordOwner, Sendable {
         records.update(id, body)
     }
 
+    /// The finished repair no longer makes the node that it emptied a spare; see `SpareReturn`.
+    mutating func forgetSpare(of id: OperationID) { update(id) { $0.record.wasSpare = false } }
+
     mutating func note(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
 
     /// What held it up until now does not count against it.

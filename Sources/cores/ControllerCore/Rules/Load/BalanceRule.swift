@@ -88,6 +88,9 @@ struct BalanceRule: Rule {
         let isUneven = scope == .wholeShards && balancer.imbalance > Self.evenImbalance
         unevenSince = isUneven ? unevenSince ?? cluster.now : nil
         for goal in GoalName.allCases where schedule.takeTurn(goal, in: cluster) {
+            if goal == .replicaCount, let spare = SpareReturn.proposal(in: cluster) {
+                return proposals + [spare]
+            }
             proposals += goal == .cost ? advanceRound(snapshot, input) : pursue(goal, input)
             // Later goals must see the groups of a step as taken, so they wait for the next evaluation.
             if proposals.contains(where: \.isStep) { break }

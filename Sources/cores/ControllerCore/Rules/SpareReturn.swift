@@ -1,0 +1,54 @@
+// A node that repair has emptied onto a spare becomes the next spare when it recovers. Refilling it would copy its
+// data a second time and leave the pool one short.
+
+import KVBase
+import ShardCore
+
+enum SpareReturn {
+    /// The repair that took the node's last replica to a spare, unless an operator has decided about the node.
+    static func repair(of node: NodeID, in operations: Operations) -> OperationRecord? {
+        var last: OperationRecord?
+        for status in operations.elements where status.record.old.node == node {
+            if status.empties(node) { return nil }
+            if status.record.kind == .replaceReplica, status.record.step == .done {
+                last = status.record
+            }
+        }
+        guard let last, last.rule == .repair, last.wasSpare else { return nil }
+        return last
+    }
+
+    /// A node must be stable for as long as it must be to receive a replica, so that it is never refilled first.
+    static func proposal(in cluster: any ClusterView) -> Proposal? {
+        guard cluster.level >= .seventh, cluster.mode(of: .repair) == .auto else { return nil }
+        let quiet = cluster.runtime.time(.rebalanceQuiet)
+        for node in cluster.nodes.elements where node.groups.isEmpty && node.isEligible {
+            let id = node.record.id
+            guard node.isSettled(for: quiet, now: cluster.now),
+                let record = repair(of: id, in: cluster.operations),
+                cluster.nodes[record.new.node]?.record.isSpare == false,
+                // This also counts hint stores and replicas that are on their way.
+                cluster.places(now: cluster.now).sites[id]?.replicas == 0,
+                !improvesSpread(node.location, in: cluster)
+            else { continue }
+            return Proposal(
+                action: .makeSpare(id), origin: .repair,
+                reason:
+                    "it is healthy, and repair has replaced it with \(cluster.name(record.new.node)); to undo: "
+                    + Shell.kvctl("node spare", node.record.name) + " --end")
+        }
+        return nil
+    }
+
+    private static func improvesSpread(_ location: Location, in cluster: any ClusterView) -> Bool {
+        for group in cluster.groups.elements {
+            let locations = group.record.placements.compactMap { cluster.nodes[$0.node]?.location }
+            for index in locations.indices {
+                var others = locations
+                let old = others.remove(at: index)
+                if location.overlap(with: others) < old.overlap(with: others) { return true }
+            }
+        }
+        return false
+    }
+}
