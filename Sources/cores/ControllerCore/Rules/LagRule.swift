@@ -45,6 +45,8 @@ public struct Lag: Hashable, Sendable {
     /// It was within `delayMax` and `lag.entries` when it last received entries.
     fileprivate var isTolerated: Bool
     fileprivate var trend = LagTrend()
+    /// It was losing ground while its group copied no shard, and has not gained since.
+    fileprivate var losesWithoutImport = false
 
     /// A follower that receives entries may stay this far behind, at any write rate.
     fileprivate static let delayMax = Nanoseconds.seconds(10)
@@ -76,6 +78,14 @@ struct LagRule: Rule {
     func isLosingGround(_ replica: ReplicaID, now: Instant) -> Bool {
         guard let lag = lags[replica], !lag.isClose, lag.snapshotBytes == nil else { return false }
         return lag.trend.isGrowing || now - max(lag.movedAt, lag.since) > Lag.delayMax
+    }
+
+    /// Whether a follower is losing ground and may soon be replaced. One that is still there after twice `patience`
+    /// without progress no longer counts, because repair evidently cannot help it.
+    func expectsRepair(patience: Nanoseconds, now: Instant) -> Bool {
+        lags.elements.contains {
+            now - $0.since < patience * 2 && isLosingGround($0.replica, now: now)
+        }
     }
 
     /// Takes in how far a leader's followers are, and returns the nodes of those that no longer lag.
@@ -116,9 +126,16 @@ struct LagRule: Rule {
                 continue
             }
             lag.take(member, entries, bound: entriesMax, now: now)
-            // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
-            if lag.isMoving, !lag.isTolerated, isCopying() {
-                lag.restart(now: now)
+            if lag.isClose || lag.trend.isShrinking { lag.losesWithoutImport = false }
+            if lag.isMoving, !lag.isClose || !lag.isTolerated {
+                if !isCopying() {
+                    lag.losesWithoutImport = !lag.isClose && lag.trend.isGrowing
+                } else if !lag.isTolerated,
+                    !lag.losesWithoutImport || !othersKeepUp(with: report, except: member.replica)
+                {
+                    // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
+                    lag.restart(now: now)
+                }
             }
             if lag.declaredAt != nil, lag.isMoving, entries <= entriesMax / 2,
                 lag.isWithin(Nanoseconds(Lag.delayMax.count / 2), now: now)
@@ -130,6 +147,12 @@ struct LagRule: Rule {
             lags.set(lag, for: member.replica)
         }
         return recovered
+    }
+
+    private func othersKeepUp(with leader: ReplicaReport, except replica: ReplicaID) -> Bool {
+        leader.members.allSatisfy {
+            $0.role != .voter || $0.replica == replica || isUpToDate($0.replica)
+        }
     }
 
     /// Declares followers lagging that have been behind for too long.
