@@ -11,13 +11,14 @@ import Testing
 @testable import ControllerKit
 
 @Suite struct NetworkReportTests {
-    /// A cluster in which these links, given by the numbers in the nodes' names, were interrupted twice.
+    /// A cluster in which these links, given by the ids of their ends, were interrupted twice.
     private func views(nodes count: Int = 3, flapping: (Int, Int) -> Bool) throws -> ClusterViews {
-        let bench = try ControllerBench.threeNodes { _ in }
-        for node in 1...count where node > 3 {
-            bench.register(UInt64(node), ControllerBench.registration("node-\(node)"))
-        }
-        var (controller, now) = (bench.controller, bench.now)
+        var options = ClusterSimulation.Options()
+        options.nodes = count
+        let cluster = ClusterSimulation(seed: 1, options)
+        cluster.run(for: .seconds(2))
+        var controller = try cluster.views().controller
+        var now = cluster.now
         let ids = controller.nodes.elements.map(\.record.id)
         for _ in 0..<2 {
             now = now + .seconds(7)
@@ -35,18 +36,20 @@ import Testing
     }
 
     @Test func aFaultNamesOneNodeAndExplainsItsEffects() throws {
-        let found = try views { $1 == 2 }.networkFindings()
-        #expect(found.map(\.subjects) == [[.node("node-2")]])
+        let views = try self.views { $1 == 2 }
+        let found = views.networkFindings()
+        #expect(found.map(\.subjects) == [[.node(views.nodeName(NodeID(2)))]])
         #expect(
             found.first?.text
-                == "the network of node-2 flaps: its links to node-1, node-3 show up to 2 interruptions in 5 minutes"
+                == "the network of \(views.nodeName(NodeID(2))) flaps: its links to \(views.nodeName(NodeID(1))), \(views.nodeName(NodeID(3))) show up to 2 interruptions in 5 minutes"
         )
         func effect(_ code: FindingCode, _ about: Subject...) -> Finding {
             Finding(code, .warning, about: about, text: "", advice: "")
         }
         let effects = [
-            effect(.highLatency), effect(.replicaLagging, .node("node-2")),
-            effect(.nodeOnProbation, .node("node-2")), effect(.nodeUnreachable, .node("node-3")),
+            effect(.highLatency), effect(.replicaLagging, .node(views.nodeName(NodeID(2)))),
+            effect(.nodeOnProbation, .node(views.nodeName(NodeID(2)))),
+            effect(.nodeUnreachable, .node(views.nodeName(NodeID(3)))),
         ]
         var tracker = HealthTracker()
         let ranked = tracker.report(effects + found, now: .origin, wallClock: 1_000_000).findings
@@ -58,24 +61,29 @@ import Testing
     }
 
     @Test func aSingleLinkNamesBothEnds() throws {
-        let found = try views { $0 == 1 && $1 == 3 }.networkFindings()
-        #expect(found.map(\.subjects) == [[.node("node-1"), .node("node-3")]])
+        let views = try self.views { $0 == 1 && $1 == 3 }
+        let found = views.networkFindings()
         #expect(
-            found.first?.text == "the link from node-1 to node-3 shows 2 interruptions in 5 minutes"
+            found.map(\.subjects) == [
+                [.node(views.nodeName(NodeID(1))), .node(views.nodeName(NodeID(3)))]
+            ])
+        #expect(
+            found.first?.text
+                == "the link from \(views.nodeName(NodeID(1))) to \(views.nodeName(NodeID(3))) shows 2 interruptions in 5 minutes"
         )
     }
 
     @Test func theMatrixOfALargeClusterIsBoundedAndShowsTheFault() throws {
-        let views = try views(nodes: 20) { $1 == 20 }
+        let views = try self.views(nodes: 20) { $1 == 20 }
         let matrix = try views.links(of: nil)
         #expect(
             matrix.nodes.count == 16 && matrix.omittedNodes == 4 && matrix.links.count == 16 * 15)
-        #expect(matrix.faultyNodes == ["node-20"])
+        #expect(matrix.faultyNodes == [views.nodeName(NodeID(20))])
         #expect(
             matrix.links.filter { $0.state == "flapping" }.map(\.to)
-                == Array(repeating: "node-20", count: 15))
-        let own = try views.links(of: "node-19").links
+                == Array(repeating: views.nodeName(NodeID(20)), count: 15))
+        let own = try views.links(of: views.nodeName(NodeID(19))).links
         #expect(own.count == 2 * 19 && own.allSatisfy { $0.roundTripMicros == 250 })
-        #expect(throws: DatabaseError.self) { try views.links(of: "node-21") }
+        #expect(throws: DatabaseError.self) { try views.links(of: "nobody") }
     }
 }
