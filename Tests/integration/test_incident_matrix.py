@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 from conftest import REPOSITORY, wait_for
-from incidents import clients, clusters, faults, repairs
+from incidents import clients, clusters, faults, repairs, space
 from incidents.clusters import playground, succeed
 from incidents.monitoring import HEARTBEAT, MINUTE, PAGER, TICKETS, Monitoring, compress
 from incidents.observer import Observer, poll
@@ -95,6 +95,8 @@ INCIDENTS = [
 ]
 ROUTINE = [
     Row("Routine: split a table", faults.split),
+    Row("Routine: a table outgrows a disk, and others have room", space.growing_table, cluster=space.SIX_NODES,
+        prepare=space.mount_crowded_disk),
     Row("Routine: replace a node", faults.replace),
     Row("Routine: reboot a node, with repair on", repairs.reboot, prepare=repairs.enable_repair),
     Row("Routine: restart every daemon in turn", faults.rolling_restart,
