@@ -32,7 +32,7 @@ public struct TCPStatistics: Sendable {
     init?(descriptor: Int32) {
         var info = Bytes(repeating: 0, count: Offset.end)
         var length = socklen_t(info.count)
-        guard getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &length) == 0,
+        guard getsockopt(descriptor, SOL_TCP, TCP_INFO, &info, &length) == 0,
             length == Offset.end
         else { return nil }
         func field(_ offset: Int) -> UInt32 {
