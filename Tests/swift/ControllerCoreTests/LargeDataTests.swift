@@ -119,7 +119,7 @@ import Testing
     /// Shard 1 is written in key order. It has 20 records of 1 GiB at first, and then each of `counts`.
     private func orderedWrites(counts: [Int], mode: String = "auto") -> ClusterSimulation {
         let simulation = Base.cluster(seed: 2)
-        simulation.controller?.rise = FormatUpgrade(level: .sixth)
+        simulation.controller?.rise = FormatUpgrade(level: .seventh)
         simulation.operate(1, .configure(name: "split.large", value: mode))
         for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
         simulation.run(for: .seconds(1))

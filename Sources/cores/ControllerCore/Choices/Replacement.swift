@@ -152,13 +152,17 @@ extension Controller {
             || !plan.isAddition && plan.node == successor(of: plan.old.node, avoiding: avoided)
     }
 
-    /// The former spare that last took over a replica of `node`.
+    /// The former spare that last took over a replica of `node`, unless `node` has been refilled since.
     private func successor(of node: NodeID, avoiding avoided: [NodeID] = []) -> NodeID {
         let last = operations.elements.last {
-            $0.record.kind == .replaceReplica && $0.record.old.node == node && $0.record.wasSpare
-                && $0.destination.map { !avoided.contains($0.node) } == true
+            guard $0.record.kind == .replaceReplica else { return false }
+            guard $0.record.old.node == node else {
+                return $0.record.new.node == node && $0.record.step == .done
+            }
+            return $0.record.wasSpare && $0.destination.map { !avoided.contains($0.node) } == true
         }
-        return last?.destination?.node ?? .none
+        guard let last, last.record.old.node == node else { return .none }
+        return last.destination?.node ?? .none
     }
 
     // MARK: Words

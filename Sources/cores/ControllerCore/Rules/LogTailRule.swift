@@ -24,13 +24,14 @@ struct LogTailRule: Rule {
     private var watches: [ShardID: Watch] = [:]
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        // Below that level, moves go through the log. A proposed key would be far from the end once it is approved.
-        guard cluster.level >= .sixth, cluster.mode(of: .largeShard) == .auto else {
+        // Below that version, nothing reunites a table with rare transactions. A proposed key would be far from the end
+        // once it is approved.
+        guard cluster.level >= .seventh, cluster.mode(of: .largeShard) == .auto else {
             watches = [:]
             return []
         }
         let logs = findLogs(in: cluster)
-        guard cluster.hasRoomToAct(.largeShard),
+        guard cluster.hasRoomToAct(.largeShard), cluster.rules.repair.brake == nil,
             let log = logs.first(where: { isDue($0, in: cluster) })
         else { return [] }
         // One plan per evaluation: each walks over all shards.
@@ -114,7 +115,8 @@ struct LogTailRule: Rule {
         {
             let id = group.record.id
             guard cluster.serving(id) != nil, cluster.shards.isCounted(id),
-                !cluster.operations.isBusy(id), fits(id), cluster.space.headroom(in: id) >= piece
+                cluster.obstacle(in: group) == nil, !cluster.operations.isBusy(id), fits(id),
+                cluster.space.headroom(in: id) >= piece
             else { continue }
             let tails = logs.count(where: { $0.shard.group == id })
             let bytes = cluster.shards.bytes(in: id) + UInt64(tails) * piece

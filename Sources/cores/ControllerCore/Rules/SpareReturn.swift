@@ -24,7 +24,7 @@ enum SpareReturn {
         let quiet = cluster.runtime.time(.rebalanceQuiet)
         for node in cluster.nodes.elements where node.groups.isEmpty && node.isEligible {
             let id = node.record.id
-            guard node.isSettled(for: quiet, now: cluster.now),
+            guard node.failedSince == nil, node.isSettled(for: quiet, now: cluster.now),
                 let record = repair(of: id, in: cluster.operations),
                 cluster.nodes[record.new.node]?.record.isSpare == false,
                 // This also counts hint stores and replicas that are on their way.
