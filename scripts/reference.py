@@ -83,10 +83,10 @@ def argument_usage(argument: Argument) -> str:
     return usage if argument["isRequired"] else f"[{usage}]"
 
 
-def command_row(command: Command) -> list[str]:
+def command_row(command: Command, former: set[str]) -> list[str]:
     usage = code(" ".join([command["name"], *map(argument_usage, command["arguments"])]))
-    if command["aliases"]:
-        usage += f" (or {code(*command['aliases'])})"
+    if short_forms := [alias for alias in command["aliases"] if alias not in former]:
+        usage += f" (or {code(*short_forms)})"
     current = [flag for flag in command["flags"] if flag["replacedBy"] is None]
     return [usage, plain(command["summary"]), code(*map(flag_usage, current))]
 
@@ -102,11 +102,12 @@ def without_aliases(commands: list[Command]) -> list[Command]:
 
 def commands_page(description: Help) -> str:
     commands = sorted(without_aliases(description["commands"]), key=lambda command: command["name"].split())
+    former = {command["name"] for command in description["commands"] if command["replacedBy"]}
     return page(
         "kvctl commands", "`kvctl help -o json`",
-        "`kvctl COMMAND --help` explains each flag, with its default, and gives examples. "
+        "`kvctl NOUN VERB --help` explains each flag, with its default, and gives examples. "
         "[Using kvctl](kvctl.md) covers connections, output and exit codes.",
-        table(["command", "purpose", "flags"], [command_row(command) for command in commands]),
+        table(["command", "purpose", "flags"], [command_row(command, former) for command in commands]),
         "## Global flags",
         table(["flag", "meaning"], [[code(flag_usage(flag)), plain(flag["summary"])] for flag in description["flags"]]))
 

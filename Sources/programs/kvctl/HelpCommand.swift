@@ -33,9 +33,10 @@ extension Command {
         })
 
     fileprivate var json: JSONValue {
-        [
+        let otherNames = aliases + Spellings.formerSpellings(of: currentName).filter { $0 != name }
+        return [
             "name": .string(name), "summary": .string(summary),
-            "aliases": .array(aliases.map { .string($0) }),
+            "aliases": .array(otherNames.map { .string($0) }),
             "replacedBy": replacedBy == nil ? .null : .string(currentWords.joined(separator: " ")),
             "arguments": .array(
                 positionals.map { argument in

@@ -89,6 +89,11 @@ enum Spellings {
     /// The noun whose help answers for `noun`.
     static func currentNoun(_ noun: String) -> String { noun == "data-backup" ? "backup" : noun }
 
+    /// The former names of the command that is now called `current`.
+    static func formerSpellings(of current: String) -> [String] {
+        formerNames.filter { $0.current == current }.map(\.name)
+    }
+
     /// The `declared` commands under all of their names, the former ones last.
     static func expand(_ declared: [Command]) -> [Command] {
         let current = declared.flatMap { command -> [Command] in
