@@ -32,23 +32,25 @@ import Testing
     }
 
     /// The phases make the round's measurement begin both in a burst and in a pause.
-    @Test(arguments: [0, 8, 16, 24])
-    func aPauseDoesNotLetLaterGoalsUndoARound(phase: Int) {
-        let cluster = ModelCluster(
-            nodes: 3, groups: [[1, 2, 3], [2, 3, 1], [3, 1, 2]], shards: 3, loaded: 3)
-        cluster.traffic = { ($0 + phase) % 32 < 8 ? [Traffic(rate: 72_000)] : [] }
-        cluster.run(160)
-        cluster.snapshot.groups[1].leader = NodeID(1)
+    @Test func aPauseDoesNotLetLaterGoalsUndoARound() {
         var (open, allowed) = (0, 0)
-        for _ in 0..<200 {
-            cluster.run(1)
-            guard cluster.balancer.isRoundOpen, cluster.snapshot.groups[1].leader != NodeID(1)
-            else { continue }
-            open += 1
-            if cluster.balancer.planner.objection(to: .leader(GroupID(2), to: NodeID(1))) == nil {
-                allowed += 1
+        for phase in stride(from: 0, to: 32, by: 4) {
+            let cluster = ModelCluster(
+                nodes: 3, groups: [[1, 2, 3], [2, 3, 1], [3, 1, 2]], shards: 3, loaded: 3)
+            cluster.traffic = { ($0 + phase) % 32 < 8 ? [Traffic(rate: 72_000)] : [] }
+            cluster.run(160)
+            cluster.snapshot.groups[1].leader = NodeID(1)
+            for _ in 0..<200 {
+                cluster.run(1)
+                guard cluster.balancer.isRoundOpen else { continue }
+                open += 1
+                for group in cluster.snapshot.groups where group.leader != NodeID(1) {
+                    let undo = LayoutChange.leader(group.id, to: NodeID(1))
+                    if cluster.balancer.planner.objection(to: undo) == nil { allowed += 1 }
+                }
             }
         }
-        #expect(open > 60 && allowed == 0)
+        #expect(open > 120)
+        #expect(allowed == 0)
     }
 }

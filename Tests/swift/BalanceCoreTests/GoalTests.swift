@@ -206,6 +206,27 @@ private struct Bench: GoalSource {
                 == [transfer(2, to: 2), transfer(2, to: 3), transfer(3, to: 2), transfer(3, to: 3)])
     }
 
+    @Test(arguments: [false, true])
+    func aGroupBelowTheSizeOfAShardIsEvenedOutOnlyOnRequest(isRequested: Bool) {
+        var bench = Bench(nodes: 3, groups: [[1, 2, 3], [2, 3, 1]])
+        (bench.snapshot.policy.splitBytes, bench.snapshot.policy.isRebalancing) = (80, isRequested)
+        bench.fill(1, with: [(0, 30), (0, 40)])
+        bench.fill(2, with: [(0, 1)])
+        #expect(bench.offers(GroupBytesGoal()).isEmpty == !isRequested)
+    }
+
+    @Test func theSmallestReplicaEvensOutCounts() {
+        var bench = Bench(nodes: 4, groups: [[1, 2, 3], [1, 2, 3]])
+        for node in 0..<4 {
+            bench.snapshot.nodes[node].replicaWeight = 10
+            bench.snapshot.nodes[node].takesReplicas = true
+        }
+        bench.snapshot.groups[0].bytes = 50 << 30
+        #expect(
+            bench.offers(ReplicaCountGoal()).first
+                == .moveReplica(GroupID(2), from: NodeID(1), to: NodeID(4)))
+    }
+
     @Test func bytesMayNotPushAGroupAboveTheRate() {
         var bench = Bench(nodes: 3, groups: [[1, 2, 3], [2, 3, 1]])
         bench.snapshot.policy.splitBytes = 80

@@ -257,19 +257,19 @@ import Testing
         let simulation = HotShardTests.cluster(
             seed: 89, .even(6), splits: (1..<6).map { "k0000\($0)" }, rate: nil)
         for (index, shard) in simulation.store.durable.shards.enumerated() {
-            simulation.traffic?.keys[index].bytes = shard.group == GroupID(1) ? 20 << 30 : 1 << 30
+            simulation.traffic?.keys[index].bytes = shard.group == GroupID(1) ? 22 << 30 : 1 << 30
         }
         simulation.run(for: .seconds(15))
         if isRequested {
             let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
-            #expect(plan.after.groups.map(\.bytes) == [40 << 30, 23 << 30])
+            #expect(plan.after.groups.map(\.bytes) == [44 << 30, 25 << 30])
             ask(simulation, .rebalance)
         }
         simulation.run(for: .seconds(isRequested ? 20 : 70))
         let moves = HotShardTests.operations(simulation).filter { $0.kind == .move }
         #expect(moves.map(\.step) == [.done], why(simulation))
         #expect(
-            moves.first?.reason.contains("group 1 holds 60.0 GiB, group 2 3.0 GiB; shard") == true)
+            moves.first?.reason.contains("group 1 holds 66.0 GiB, group 2 3.0 GiB; shard") == true)
     }
 
     @Test func aSingleKeyIsNotTakenForHalfOfItsShard() throws {

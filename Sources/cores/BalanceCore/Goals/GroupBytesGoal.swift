@@ -1,4 +1,5 @@
-// Groups of a kind differ by at most half of `split.bytes`.
+// No group above `split.bytes` exceeds another of its kind by more than half of that. An operator's request also evens
+// out smaller groups.
 
 import KVBase
 
@@ -45,7 +46,10 @@ struct GroupBytesGoal: Goal {
     private func gap(in layout: Layout, _ isAllowed: (GroupID) -> Bool) -> (Sized, Sized)? {
         let all = layout.groups.filter { $0.facts.shardBytes != nil && isAllowed($0.id) }
         func bytes(_ group: Layout.Group) -> Int { group.facts.shardBytes ?? 0 }
+        // A group no larger than a shard may be is easy to move and repair. Without this bound, every small group that
+        // was formed to relieve a node would be filled with cold data.
         guard let full = all.max(by: { bytes($0) < bytes($1) }),
+            layout.policy.isRebalancing || bytes(full) > layout.policy.splitBytes,
             let empty = all.filter({ $0.facts.isComplete && $0.facts.kind == full.facts.kind })
                 .filter({ layout.headroom(in: $0.id, forShardsOf: full.id) > 0 })
                 .min(by: { bytes($0) < bytes($1) }),

@@ -55,19 +55,21 @@ public struct ReplicaCountGoal: Goal {
         return impasse.map { [$0] } ?? []
     }
 
-    /// The groups whose zones stay as far apart. Those that `from` does not lead come first. Leaderless groups precede
-    /// them if `from` has more of these, because they alone spread the keys of their tables.
+    /// The groups whose zones stay as far apart. Every replica counts the same, so the smallest in whole GiB come
+    /// first, and of those the ones that `from` does not lead. Leaderless groups precede all others if `from` has more
+    /// of them, because they alone spread the keys of their tables.
     private func groups(from: Int, to: Int, in layout: Layout) -> [GroupID] {
         func leaderless(_ node: Int) -> Int {
             layout.nodes[node].groups.count { layout.groups[$0].facts.isLeaderless }
         }
-        let leaderlessRank = leaderless(from) > leaderless(to) ? 0 : 3
-        return layout.nodes[from].groups.compactMap { index -> (Int, GroupID)? in
+        let leaderlessRank = leaderless(from) > leaderless(to) ? 0 : 2
+        return layout.nodes[from].groups.compactMap { index -> (Int, Int, Int, GroupID)? in
             let group = layout.groups[index]
             guard layout.keepsSpread(group, from: from, to: to) else { return nil }
             return (
-                group.facts.isLeaderless ? leaderlessRank : group.leader == from ? 2 : 1, group.id
+                group.facts.isLeaderless ? leaderlessRank : 1, group.facts.bytes >> 30,
+                group.leader == from ? 1 : 0, group.id
             )
-        }.sorted(by: <).map(\.1)
+        }.sorted(by: <).map(\.3)
     }
 }
