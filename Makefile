@@ -173,7 +173,7 @@ lint: .build/venv ## check the format of all Swift sources, newer Python, and th
 	$(SWIFT) format lint --strict --parallel --recursive $(LINTED)
 	.build/venv/bin/ruff check .
 	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py scripts/bench.py scripts/mutations.py \
-	    scripts/reference.py scripts/reference_daemons.py
+	    scripts/reference.py scripts/reference_daemons.py scripts/benchmarks.py
 	MYPYPATH=scripts .build/venv/bin/mypy --cache-dir .build/mypy-movement --strict --allow-untyped-calls \
 	    --follow-imports silent Tests/integration/movement
 
@@ -226,7 +226,7 @@ scale-metadata: deps build kvsim ## controllers taking over, and a restore, at 1
 	scripts/metadata-scale.py restore --binaries .build/release $(ARGS)
 
 .PHONY: bench
-bench: build ## puts and gets beside those of etcd and Redis, as far as they are installed; ARGS="--rounds 1"
+bench: build ## puts and gets beside those of etcd and Valkey or Redis, as far as they are installed; ARGS="--rounds 1"
 	scripts/bench.py --binaries .build/release $(ARGS)
 
 RANGEKEEPER_BIN ?= .build/release
@@ -254,25 +254,18 @@ scale-operations: $(MEASURED) ## split and replace of a large table, with kills;
 failover: build ## how long clients wait when a leader is killed or stopped; ARGS="--kills 100"
 	scripts/failover.py --binaries .build/release $(ARGS)
 
-MEASURE := RANGEKEEPER_BIN=.build/release .build/venv/bin/python Tests/integration/measure
+# Debian 12 does not package Valkey.
+.build/valkey/bin/valkey-server:
+	type -P valkey-server || \
+	    micromamba create --quiet --yes --prefix "$(CURDIR)/.build/valkey" -c conda-forge valkey-server=9.1
+
+.PHONY: benchmarks
+benchmarks: deps build .build/venv .build/valkey/bin/valkey-server ## measure and rewrite the tables of docs/benchmarks.md, as root; ARGS="failures"
+	@scripts/install-packages golang-etcd-server-dev
+	PATH="$$PATH:$(CURDIR)/.build/valkey/bin" .build/venv/bin/python scripts/benchmarks.py $(ARGS)
+
 .PHONY: figures
-figures: deps build .build/venv failover scale scale-metadata ## docs/benchmarks.md in one go, as root, except the hour of sustained puts and the restore of 10 GB
-	scripts/bench.py --binaries .build/release --seconds 3
-	scripts/bench.py --binaries .build/release --servers rangekeeper-open,rangekeeper-secure --shapes 64x1 --seconds 1 --rounds 30
-	scripts/bench.py --binaries .build/release --servers rangekeeper,rangekeeper-backup --shapes 1x1,64x1 --seconds 1 --rounds 70
-	$(MEASURE)_handshakes.py --rounds 3
-	$(PYTEST) --untuned -s Tests/integration/test_stalls.py
-	$(MEASURE)_growth.py
-	$(MEASURE)_reads.py
-	$(MEASURE)_threads.py
-	$(MEASURE)_operations.py
-	$(MOVEMENT).compare
-	$(MOVEMENT).scale
-	$(MOVEMENT).delay
-	$(MEASURE)_levels.py
-	$(MEASURE)_collections.py
-	$(MEASURE)_restore.py --gigabytes 1
-	$(PYTEST) -rP Tests/integration/test_systemd.py
+figures: benchmarks
 
 CONFIGURATION ?= release
 .PHONY: deb

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Rangekeeper beside etcd and Redis on this machine: rates, latencies, processor time and bytes written.
+"""Rangekeeper beside etcd and Valkey or Redis on this machine: rates, latencies, processor time and bytes written.
 
     make bench ARGS="--rounds 1 --seconds 2 --records 10000"
     scripts/bench.py --servers rangekeeper,redis --shapes 64x1
@@ -34,6 +34,8 @@ REPOSITORY = Path(__file__).resolve().parents[1]
 START_TIMEOUT = 60.0
 #: Where Debian has the sources of Go libraries.
 GO_LIBRARIES = "/usr/share/gocode"
+#: The peer that speaks the Redis protocol.
+PEER, PEER_PROGRAM = ("Valkey", "valkey-server") if shutil.which("valkey-server") else ("Redis", "redis-server")
 
 
 class BenchError(Exception):
@@ -255,7 +257,7 @@ class Redis(Server):
     """Every write is synced before it is answered."""
 
     name = "redis"
-    title = "Redis, alone"
+    title = f"{PEER}, standalone"
     replicas = 0
 
     def __init__(self, directory: Path, port: int, binaries: Path) -> None:
@@ -266,7 +268,7 @@ class Redis(Server):
         for number in range(self.replicas + 1):
             place = self.directory / str(number)
             place.mkdir()
-            self.run(f"redis-{number}", "redis-server", "--port", self.port + number, "--bind", "127.0.0.1",
+            self.run(f"redis-{number}", PEER_PROGRAM, "--port", self.port + number, "--bind", "127.0.0.1",
                      "--dir", place, "--save", "", "--appendonly", "yes", "--appendfsync", "always",
                      *(["--replicaof", "127.0.0.1", self.port] if number else []))
         self.wait_until(lambda: self.ask("INFO replication").count("state=online") == self.replicas)
@@ -286,7 +288,7 @@ class Redis(Server):
 
 class ReplicatedRedis(Redis):
     name = "redis-wait"
-    title = "Redis, 2 replicas, WAIT 1 0"
+    title = f"{PEER}, 2 replicas, WAIT 1 0"
     replicas = 2
 
 
@@ -318,7 +320,7 @@ def make_server(name: str, directory: Path, port: int, binaries: Path, baseline:
     if name == Etcd.name:
         find("etcd", "etcd-server")
         return Etcd(directory, port + 70, build_etcd_bench())
-    find("redis-server", "redis-server")
+    find(PEER_PROGRAM, "redis-server")
     if name == Redis.name:
         return Redis(directory, port + 80, binaries)
     return ReplicatedRedis(directory, port + 90, binaries)
@@ -580,7 +582,7 @@ def usual_table(bench: Bench) -> str | None:
         for line in done.stdout.splitlines()[1:]:
             test, rate = line.strip('"').split('","')[:2]
             rates.setdefault(test, []).append(float(rate))
-    return table(["redis-benchmark", "Rangekeeper/s", "Redis/s", "ratio"],
+    return table(["redis-benchmark", "Rangekeeper/s", f"{PEER}/s", "ratio"],
                  ([test, f"{ours:,.0f}", f"{theirs:,.0f}", f"{ours / theirs:.2f}"]
                   for test, (ours, theirs) in rates.items()))
 

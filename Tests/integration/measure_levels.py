@@ -1,4 +1,4 @@
-"""How long writes and reads take at each level: the lines of a table.
+"""How long writes and reads take at each level.
 
     RANGEKEEPER_BIN=.build/release python3 measure_levels.py
 
@@ -17,13 +17,13 @@ from conftest import Cluster
 QUORUM = ("CONSISTENCY", "QUORUM", "VRANGES", "16")
 #: By name: how its table is made, and what stands behind a write and behind a read.
 LEVELS: dict[str, tuple[tuple[str, ...], tuple[str, ...], tuple[str, ...]]] = {
-    "a leader": ((), (), ()),
-    "a leader: `ACKS LEADER`, `STALE 500ms`": ((), ("ACKS", "LEADER"), ("STALE", "500ms")),
-    "a leader: `ACKS ALL`, `QUORUM`": ((), ("ACKS", "ALL"), ("QUORUM",)),
-    "no leader": (QUORUM, (), ()),
-    "no leader: `SLOPPY`": ((*QUORUM, "SLOPPY"), (), ()),
-    "no leader: `CONFLICTS KEEP`": ((*QUORUM, "CONFLICTS", "KEEP"), (), ()),
-    "no leader: `WEAK WRITE 1 READ 1`": ((*QUORUM, "WEAK", "WRITE", "1", "READ", "1"), (), ()),
+    "leader-based": ((), (), ()),
+    "leader-based: `ACKS LEADER`, `STALE 500ms`": ((), ("ACKS", "LEADER"), ("STALE", "500ms")),
+    "leader-based: `ACKS ALL`, `QUORUM`": ((), ("ACKS", "ALL"), ("QUORUM",)),
+    "quorum table": (QUORUM, (), ()),
+    "quorum table: `SLOPPY`": ((*QUORUM, "SLOPPY"), (), ()),
+    "quorum table: `CONFLICTS KEEP`": ((*QUORUM, "CONFLICTS", "KEEP"), (), ()),
+    "quorum table: `WEAK WRITE 1 READ 1`": ((*QUORUM, "WEAK", "WRITE", "1", "READ", "1"), (), ()),
 }
 
 
@@ -46,6 +46,7 @@ def measure(cluster: Cluster, count: int) -> None:
         for table, (name, (_, write, read)) in enumerate(LEVELS.items()):
             times[name][0].append(milliseconds("KV.PUT", table, key, "v" * 100, *write))
             times[name][1].append(milliseconds("KV.GET", table, generator.randint(0, key), *read))
+    print("| table and level | write p50 ms | write p99 ms | read p50 ms | read p99 ms |\n|---|---|---|---|---|")
     for name, kinds in times.items():
         hundredths = [statistics.quantiles(kind, n=100) for kind in kinds]
         print(f"| {name} |", *(f"{one[49]:.2f} | {one[98]:.1f} |" for one in hundredths))

@@ -1,6 +1,6 @@
-"""How long a load, a repair, a split and a take-over last, and what clients notice of them: a table for each.
+"""How long a load, a repair and a split last, and what clients notice of them: a table for each.
 
-    RANGEKEEPER_BIN=.build/release python3 measure_operations.py [load repair split hot takeover churn]
+    RANGEKEEPER_BIN=.build/release python3 measure_operations.py [load repair split hot churn]
 
 Each line has a new playground of 3 nodes and a spare.
 """
@@ -10,7 +10,6 @@ import contextlib
 import json
 import pathlib
 import re
-import statistics
 import subprocess
 import sys
 import time
@@ -143,23 +142,6 @@ def hot() -> None:
         row(sum(group["shards"] for group in groups), "; ".join(f"{rate:,}" for rate in rates), *cells)
 
 
-def takeover() -> None:
-    head("", "times", "p50 ms", "max ms")
-    millis = []
-    with playground("--controllers", "3") as cluster:
-        for number in range(15):
-            cluster.wait_until_healthy()
-            acting = next(one["name"] for one in cluster.json("controller", "list")["answers"] if one.get("acting"))
-            began = time.monotonic()
-            cluster.kill(acting)
-            do(cluster, "table", "create", f"table{number}")
-            millis.append((time.monotonic() - began) * 1_000)
-            cluster.start(acting)
-            # One that has just started gives no vote.
-            time.sleep(2)
-    row("`kill -9` of the acting controller", len(millis), f"{statistics.median(millis):.0f}", f"{max(millis):.0f}")
-
-
 def churn() -> None:
     head("tables so far", "resident MiB: the nodes", "the controller")
     with playground() as cluster, cluster.redis(timeout=60) as client:
@@ -172,7 +154,7 @@ def churn() -> None:
 
 
 def main() -> None:
-    known = {one.__name__: one for one in (load, repair, split, hot, takeover, churn)}
+    known = {one.__name__: one for one in (load, repair, split, hot, churn)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", default=list(known), help="what is measured; default: each in turn")
     names = parser.parse_args().names

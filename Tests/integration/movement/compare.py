@@ -23,7 +23,7 @@ from movement.operations import KEY_BYTES, TABLE, operate, positive, replace_com
 from movement.peer import loaded_peer, version
 from movement.usage import settle, usage
 
-ROWS = ("replace", "split", "loaded", "restore", "failover")
+ROWS = ("handover", "replace", "split", "loaded", "restore", "failover")
 INCOMPRESSIBLE = ("--values", "10000000")
 #: With fewer, a short stall occupies them all, and the latency is mostly the load generator's own queue.
 CONNECTIONS = 512
@@ -46,6 +46,10 @@ class Comparison:
     def run(self) -> None:
         cluster, rows = self._cluster, self._options.rows
         self._load()
+        if "handover" in rows:
+            self._reset()
+            command = split_command(cluster, self._work.records, copies=False)
+            self._idle("split by handover", command, self._size // 2, 3, None)
         peer_seconds = {name: self._peer(name) for name in ("replace", "split") if name in rows}
         if peer_seconds:
             self._reset()
