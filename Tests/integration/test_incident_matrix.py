@@ -128,7 +128,7 @@ INCIDENTS = [
 ]
 PAIRS = [
     Pair("A host dies, and a leader's disk becomes slow", hosts.host_loss, "RK008", threshold=3, health="degraded",
-         second=faults.slow_disk, second_code="RK021", unexplained=("RK005",), cluster=hosts.SharedHostCluster,
+         second=faults.slow_disk, second_code="RK021", cluster=hosts.SharedHostCluster,
          markers=("extended", "gray_detection")),
     Pair("One node is short of memory, and another's clock jumps", hosts.memory_pressure, "RK087", health="degraded",
          second=faults.clock_skew, second_code="RK023", is_second_harmless=True,

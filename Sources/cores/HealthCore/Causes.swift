@@ -10,6 +10,7 @@ extension FindingCode {
         case .nodeUnreachable: Self.shortages + [.networkUnreliable]
         case .nodeDown: [.hostDown, .nodeDown, .nodeUnreachable, .networkUnreliable]
         case .routerDown, .controllerMissing: [.hostDown]
+        case .singleRouter: [.routerDown]
         case .nodeOnProbation: Self.faults
         case .certificateNotRenewed: [.cannotIssueCertificates]
         case .certificateExpiring: [.certificateNotRenewed]
@@ -37,7 +38,7 @@ extension FindingCode {
     var isClusterWide: Bool {
         switch self {
         case .clientErrors, .highLatency, .repairSuspended, .certificateNotRenewed,
-            .timestampsAhead:
+            .timestampsAhead, .singleRouter:
             true
         default: false
         }

@@ -168,6 +168,15 @@ extension HealthReport {
         #expect(!report.findings.contains { $0.advice == "own advice" })
     }
 
+    @Test func aDeadHostExplainsThatOneRouterIsLeft() {
+        var timeline = Timeline()
+        let single = finding(.singleRouter, .caution)
+        #expect(timeline.run(5, single).cause(of: .singleRouter) == nil)
+        var tracker = HealthTracker()
+        let report = tracker.report(down + hosts(down) + [single], now: .origin, wallClock: 1)
+        #expect(report.findings.filter { $0.causedBy == nil }.map(\.code) == [.hostDown])
+    }
+
     @Test func anySignOfLifeClearsTheHost() {
         #expect(hosts(down, up: .controller("c")).isEmpty, "it responds, but has lost its data")
         #expect(hosts(Array(down.dropFirst())).isEmpty, "its node is in maintenance")
