@@ -1,5 +1,5 @@
-// No group above `split.bytes` exceeds another of its kind by more than half of that. An operator's request also evens
-// out smaller groups.
+// No group stands out from those of its kind by its size. An operator's request evens out all groups, until none
+// exceeds another by half of `split.bytes`.
 
 import KVBase
 
@@ -46,10 +46,15 @@ struct GroupBytesGoal: Goal {
     private func gap(in layout: Layout, _ isAllowed: (GroupID) -> Bool) -> (Sized, Sized)? {
         let all = layout.groups.filter { $0.facts.shardBytes != nil && isAllowed($0.id) }
         func bytes(_ group: Layout.Group) -> Int { group.facts.shardBytes ?? 0 }
-        // A group no larger than a shard may be is easy to move and repair. Without this bound, every small group that
-        // was formed to relieve a node would be filled with cold data.
+        // Small groups alone are no reason to copy. Each one that was formed to relieve a node would be filled with
+        // cold data, although growth fills it for free. A group within `split.bytes` is easy to move and repair.
+        func standsOut(_ group: Layout.Group) -> Bool {
+            let sizes = all.filter { $0.facts.kind == group.facts.kind }.map(bytes)
+            let (mean, limit) = (sizes.reduce(0, +) / sizes.count, layout.policy.splitBytes)
+            return bytes(group) > limit && bytes(group) - mean > max(limit / 4, mean / 2)
+        }
         guard let full = all.max(by: { bytes($0) < bytes($1) }),
-            layout.policy.isRebalancing || bytes(full) > layout.policy.splitBytes,
+            layout.policy.isRebalancing || standsOut(full),
             let empty = all.filter({ $0.facts.isComplete && $0.facts.kind == full.facts.kind })
                 .filter({ layout.headroom(in: $0.id, forShardsOf: full.id) > 0 })
                 .min(by: { bytes($0) < bytes($1) }),

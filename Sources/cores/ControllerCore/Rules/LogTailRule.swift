@@ -101,6 +101,14 @@ struct LogTailRule: Rule {
         return plan
     }
 
+    /// The groups that have just received a tail. The load reports do not show it as a log yet.
+    private func recentTargets(in cluster: any ClusterView) -> [GroupID] {
+        cluster.operations.elements.filter {
+            $0.record.origin == RuleName.largeShard.rawValue
+                && cluster.age($0, now: cluster.now) < Self.retryInterval
+        }.compactMap(\.record.work?.target)
+    }
+
     /// The smallest group with room for a piece, counting a piece for each log that it already takes. Nil if the
     /// source is as good a choice.
     private func target(
@@ -108,6 +116,7 @@ struct LogTailRule: Rule {
     ) -> MoveTarget? {
         let piece = pieceBytes(in: source, cluster)
         func fits(_ id: GroupID) -> Bool { cluster.capacity(of: id)?.hasRoom(for: piece) != false }
+        let tailGroups = logs.map(\.shard.group) + recentTargets(in: cluster)
         var best: (bytes: UInt64, group: GroupID)?
         for group in cluster.groups.elements
         where group.record.id != source && group.record.state == .active
@@ -118,7 +127,7 @@ struct LogTailRule: Rule {
                 cluster.obstacle(in: group) == nil, !cluster.operations.isBusy(id), fits(id),
                 cluster.space.headroom(in: id) >= piece
             else { continue }
-            let tails = logs.count(where: { $0.shard.group == id })
+            let tails = tailGroups.count(where: { $0 == id })
             let bytes = cluster.shards.bytes(in: id) + UInt64(tails) * piece
             if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }
         }

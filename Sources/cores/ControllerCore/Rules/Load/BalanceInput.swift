@@ -126,6 +126,9 @@ struct BalanceInput {
         // Moving the leader's replica would move the leader too.
         let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
         let quiet = quiet
+        // A disk receives one replica at a time, so a replica that moves for load could delay a repair.
+        let yieldsToRepair =
+            requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork
         var kinds: [GroupKind] = []
         let allowsHandovers = cluster.settings.allowsHandovers && cluster.level >= .seventh
         // For look-up only.
@@ -153,7 +156,7 @@ struct BalanceInput {
                 if !cluster.canTakeOver(index, in: status) { group.unready.append(node) }
             }
             group.mayMoveReplica =
-                isHealthy && !fixedReplicas.contains(id)
+                isHealthy && !yieldsToRepair && !fixedReplicas.contains(id)
                 && cluster.unrest(in: status, within: quiet) == nil
             group.room = isHealthy && status.lacking == 0 ? cluster.roomForShards(in: status) : nil
             if allowsHandovers, isHealthy, status.record.isLed, status.lacking == 0 {
