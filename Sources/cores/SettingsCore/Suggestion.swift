@@ -9,11 +9,16 @@ public enum Suggestion {
         return "; did you mean \"\(name)\"?"
     }
 
-    /// `; did you mean x?` for a command line. Stricter, since commands are short and often similar.
+    /// `; did you mean x?` for a command line, empty when no word is near.
     public static func text(for word: String, in known: [String]) -> String {
+        match(for: word, in: known).map { "; did you mean \($0)?" } ?? ""
+    }
+
+    /// The word that a command line misspells. Stricter than `phrase`, since commands are short and often similar.
+    public static func match(for word: String, in known: [String]) -> String? {
         guard let (name, edits) = nearest(to: word, among: known), edits <= max(1, word.count / 3)
-        else { return "" }
-        return "; did you mean \(name)?"
+        else { return nil }
+        return name
     }
 
     private static func nearest(to word: String, among known: [String]) -> (String, edits: Int)? {

@@ -121,10 +121,11 @@ enum CommandHints {
     private static func spellingHint(_ path: [String], _ commands: [Command]) -> String {
         let (place, noun) = (path.count - 1, path.dropLast().map(Spellings.currentNoun))
         let siblings = commands.filter { $0.path.count > place && $0.path.starts(with: noun) }
-        let text = Suggestion.text(for: path[place], in: siblings.map { $0.path[place] })
-        let found = siblings.filter { text.hasSuffix(" \($0.path[place])?") }
+        guard let word = Suggestion.match(for: path[place], in: siblings.map { $0.path[place] })
+        else { return "" }
+        let found = siblings.filter { $0.path[place] == word }
         guard let former = found.first, found.allSatisfy({ $0.replacedBy != nil }) else {
-            return text
+            return "; did you mean \(word)?"
         }
         let isNoun = former.path.count > path.count
         return

@@ -31,7 +31,6 @@ NOT_RUN = {
     "kvctl table restore _db3": "the same; test_databases.py runs the command",
     "kvctl user add": "asks for a password at a terminal",
     "kvctl user login": "asks for a password at a terminal",
-    "kvctl cluster": "needs several hosts with sshd; the test_cluster_*.py files run these commands",
     "kvctl certs rotate --finish": "is for daemons that are missing; here none is, and it ends by itself",
     "kvctl certs revoke controller CONTROLLER": "is for a controller that was taken out of the cluster",
     "kvctl certs revoke node NODE --yes": "is for a node that a thief has made",

@@ -215,6 +215,15 @@ private struct Bench: GoalSource {
         #expect(bench.offers(GroupBytesGoal()).isEmpty == !isRequested)
     }
 
+    @Test(arguments: [false, true])
+    func aSmallGroupBesideEqualOnesIsFilledOnlyOnRequest(isRequested: Bool) {
+        var bench = Bench(nodes: 3, groups: Array(repeating: [1, 2, 3], count: 4))
+        (bench.snapshot.policy.splitBytes, bench.snapshot.policy.isRebalancing) = (80, isRequested)
+        for group in 1...3 { bench.fill(group, with: [(0, 45), (0, 45)]) }
+        bench.fill(4, with: [(0, 1)])
+        #expect(bench.offers(GroupBytesGoal()).isEmpty == !isRequested)
+    }
+
     @Test func theSmallestReplicaEvensOutCounts() {
         var bench = Bench(nodes: 4, groups: [[1, 2, 3], [1, 2, 3]])
         for node in 0..<4 {

@@ -49,7 +49,6 @@ import Testing
         let effects = [
             effect(.highLatency), effect(.replicaLagging, .node(views.nodeName(NodeID(2)))),
             effect(.nodeOnProbation, .node(views.nodeName(NodeID(2)))),
-            effect(.nodeUnreachable, .node(views.nodeName(NodeID(3)))),
         ]
         var tracker = HealthTracker()
         let ranked = tracker.report(effects + found, now: .origin, wallClock: 1_000_000).findings
@@ -58,6 +57,9 @@ import Testing
             Set(ranked.filter { $0.causedBy == .networkUnreliable }.map(\.code)) == [
                 .highLatency, .replicaLagging, .nodeOnProbation,
             ])
+        let unrelated = effect(.nodeUnreachable, .node(views.nodeName(NodeID(3))))
+        let both = tracker.report([unrelated] + found, now: .origin, wallClock: 1_000_000).findings
+        #expect(try #require(both.first { $0.code == .nodeUnreachable }).causedBy == nil)
     }
 
     @Test func aSingleLinkNamesBothEnds() throws {

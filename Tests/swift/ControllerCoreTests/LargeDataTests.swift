@@ -6,6 +6,7 @@ import ShardCore
 import TestKit
 import Testing
 
+@testable import BalanceCore
 @testable import ControllerCore
 @testable import ControllerKit
 
@@ -75,6 +76,27 @@ import Testing
         simulation.crash(node: try #require(victim))
         simulation.run(for: .seconds(18))
         #expect(Base.steps(simulation) == [.moving, .catchingUp, .catchingUp, .done, .done])
+    }
+
+    @Test func noReplicaMovesForBalanceDuringARepair() throws {
+        var options = Base.options(nodes: 6, spares: 1)
+        options.settings.groupsInitial = 4
+        let simulation = ClusterSimulation(seed: 4, options)
+        simulation.run(for: .seconds(4))
+        simulation.operate(1, .configure(name: "rebalance.quiet", value: "1s"))
+        func mayMoveAReplica() throws -> Bool {
+            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot.groups
+                .contains(where: \.mayMoveReplica)
+        }
+        simulation.run(for: .seconds(15))
+        #expect(try mayMoveAReplica())
+        simulation.nodes[6].isDeaf = true
+        simulation.crash(node: 0)
+        simulation.run(for: .seconds(18))
+        #expect(try !mayMoveAReplica(), "\(Base.steps(simulation))")
+        simulation.nodes[6].isDeaf = false
+        simulation.run(for: .seconds(30))
+        #expect(try mayMoveAReplica(), "\(Base.steps(simulation))")
     }
 
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.

@@ -105,6 +105,9 @@ private struct MeteredLink {
                 turns[index] += 1
             }
         }
-        #expect(turns.allSatisfy { $0 >= 3 } && turns[98] > turns[0], "\(turns)")
+        let (healthy, troubled) = (turns.dropLast(lossy), turns.suffix(lossy))
+        #expect(turns.allSatisfy { $0 >= 3 }, "\(turns)")
+        #expect(troubled.allSatisfy { turn in healthy.allSatisfy { $0 <= turn } }, "\(turns)")
+        #expect(troubled.reduce(0, +) * healthy.count > healthy.reduce(0, +) * lossy, "\(turns)")
     }
 }
