@@ -29,7 +29,9 @@ def members(cluster):
 
 @pytest.mark.parametrize("typed, suggested", [
     ("decommission node-1", "node decommission"), ("cordon", "node weight"), ("node status", "node describe"),
-    ("pitr", "table restore"), ("help mTLS", "security require"), ("rollback", "upgrade hold")])
+    ("pitr", "table restore"), ("help mTLS", "security require"), ("rollback", "upgrade hold"),
+    ("table undrop orders", "table restore"), ("unsplit orders", "ops reverse"), ("throttle", "copy.rate"),
+    ("clients", "load who")])
 def test_familiar_terms_lead_to_commands(typed, suggested):
     result = run("kvctl", *typed.split())
     assert result.returncode == USAGE and suggested in result.stderr, result

@@ -21,7 +21,7 @@ enum CommandHints {
             "for all nodes: kvctl node list\nfor one node: kvctl node describe NODE"
         ),
         (
-            ["pitr", "rpo", "snapshot", "data-backup restore"],
+            ["pitr", "rpo", "snapshot", "data-backup restore", "undrop", "table undrop"],
             """
             for point-in-time recovery: kvctl table restore TABLE --at TIME --as NEW
             for the available recovery points: kvctl backup points
@@ -51,6 +51,12 @@ enum CommandHints {
             to add it to a playground: kvctl playground add
             """
         ),
+        (
+            ["undo", "ops undo", "unsplit", "shard unsplit", "table unsplit"],
+            "to undo an operation: kvctl ops reverse ID\nto join two shards: kvctl shard merge SHARD"
+        ),
+        (["throttle", "ops throttle"], "to slow copies down: kvctl config set copy.rate SIZE"),
+        (["clients", "client list"], "for the load of each client: kvctl load who"),
         (["join-token list"], "for the unused tokens: kvctl certs list"),
         (["cas"], "for compare-and-set: kvctl record put TABLE KEY VALUE --if SEQUENCER"),
     ]
@@ -125,7 +131,9 @@ enum CommandHints {
         else { return "" }
         let found = siblings.filter { $0.path[place] == word }
         guard let former = found.first, found.allSatisfy({ $0.replacedBy != nil }) else {
-            return "; did you mean \(word)?"
+            // The verb may not exist under the noun's former name.
+            let words = noun.elementsEqual(path.dropLast()) ? [word] : noun + [word]
+            return "; did you mean \(words.joined(separator: " "))?"
         }
         let isNoun = former.path.count > path.count
         return

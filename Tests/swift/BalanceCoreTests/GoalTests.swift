@@ -222,6 +222,8 @@ private struct Bench: GoalSource {
         for group in 1...3 { bench.fill(group, with: [(0, 45), (0, 45)]) }
         bench.fill(4, with: [(0, 1)])
         #expect(bench.offers(GroupBytesGoal()).isEmpty == !isRequested)
+        for group: UInt32 in 2...3 { bench.obstacles[GroupID(group)] = "a node has restarted" }
+        #expect(bench.offers(GroupBytesGoal()).isEmpty == !isRequested)
     }
 
     @Test func theSmallestReplicaEvensOutCounts() {

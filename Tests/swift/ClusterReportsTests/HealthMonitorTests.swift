@@ -39,6 +39,7 @@ import Testing
         cluster.part { _ in 0 }
         cluster.run(for: .seconds(10))
         #expect(try counts() == [2, 0, groups])
+        #expect(try cluster.findings(.nodeDown).allSatisfy { $0.advice.hasSuffix("no quorum") })
         let outages = try cluster.findings(.groupUnavailable)
         #expect(outages.allSatisfy { $0.severity == .critical && $0.isRootCause })
         #expect(outages.flatMap(\.subjects).contains(.table("orders")))
@@ -54,7 +55,9 @@ import Testing
         cluster.run(for: .seconds(6))
         cluster.run(for: .seconds(30)) { cluster.controller?.level == .highest }
         cluster.stop(node: 0)
-        cluster.run(for: .seconds(20))
+        cluster.run(for: .seconds(7))
+        #expect(try cluster.findings(.nodeDown).first?.advice.contains("stopped cleanly") == true)
+        cluster.run(for: .seconds(13))
         let finding = try #require(try cluster.findings(.repairSuspended).first)
         #expect(finding.identity.subjects == [.node("node-1")] && finding.severity == .notice)
         #expect(finding.text.contains("stopped cleanly") && finding.text.contains("within 28"))

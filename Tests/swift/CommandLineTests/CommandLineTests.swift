@@ -78,6 +78,7 @@ import Testing
         (["ops", "pause"], 2),
         (["ops", "reverse", "x"], 2),
         (["ops", "puase", "1"], 2),
+        (["data-backup", "poins"], 2),
         (["why", "shard"], 2),
         (["story", "tables", "t"], 2),
         (["story", "--since", "tomorrow"], 2),

@@ -121,11 +121,29 @@ import Testing
         changes.note(change(3, 1, 3), now: start + .milliseconds(500))
         // It changed hands once more before anybody was told.
         changes.note(change(1, 2, 3, "later"), now: start + .milliseconds(600))
-        #expect(changes.takeSettled(now: start + .milliseconds(1_500)).lists.isEmpty)
-        let (ago, lists) = changes.takeSettled(now: start + .milliseconds(1_600))
-        #expect(ago == .milliseconds(1_600))
+        #expect(changes.takeSettled(now: start + .milliseconds(1_500)).isEmpty)
+        let lists = changes.takeSettled(now: start + .milliseconds(1_600))
+        #expect(lists.map { $0[0].at } == [start, start + .milliseconds(500)])
         #expect(lists.map { $0.map(\.group) } == [[GroupID(1), GroupID(2)], [GroupID(3)]])
         #expect(lists[0][0].from == NodeID(1) && lists[0][0].to == NodeID(3))
+    }
+
+    @Test func aLaterFailureKeepsItsOwnTimeAndReason() {
+        var changes = LeaderChanges()
+        func note(_ group: UInt32, _ from: UInt32, _ to: UInt32, _ reason: String, at time: UInt64)
+        {
+            let change = LeaderChange(
+                group: GroupID(group), from: NodeID(from), to: NodeID(to), reason: reason,
+                gap: .zero)
+            changes.note(change, now: .origin + .seconds(time))
+        }
+        note(1, 3, 2, "gone", at: 1)
+        note(3, 2, 1, "", at: 2)
+        note(3, 1, 2, "gone", at: 9)
+        note(2, 3, 2, "gone", at: 19)
+        let lists = changes.takeSettled(now: .origin + .seconds(30))
+        #expect(lists.map { $0[0].at } == [1, 2, 9, 19].map { Instant.origin + .seconds($0) })
+        #expect(lists.map { $0[0].from.rawValue } == [3, 2, 1, 3])
     }
 
     // MARK: How often

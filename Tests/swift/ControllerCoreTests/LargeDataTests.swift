@@ -78,7 +78,8 @@ import Testing
         #expect(Base.steps(simulation) == [.moving, .catchingUp, .catchingUp, .done, .done])
     }
 
-    @Test func noReplicaMovesForBalanceDuringARepair() throws {
+    @Test(arguments: [false, true])
+    func noReplicaMovesForBalanceUntilARepairEnds(isPaused: Bool) throws {
         var options = Base.options(nodes: 6, spares: 1)
         options.settings.groupsInitial = 4
         let simulation = ClusterSimulation(seed: 4, options)
@@ -94,7 +95,13 @@ import Testing
         simulation.crash(node: 0)
         simulation.run(for: .seconds(18))
         #expect(try !mayMoveAReplica(), "\(Base.steps(simulation))")
-        simulation.nodes[6].isDeaf = false
+        if isPaused {
+            for (index, repair) in simulation.store.durable.operations.enumerated() {
+                simulation.operate(UInt64(2 + index), .pause(repair.id))
+            }
+        } else {
+            simulation.nodes[6].isDeaf = false
+        }
         simulation.run(for: .seconds(30))
         #expect(try mayMoveAReplica(), "\(Base.steps(simulation))")
     }

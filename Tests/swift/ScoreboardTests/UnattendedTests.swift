@@ -25,21 +25,10 @@ import Testing
     @Test func aDayWithEveryKindOfIncident() {
         let report = UnattendedRun.run(nodes: 6, days: 1, seed: 1)
         let figures: Comment = "\n\(report)\n\(report.command)"
-        #expect(report.failure == nil && report.clients.unavailable == 0, figures)
-        #expect(!report.misses.contains(.space) && !report.misses.contains(.reboots), figures)
+        #expect(report.meetsTargets && report.clients.unavailable == 0, figures)
         // A leader that stays behind a slow link fails about one request in a hundred.
         #expect(report.clients.errors < report.clients.requests / 1_000, figures)
         #expect(report.needlessPages.isEmpty, figures)
-
-        withKnownIssue("see the known misses in docs/internals/unattended.md", isIntermittent: true)
-        {
-            #expect(report.misses == [])
-        }
-        // Those misses must not grow into others.
-        // At worst, a tiny group waits for the copy of one that fills half a disk.
-        #expect(report.redundancy.worst?.ratio ?? 0 < 8, figures)
-        // At worst, the three replicas of the log, 52 GB, are copied twice.
-        #expect(report.copies.moved < report.copies.minimum + 104e9, figures)
     }
 
     @Test func aDeathAndRebootsCostLittle() {

@@ -49,7 +49,8 @@ struct GroupBytesGoal: Goal {
         // Small groups alone are no reason to copy. Each one that was formed to relieve a node would be filled with
         // cold data, although growth fills it for free. A group within `split.bytes` is easy to move and repair.
         func standsOut(_ group: Layout.Group) -> Bool {
-            let sizes = all.filter { $0.facts.kind == group.facts.kind }.map(bytes)
+            let sizes = layout.groups.filter { $0.facts.kind == group.facts.kind }
+                .compactMap(\.facts.shardBytes)
             let (mean, limit) = (sizes.reduce(0, +) / sizes.count, layout.policy.splitBytes)
             return bytes(group) > limit && bytes(group) - mean > max(limit / 4, mean / 2)
         }

@@ -39,8 +39,7 @@ extension Controller {
     }
 
     mutating func tellLeaders(now: Instant, into effects: inout ControllerEffects) {
-        let (ago, lists) = chronicle.leaders.takeSettled(now: now)
-        for list in lists {
+        for list in chronicle.leaders.takeSettled(now: now) {
             let groups = list.map(\.group).sorted()
             let nodes = Set(list.flatMap { [$0.from, $0.to] }).filter { $0 != .none }.sorted()
             let from = list[0].from
@@ -48,8 +47,8 @@ extension Controller {
                 from: from == .none || from == list[0].to ? "" : name(from), reason: list[0].reason)
             decide(
                 words(for: list, event), event: event, kind: .leaders, nodes: nodes,
-                group: groups.count == 1 ? groups[0] : .none, groups: groups, ago: ago, now: now,
-                into: &effects)
+                group: groups.count == 1 ? groups[0] : .none, groups: groups,
+                ago: now - list[0].at, now: now, into: &effects)
         }
     }
 

@@ -25,6 +25,8 @@ struct LeaderChange: Hashable, Sendable {
     /// For how long at most nobody served the group.
     var gap: Nanoseconds
     var isPlanned = false
+    /// Set by `LeaderChanges.note`.
+    var at = Instant.origin
 }
 
 struct LeaderChanges: Sendable {
@@ -42,34 +44,36 @@ struct LeaderChanges: Sendable {
     mutating func note(_ change: LeaderChange, now: Instant) {
         if changes.isEmpty { firstAt = now }
         lastAt = now
-        // Successive failures are one event, but a planned change neither hides nor borrows another reason.
+        // Successive failures are one event, but a handover neither hides nor borrows another reason.
         if let known = changes.lastIndex(where: { $0.group == change.group }),
             changes[known].reason == change.reason
-                || !(changes[known].isPlanned || change.isPlanned)
+                || !(changes[known].isPlanned || changes[known].reason.isEmpty || change.isPlanned)
         {
             changes[known].to = change.to
             changes[known].gap = max(changes[known].gap, change.gap)
         } else {
             changes.append(change)
+            changes[changes.count - 1].at = now
         }
     }
 
-    /// Those to tell of now, by who led before and why, and how long ago the first one was; none while more may come.
-    mutating func takeSettled(now: Instant) -> (ago: Nanoseconds, lists: [[LeaderChange]]) {
+    /// Returns the changes to log now, grouped by former leader, reason and time, or none while more may come.
+    mutating func takeSettled(now: Instant) -> [[LeaderChange]] {
         guard !changes.isEmpty, pace.allows(now),
             now - lastAt >= Self.quiet || now - firstAt >= Self.patience
-        else { return (.zero, []) }
+        else { return [] }
         var lists: [[LeaderChange]] = []
         for change in changes {
             let place = lists.firstIndex { list in
                 list[0].from == change.from && list[0].reason == change.reason
                     && (list[0].to == list[0].from) == (change.to == change.from)
+                    && change.at - list[0].at < Self.patience
                     && !list.contains { $0.group == change.group }
             }
             if let place { lists[place].append(change) } else { lists.append([change]) }
         }
         changes.removeAll()
         pace.told(now)
-        return (now - firstAt, lists)
+        return lists
     }
 }

@@ -62,7 +62,7 @@ struct Repair: Sendable {
     private var massFailure: String?
     /// The mass failure has outlasted `repair.pause.max`, so repair proceeds one replica at a time.
     private(set) var isPauseOver = false
-    /// Some repair is running or due. Groups for which no node was found do not count: that may last for ever.
+    /// Some repair is running or due. One that is paused, or found no node, does not count: that may last for ever.
     private(set) var hasWork = false
 
     /// Why optional copies must wait; nil if they need not. After the pause, they only yield to the repairs.
@@ -100,7 +100,10 @@ struct Repair: Sendable {
             history.byUrgency(due), isSlow: failure.slowsRepair, postponedAt: history.postponedAt,
             in: cluster)
         delay(plan.postponed, .zoneMajority, cluster)
-        hasWork = plan.claims.contains { history.triedAt[$0.group] == nil }
+        let paused = cluster.operations.open.map(\.record).filter(cluster.operations.isHeldBack)
+        hasWork = plan.claims.contains { claim in
+            history.triedAt[claim.group] == nil && !paused.contains { $0.group == claim.group }
+        }
     }
 
     /// The slots of `replacements.max` in use. The parts of one drain count once, or they could delay repairs for

@@ -54,9 +54,15 @@ extension Controller {
 
     /// Whether replicas of the group can be replaced: it has a majority, and no recent search for a node has failed.
     public func canReplace(in id: GroupID) -> Bool {
-        guard let group = groups[id], (try? checkMajority(of: group)) != nil else { return false }
-        return !rules.repair.foundNoNode(for: id)
+        hasLiveMajority(id) && !rules.repair.foundNoNode(for: id)
     }
+
+    public func hasLiveMajority(_ id: GroupID) -> Bool {
+        groups[id].flatMap { try? checkMajority(of: $0) } != nil
+    }
+
+    /// The nodes that announced their shutdown and have not returned.
+    public var cleanlyStoppedNodes: [NodeID] { cleanStops.nodes }
 
     /// The running operation that replaces one of `lost`, in which `.none` stands for a replica to be added.
     public func operation(replacing lost: [ReplicaID], of id: GroupID) -> OperationRecord? {

@@ -156,12 +156,13 @@ extension ClusterViews {
     /// What to do about a node that sends no heartbeats.
     private func remedy(for node: NodeStatus) -> String {
         let name = node.record.name
+        let isClean = controller.cleanlyStoppedNodes.contains(node.record.id)
         // A process that exits closes its connection.
         let start =
             node.wasWiped
             ? "it came back empty, as a new node: after a wrong path or a missing mount, start \(node.startTarget)"
             : node.connection == nil
-                ? "start it again"
+                ? (isClean ? "it was stopped cleanly: " : "") + "start it again"
                 : "its connection is still open, so the process or its machine hangs: kill and restart it"
         if node.replicas == 0 {
             return "\(start); if it is gone for good: \(removal(of: node))"
@@ -170,6 +171,9 @@ extension ClusterViews {
             return
                 "it is running and responds to the leaders of its groups: check the network between it "
                 + "and the controllers"
+        }
+        guard node.groups.contains(where: controller.hasLiveMajority) else {
+            return "\(start); its replicas cannot be replaced while their groups have no quorum"
         }
         return node.groups.contains(where: controller.canReplace)
             ? "\(start), or: " + Shell.kvctl("replace", name)
