@@ -4,7 +4,6 @@ A fault is a context manager: it injects on entry, yields the subjects that `doc
 removes the cause on exit.
 """
 
-import random
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -131,9 +130,9 @@ def hot_key(cluster):
 
 @contextmanager
 def noisy_tenant(cluster):
-    """2,000 reads/s of evenly spread keys."""
-    with traffic(cluster, "analytics", lambda client: client.hmget("users", random.sample(KEYS, 200)),
-                 connections=4, every=0.4):
+    """16,000 reads/s of evenly spread keys. Batched reads are so cheap that 2,000 can cost the nodes less CPU time than
+    the application's few writes."""
+    with traffic(cluster, "analytics", lambda client: client.hmget("users", KEYS), connections=4, every=0.25):
         yield {"client": ["analytics"], "table": ["users"]}
 
 
