@@ -208,7 +208,7 @@ import Testing
     @Test func laterGoalsLeaveACrowdedDiskAlone() {
         var model = DiskModel(
             disks: disks(760, 0),
-            groups: groups(on: 1, each: 1) + groups(on: 2, each: 140) + groups(on: 2, 2, each: 80))
+            groups: groups(on: 1, each: 1) + groups(on: 2, each: 128) + groups(on: 2, 2, each: 100))
         #expect(!model.offers(.replicaCount).isEmpty && !model.offers(.groupBytes).isEmpty)
         model.run(seconds: 30)
         #expect(model.moves.isEmpty && model.offers(.groupBytes).isEmpty)
