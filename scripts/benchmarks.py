@@ -57,7 +57,8 @@ TABLES = {
         same("operation", "MB", "seconds", "MB copied again", "peak MB of a node")),
     "failures": Table("-m measure_failures", same("failure", "measured until", "trials", "median s", "longest s")),
     "balancing": Table(
-        "-m measure_balance",
+        # The page must show a run that misses a target, too.
+        "-m measure_balance --any",
         same("phase") | {"busiest / mean at first": "busiest node ÷ mean, at first",
                          "in the last 10 s": "after 50 s", "relief, s": "relief after s"}),
 }

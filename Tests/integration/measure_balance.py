@@ -1,10 +1,11 @@
 """Measures load balancing by the operating system's CPU times. Needs root for cgroups, and takes three minutes.
 
-    RANGEKEEPER_BIN=.build/release .build/venv/bin/python Tests/integration/measure_balance.py [--verbose]
+    RANGEKEEPER_BIN=.build/release .build/venv/bin/python Tests/integration/measure_balance.py [--verbose] [--any]
 
 Three nodes with default settings run under CPU quotas. Gets, scans, scripts and set operations first overload one node.
 Then the load moves to other data on one node, and finally two nodes are added. The load consists of many equal parts,
-half of which can be split, so the mean is taken as the best possible result. The exit code is 1 if a target is missed.
+half of which can be split, so the mean is taken as the best possible result. The exit code is 1 if a command fails or,
+without `--any`, a target is missed.
 """
 
 import os
@@ -215,7 +216,7 @@ def measure(cluster: Cluster, quotas: Quotas, costs: dict[str, float]) -> bool:
     print(f"\nFailed commands: {len(failures)}")
     for message, count in Counter(failures).most_common(5):
         print(f"{count:6} {message}")
-    return is_met and not failures
+    return (is_met or "--any" in sys.argv) and not failures
 
 
 def main() -> int:
