@@ -369,10 +369,10 @@ class StallableCluster(Cluster):
         """While this file exists, each log takes 2 MB a second."""
         return self.control.with_name("slow-logs")
 
-    def stall(self, path):
-        """From now on no sync of a file below `path` ends."""
+    def stall(self, path, milliseconds=None):
+        """From now on no sync of a file below `path` ends, or each takes `milliseconds` longer."""
         written = self.control.with_name("stalled.new")
-        written.write_text(str(Path(path).resolve()) + "/")
+        written.write_text(str(Path(path).resolve()) + "/" + (f"\n{milliseconds}" if milliseconds else ""))
         written.rename(self.control)
 
     def unstall(self):

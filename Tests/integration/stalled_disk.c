@@ -1,6 +1,6 @@
 /* Preloaded into daemons: fsync and fdatasync of files below a directory wait for as long as the file
- * named by STALL_CONTROL names that directory. While the file named by SLOW_LOGS exists, pwritev, by
- * which logs are written, takes 2 MB a second. */
+ * named by STALL_CONTROL names that directory, or for the milliseconds on its second line. While the
+ * file named by SLOW_LOGS exists, pwritev, by which logs are written, takes 2 MB a second. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -27,7 +27,13 @@ static void wait_while_stalled(int file) {
         close(source);
         if (length <= 0) return;
         prefix[length] = 0;
+        char *delay = strchr(prefix, '\n');
+        if (delay != NULL) *delay++ = 0;
         if (strncmp(path, prefix, strlen(prefix)) != 0) return;
+        if (delay != NULL) {
+            usleep((useconds_t)atoi(delay) * 1000);
+            return;
+        }
         usleep(5000);
     }
 }

@@ -127,8 +127,9 @@ INCIDENTS = [
         page="KVCertificateNotRenewed", cluster=clusters.ExternalCACluster),
 ]
 PAIRS = [
+    # With one of three replicas gone, every write waits for the slow disk.
     Pair("A host dies, and a leader's disk becomes slow", hosts.host_loss, "RK008", threshold=3, health="degraded",
-         second=faults.slow_disk, second_code="RK021", cluster=hosts.SharedHostCluster,
+         page="KVLatencyBudget", second=faults.slow_disk, second_code="RK021", cluster=hosts.SharedHostCluster,
          markers=("extended", "gray_detection")),
     Pair("One node is short of memory, and another's clock jumps", hosts.memory_pressure, "RK087", health="degraded",
          second=faults.clock_skew, second_code="RK023", is_second_harmless=True,
@@ -183,7 +184,8 @@ def observer(row, request, tmp_path):
         tab.goto(f"http://{controllers[0]}/console/")
 
         monitoring.start_alertmanager(targets=len(cluster.daemons))
-        time.sleep(max(0, learned - time.monotonic()))
+        # Alerts that the cluster's layout always causes must be pending before a test notes them.
+        time.sleep(max(MINUTE, learned - time.monotonic()))
         observer = Observer(cluster, monitoring, tab)
         poll(observer.assert_no_incident, 60, "a healthy cluster")
         yield observer

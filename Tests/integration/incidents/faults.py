@@ -4,14 +4,13 @@ A fault is a context manager: it injects on entry, yields the subjects that `doc
 removes the cause on exit.
 """
 
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
 from conftest import fill_up, wait_for
 from throttling import throttled
 
-from incidents.clients import KEYS, TABLES, repeating, traffic
+from incidents.clients import KEYS, TABLES, traffic
 from incidents.clusters import succeed
 
 
@@ -73,16 +72,9 @@ def stalling_leader(cluster):
 @contextmanager
 def slow_disk(cluster):
     leader = cluster.group_of("orders")["leader"]
-
-    def delay_syncs():
-        cluster.stall(data_directory(cluster, leader))
-        time.sleep(0.3)
-        cluster.unstall()
-        # A waiting sync polls every 5 ms.
-        time.sleep(0.01)
-
-    with repeating(delay_syncs, every=0):
-        yield {"node": [leader]}
+    cluster.stall(data_directory(cluster, leader), milliseconds=300)
+    yield {"node": [leader]}
+    cluster.unstall()
 
 
 def mount_small_disk(cluster, request):
