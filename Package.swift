@@ -1,8 +1,9 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// The folders of Sources are the layers, lowest first: base, cores, parts, shells, programs. A target
-// imports only from its own layer and those below it; Tests/swift/ArchitectureTests holds it to that.
+// Each folder of Sources is a subsystem. The function that declares a target gives its layer, lowest
+// first: base, core, part, shell, program. A target imports only from its own layer and lower ones,
+// which Tests/swift/ArchitectureTests checks against this file.
 
 let settings: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
@@ -51,30 +52,56 @@ let staticRuntime: LinkerSetting = .unsafeFlags(
 
 let package = Package(name: "rangekeeper", cxxLanguageStandard: .cxx17)
 
+typealias Dependencies = [Target.Dependency]
 /// Targets with what each of them depends on.
-typealias Targets = KeyValuePairs<String, [Target.Dependency]>
+typealias Targets = KeyValuePairs<String, Dependencies>
 
 func system(_ name: String, pkgConfig: String, apt: String) -> Target {
     .systemLibrary(
         name: name, path: "Sources/C/\(name)", pkgConfig: pkgConfig, providers: [.apt([apt])])
 }
 
-func libraries(
-    in folder: String, settings: [SwiftSetting] = settings, _ targets: Targets
-) -> [Target] {
-    targets.map { name, dependencies in
-        .target(
-            name: name, dependencies: dependencies, path: "\(folder)/\(name)",
-            swiftSettings: settings + optimization(of: name) + [testable])
-    }
+func name(at path: String) -> String { String(path.split(separator: "/").last!) }
+
+func library(at path: String, _ settings: [SwiftSetting], _ dependencies: Dependencies) -> Target {
+    .target(
+        name: name(at: path), dependencies: dependencies, path: path,
+        swiftSettings: settings + optimization(of: name(at: path)) + [testable])
 }
 
-func programs(_ targets: Targets) -> [Target] {
-    targets.map { name, dependencies in
-        .executableTarget(
-            name: name, dependencies: dependencies, path: "Sources/programs/\(name)",
-            swiftSettings: settings + optimization(of: name), linkerSettings: [staticRuntime])
-    }
+func executable(at path: String, _ dependencies: Dependencies) -> Target {
+    .executableTarget(
+        name: name(at: path), dependencies: dependencies, path: path,
+        swiftSettings: settings + optimization(of: name(at: path)), linkerSettings: [staticRuntime])
+}
+
+/// The lowest layer: plain values, without I/O.
+func base(_ path: String, _ dependencies: Dependencies) -> Target {
+    library(at: "Sources/\(path)", simulated, dependencies)
+}
+
+/// Deterministic state machines and policies, without I/O, clocks or threads.
+func core(_ path: String, _ dependencies: Dependencies) -> Target {
+    library(at: "Sources/\(path)", simulated, dependencies)
+}
+
+/// Disk formats, wire formats, API types and engines.
+func part(_ path: String, _ dependencies: Dependencies) -> Target {
+    library(at: "Sources/\(path)", settings, dependencies)
+}
+
+/// Sockets, threads and files, and the runtimes that drive the cores.
+func shell(_ path: String, _ dependencies: Dependencies) -> Target {
+    library(at: "Sources/\(path)", settings, dependencies)
+}
+
+/// The highest layer: entry points of daemons, and tools.
+func program(_ path: String, _ dependencies: Dependencies) -> Target {
+    executable(at: "Sources/\(path)", dependencies)
+}
+
+func testSupport(_ targets: Targets) -> [Target] {
+    targets.map { library(at: "Tests/support/\($0)", simulated, $1) }
 }
 
 func tests(_ targets: Targets, resources: [Resource]? = nil) -> [Target] {
@@ -120,185 +147,274 @@ package.targets += [
         linkerSettings: ["lua5.1", "lua5.1-cjson", "lua5.1-bitop", "m"].map { .linkedLibrary($0) }),
 ]
 
-package.targets += libraries(in: "Sources/base", settings: simulated, ["KVBase": []])
+// Types and utilities that every subsystem uses.
+package.targets += [
+    base("base/KVBase", []),
+    part("base/Threads", ["KVBase"]),
+    part("base/Checksum", ["KVBase", "CISAL"]),
+    part("base/Compression", ["KVBase", "CZstd", "CZlib"]),
+    part("base/BuildInfo", ["KVBase", "CRevision"]),
+    part("base/ChildProcess", ["KVBase", "CGlibcExtras"]),
+]
 
-package.targets += libraries(
-    in: "Sources/cores", settings: simulated,
-    [
-        "ReplicationCore": ["KVBase"],
-        "QuorumCore": ["KVBase"],
-        "ShardCore": ["KVBase", "QuorumCore"],
-        "ValueCore": ["KVBase"],
-        "CollectionCore": ["KVBase", "ShardCore", "ValueCore"],
-        "SecurityCore": ["KVBase"],
-        "PubSubCore": ["KVBase"],
-        "NodeCore": [
-            "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
-        ],
-        "RouterCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore"],
-        "BalanceCore": ["KVBase"],
-        "SettingsCore": ["KVBase"],
-        "DeployCore": ["KVBase", "SettingsCore"],
-        "TelemetryCore": ["KVBase"],
-        "HealthCore": ["KVBase", "TelemetryCore"],
-        "ControllerCore": [
-            "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "BalanceCore",
-            "SettingsCore",
-        ],
-        "MetadataCore": ["KVBase", "ReplicationCore"],
-        "BackupCore": ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore"],
-        "RestoreCore": ["KVBase", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore"],
-        "FleetCore": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore"],
-    ])
+// The data model: tables, shards, the cluster map, client operations and values.
+package.targets += [
+    core("model/ShardCore", ["KVBase", "QuorumCore"]),
+    core("model/ValueCore", ["KVBase"]),
+]
 
-package.targets += libraries(
-    in: "Sources/parts",
-    [
-        "BuildInfo": ["KVBase", "CRevision"],
-        "Threads": ["KVBase"],
-        "Checksum": ["KVBase", "CISAL"],
-        "Cryptography": ["KVBase", "SecurityCore", "COpenSSL"],
-        "Compression": ["KVBase", "CZstd", "CZlib"],
-        "RecordFiles": ["KVBase"],
-        "StorageAPI": ["KVBase", "Threads", "Checksum"],
-        "ReplicatedLog": ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"],
-        "StorageOverlay": ["KVBase", "Threads", "StorageAPI", "CPrefetch"],
-        "SecurityFiles": ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography"],
-        "LSMEngine": [
-            "KVBase", "Threads", "StorageAPI", "StorageOverlay", "CRocksDB", "CRocksDBExtras",
-        ],
-        "BTreeEngine": ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],
-        "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
-        "RESP": ["KVBase"],
-        "LuaScripts": ["KVBase", "RESP", "CLua"],
-        "RedisCommands": [
-            "KVBase", "SecurityCore", "SettingsCore", "ShardCore", "ValueCore", "RESP",
-        ],
-        "LeaderCommands": [
+// The event loop, the protocol between daemons, and HTTP.
+package.targets += [
+    part(
+        "network/WireProtocol",
+        ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"]),
+    shell("network/EventLoop", ["KVBase", "Threads", "Cryptography", "CUV"]),
+    shell("network/RPC", ["KVBase", "SecurityCore", "Cryptography", "EventLoop", "WireProtocol"]),
+    part("network/HTTPClient", ["KVBase", "Threads", "CCurl"]),
+    shell("network/AdminHTTP", ["KVBase", "SecurityCore", "EventLoop", "CMicroHTTPD"]),
+]
+
+// What all daemons share: settings, logs, metrics and systemd.
+package.targets += [
+    core("daemon/SettingsCore", ["KVBase"]),
+    shell("daemon/Configuration", ["KVBase", "SettingsCore"]),
+    core("daemon/TelemetryCore", ["KVBase"]),
+    shell("daemon/Metrics", ["KVBase", "Threads"]),
+    shell("daemon/SystemdSupport", ["KVBase", "CSystemd"]),
+    shell(
+        "daemon/Daemon",
+        [
+            "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
+            "Trust", "Compression", "TelemetryCore", "RPC", "WireProtocol", "EventLoop", "Metrics",
+            "AdminHTTP", "SystemdSupport", "Configuration",
+        ]),
+]
+
+// Storage engines.
+package.targets += [
+    part("storage/StorageAPI", ["KVBase", "Threads", "Checksum"]),
+    part("storage/StorageOverlay", ["KVBase", "Threads", "StorageAPI", "CPrefetch"]),
+    part(
+        "storage/LSMEngine",
+        ["KVBase", "Threads", "StorageAPI", "StorageOverlay", "CRocksDB", "CRocksDBExtras"]),
+    part(
+        "storage/BTreeEngine",
+        ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"]),
+]
+
+// Raft, its log on disk, and quorum replication.
+package.targets += [
+    core("replication/ReplicationCore", ["KVBase"]),
+    core("replication/QuorumCore", ["KVBase"]),
+    part(
+        "replication/ReplicatedLog",
+        ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"]),
+]
+
+// The Redis protocol and the meaning of its commands, for routers and nodes.
+package.targets += [
+    part("redis/RESP", ["KVBase"]),
+    part(
+        "redis/RedisCommands",
+        ["KVBase", "SecurityCore", "SettingsCore", "ShardCore", "ValueCore", "RESP"]),
+    core("redis/CollectionCore", ["KVBase", "ShardCore", "ValueCore"]),
+    part(
+        "redis/LeaderCommands",
+        [
             "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
             "RedisCommands",
-        ],
-        "Programs": [
+        ]),
+    part(
+        "redis/Programs",
+        [
             "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
             "RedisCommands", "LeaderCommands",
-        ],
-        "SessionCore": [
-            "PubSubCore",
-            "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
-            "WireProtocol", "RedisCommands", "CollectionCore", "LeaderCommands", "Programs",
-        ],
-        "AdminAPI": ["KVBase", "SecurityCore"],
-        "ClusterReports": [
-            "KVBase", "QuorumCore", "ShardCore", "SecurityCore", "BalanceCore", "ControllerCore",
-            "BackupCore", "RestoreCore", "TelemetryCore", "HealthCore", "AdminAPI", "SettingsCore",
-        ],
-        "MetadataStore": [
-            "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
-            "MetadataCore", "ReplicatedLog",
-        ],
-        "HTTPClient": ["KVBase", "Threads", "CCurl"],
-        "EtcdMetadata": ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"],
-        "TopologyFile": [
-            "KVBase", "SettingsCore", "DeployCore", "ControllerCore", "ObjectStore", "CYAML",
-        ],
-        "ChildProcess": ["KVBase", "CGlibcExtras"],
-        "ObjectStore": [
-            "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "CExpat",
-            "CJansson", "ChildProcess",
-        ],
-        "MetadataBackup": [
-            "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
-            "DataBackup",
-            "BackupCore",
-            "ShardCore",
-        ],
-        "DataBackup": [
-            "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
-            "Checksum", "Compression", "Cryptography", "ObjectStore", "ValueCore", "Threads",
-        ],
-    ])
+        ]),
+    part("redis/LuaScripts", ["KVBase", "RESP", "CLua"]),
+    core("redis/PubSubCore", ["KVBase"]),
+]
 
-package.targets += libraries(
-    in: "Sources/shells",
-    [
-        "EventLoop": ["KVBase", "Threads", "Cryptography", "CUV"],
-        "Metrics": ["KVBase", "Threads"],
-        "AdminHTTP": ["KVBase", "SecurityCore", "EventLoop", "CMicroHTTPD"],
-        "SystemdSupport": ["KVBase", "CSystemd"],
-        "Configuration": ["KVBase", "SettingsCore"],
-        "Daemon": [
-            "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
-            "Trust", "Compression", "TelemetryCore", "RPC", "WireProtocol",
-            "EventLoop", "Metrics", "AdminHTTP", "SystemdSupport", "Configuration",
-        ],
-        "RPC": ["KVBase", "SecurityCore", "Cryptography", "EventLoop", "WireProtocol"],
-        "Trust": [
+// Certificates, users and permissions.
+package.targets += [
+    core("security/SecurityCore", ["KVBase"]),
+    part("security/Cryptography", ["KVBase", "SecurityCore", "COpenSSL"]),
+    part(
+        "security/SecurityFiles",
+        ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography"]),
+    shell(
+        "security/Trust",
+        [
             "KVBase", "Checksum", "SecurityCore", "Cryptography", "ReplicatedLog", "SecurityFiles",
             "WireProtocol", "EventLoop", "RPC", "Metrics", "Configuration", "SystemdSupport",
-        ],
-        "NodeRuntime": [
-            "Checksum", "PubSubCore",
-            "KVBase", "BuildInfo", "Threads", "ReplicationCore", "QuorumCore", "ShardCore",
-            "ValueCore",
-            "NodeCore", "StorageAPI", "ReplicatedLog", "LSMEngine", "BTreeEngine", "WireProtocol",
-            "EventLoop", "RPC", "Metrics", "Daemon", "AdminHTTP", "Configuration", "SystemdSupport",
-            "SecurityCore", "Trust", "BackupCore", "ObjectStore", "DataBackup", "TelemetryCore",
-            "CollectionCore", "LeaderCommands", "Programs", "LuaScripts", "Cryptography", "RESP",
-        ],
-        "RouterRuntime": [
+        ]),
+]
+
+// Backup and restore of data and metadata.
+package.targets += [
+    core(
+        "backup/BackupCore", ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore"]),
+    core(
+        "backup/RestoreCore", ["KVBase", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore"]),
+    part(
+        "backup/ObjectStore",
+        [
+            "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "CExpat", "CJansson",
+            "ChildProcess",
+        ]),
+    part(
+        "backup/DataBackup",
+        [
+            "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
+            "Checksum", "Compression", "Cryptography", "ObjectStore", "ValueCore", "Threads",
+        ]),
+    part(
+        "backup/MetadataBackup",
+        [
+            "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
+            "DataBackup", "BackupCore", "ShardCore",
+        ]),
+]
+
+// kvnode, which stores replicas.
+package.targets += [
+    core(
+        "node/NodeCore",
+        ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore"]),
+    shell(
+        "node/NodeRuntime",
+        [
+            "Checksum", "PubSubCore", "KVBase", "BuildInfo", "Threads", "ReplicationCore",
+            "QuorumCore", "ShardCore", "ValueCore", "NodeCore", "StorageAPI", "ReplicatedLog",
+            "LSMEngine", "BTreeEngine", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
+            "AdminHTTP", "Configuration", "SystemdSupport", "SecurityCore", "Trust", "BackupCore",
+            "ObjectStore", "DataBackup", "TelemetryCore", "CollectionCore", "LeaderCommands",
+            "Programs", "LuaScripts", "Cryptography", "RESP",
+        ]),
+    program("node/kvnode", ["NodeRuntime"]),
+]
+
+// kvrouter, which serves Redis clients.
+package.targets += [
+    core("router/RouterCore", ["KVBase", "QuorumCore", "ShardCore", "ValueCore"]),
+    part(
+        "router/SessionCore",
+        [
+            "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
+            "RouterCore", "RESP", "WireProtocol", "RedisCommands", "CollectionCore",
+            "LeaderCommands", "Programs",
+        ]),
+    shell(
+        "router/RouterRuntime",
+        [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "Trust", "QuorumCore",
-            "ShardCore", "RouterCore", "SessionCore", "WireProtocol", "EventLoop", "RPC",
-            "Metrics", "PubSubCore",
-            "Daemon", "TelemetryCore",
-            "AdminHTTP", "Configuration", "SystemdSupport",
-        ],
-        "ControllerRuntime": [
+            "ShardCore", "RouterCore", "SessionCore", "WireProtocol", "EventLoop", "RPC", "Metrics",
+            "PubSubCore", "Daemon", "TelemetryCore", "AdminHTTP", "Configuration", "SystemdSupport",
+        ]),
+    program("router/kvrouter", ["RouterRuntime"]),
+]
+
+// The controllers' metadata store, embedded or in etcd.
+package.targets += [
+    core("metadata/MetadataCore", ["KVBase", "ReplicationCore"]),
+    part(
+        "metadata/MetadataStore",
+        [
+            "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore", "MetadataCore",
+            "ReplicatedLog",
+        ]),
+    part(
+        "metadata/EtcdMetadata",
+        ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"]),
+]
+
+// kvcontrollerd, the control plane.
+package.targets += [
+    core("controller/BalanceCore", ["KVBase"]),
+    core(
+        "controller/ControllerCore",
+        [
+            "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "BalanceCore",
+            "SettingsCore",
+        ]),
+    core("controller/HealthCore", ["KVBase", "TelemetryCore"]),
+    core("controller/FleetCore", ["KVBase", "ShardCore", "BalanceCore", "ControllerCore"]),
+    part("controller/AdminAPI", ["KVBase", "SecurityCore"]),
+    part(
+        "controller/ClusterReports",
+        [
+            "KVBase", "QuorumCore", "ShardCore", "SecurityCore", "BalanceCore", "ControllerCore",
+            "BackupCore", "RestoreCore", "TelemetryCore", "HealthCore", "AdminAPI", "SettingsCore",
+        ]),
+    shell(
+        "controller/ControllerRuntime",
+        [
             "KVBase", "BuildInfo", "Threads", "Checksum", "ReplicationCore", "QuorumCore",
-            "ShardCore",
-            "ControllerCore", "MetadataCore", "SecurityCore", "Cryptography", "Compression",
-            "ReplicatedLog", "MetadataStore", "EtcdMetadata", "ObjectStore", "MetadataBackup",
-            "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
-            "Trust", "AdminHTTP", "Configuration", "SystemdSupport", "FleetCore", "OperatorClient",
-            "CConsole", "BalanceCore", "AdminAPI", "RecordFiles", "ValueCore", "TelemetryCore",
-            "HealthCore", "RestoreCore", "ClusterReports", "CollectionCore",
-        ],
-        "Deployment": [
+            "ShardCore", "ControllerCore", "MetadataCore", "SecurityCore", "Cryptography",
+            "Compression", "ReplicatedLog", "MetadataStore", "EtcdMetadata", "ObjectStore",
+            "MetadataBackup", "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC",
+            "Metrics", "Daemon", "Trust", "AdminHTTP", "Configuration", "SystemdSupport",
+            "FleetCore", "OperatorClient", "CConsole", "BalanceCore", "AdminAPI", "RecordFiles",
+            "ValueCore", "TelemetryCore", "HealthCore", "RestoreCore", "ClusterReports",
+            "CollectionCore",
+        ]),
+    program("controller/kvcontrollerd", ["ControllerRuntime"]),
+]
+
+// Installation and upgrades from a topology file.
+package.targets += [
+    core("deploy/DeployCore", ["KVBase", "SettingsCore"]),
+    part(
+        "deploy/TopologyFile",
+        ["KVBase", "SettingsCore", "DeployCore", "ControllerCore", "ObjectStore", "CYAML"]),
+    shell(
+        "deploy/Deployment",
+        [
             "KVBase", "Threads", "DeployCore", "TopologyFile", "ChildProcess", "Cryptography",
             "AdminAPI", "OperatorClient",
-        ],
-        "OperatorClient": [
+        ]),
+]
+
+// kvctl and kvbench.
+package.targets += [
+    part("cli/RecordFiles", ["KVBase"]),
+    shell(
+        "cli/OperatorClient",
+        [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
             "WireProtocol", "RESP", "HTTPClient", "AdminAPI",
-        ],
-    ])
+        ]),
+    program(
+        "cli/kvctl",
+        [
+            "KVBase", "BuildInfo", "Threads", "Checksum", "ReplicationCore", "ShardCore",
+            "ControllerCore", "FleetCore", "MetadataCore", "WireProtocol", "RESP", "MetadataStore",
+            "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
+            "OperatorClient", "SecurityCore", "SecurityFiles", "Compression", "RecordFiles",
+            "AdminAPI", "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile",
+            "Deployment",
+        ]),
+    program(
+        "cli/kvbench",
+        [
+            "KVBase", "BuildInfo", "Threads", "Cryptography", "Compression", "RESP", "EventLoop",
+            "Metrics", "SettingsCore",
+        ]),
+]
 
-package.targets += programs([
-    "kvnode": ["NodeRuntime"],
-    "kvrouter": ["RouterRuntime"],
-    "kvcontrollerd": ["ControllerRuntime"],
-    "kvctl": [
-        "KVBase", "BuildInfo", "Threads", "Checksum", "ReplicationCore", "ShardCore",
-        "ControllerCore", "FleetCore", "MetadataCore", "WireProtocol", "RESP", "MetadataStore",
-        "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
-        "OperatorClient",
-        "SecurityCore", "SecurityFiles", "Compression", "RecordFiles", "AdminAPI",
-        "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile", "Deployment",
-    ],
-    "kvbench": [
-        "KVBase", "BuildInfo", "Threads", "Cryptography", "Compression", "RESP", "EventLoop",
-        "Metrics", "SettingsCore",
-    ],
-    "kvsim": [
-        "KVBase", "ReplicationCore", "ShardCore", "ControllerCore", "FleetCore", "MetadataCore",
-        "MetadataStore", "ReplicatedLog", "ObjectStore", "MetadataBackup", "WireProtocol",
-        "SimulationKit", "Scoreboard", "ClusterSimulator", "BuildInfo", "EventLoop", "RPC",
-        "TelemetryCore",
-    ],
-])
+// The simulators are not shipped.
+package.targets += [
+    executable(
+        at: "Tests/support/kvsim",
+        [
+            "KVBase", "ReplicationCore", "ShardCore", "ControllerCore", "FleetCore", "MetadataCore",
+            "MetadataStore", "ReplicatedLog", "ObjectStore", "MetadataBackup", "WireProtocol",
+            "SimulationKit", "Scoreboard", "ClusterSimulator", "BuildInfo", "EventLoop", "RPC",
+            "TelemetryCore",
+        ])
+]
 
 // What tests share. The simulators' worlds see cores and what is below them, nothing else.
-package.targets += libraries(
-    in: "Tests/support", settings: simulated,
+package.targets += testSupport(
     [
         "SimulationKit": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",

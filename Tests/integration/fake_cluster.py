@@ -1,6 +1,6 @@
 """A controller and nodes in one Python process, for tests of kvrouter alone.
 
-They speak the wire protocol of Sources/parts/WireProtocol and keep records in memory. A test scripts
+They speak the wire protocol of Sources/network/WireProtocol and keep records in memory. A test scripts
 their behaviour by `FakeNode.behave`, which sees each operation before it is done.
 """
 

@@ -12,8 +12,8 @@ from admin_client import AdminClient
 from conftest import REPOSITORY
 
 SEED = int(os.environ.get("RANGEKEEPER_SEED", "1"))
-CALLS = [*sorted((REPOSITORY / "Sources/parts/AdminAPI/Calls").glob("*.swift")),
-         REPOSITORY / "Sources/shells/ControllerRuntime/Console/ForecastChild.swift"]
+CALLS = [*sorted((REPOSITORY / "Sources/controller/AdminAPI/Calls").glob("*.swift")),
+         REPOSITORY / "Sources/controller/ControllerRuntime/Console/ForecastChild.swift"]
 #: For every argument that is a number, or has one in it.
 NUMBERS = {
     "group": [0, 2**32 - 1], "shard": [0, 2**32 - 1], "operation": [0, 2**32 - 1],

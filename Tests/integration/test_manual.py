@@ -240,13 +240,13 @@ def test_settings_exist(cluster):
     known = {setting["name"] for setting in cluster.json("config", "list")["settings"]}
     flags = {flag for program in ("kvnode", "kvrouter", "kvcontrollerd")
              for flag in re.findall(r"^ +--([a-z-]+)", run(program, "--help").stdout, re.MULTILINE)}
-    verbs = "".join(path.read_text() for path in (REPOSITORY / "Sources/parts/AdminAPI").rglob("*.swift"))
+    verbs = "".join(path.read_text() for path in (REPOSITORY / "Sources/controller/AdminAPI").rglob("*.swift"))
     known |= set(re.findall(r'Endpoint\(\s*"([a-z.-]+)"', verbs))
-    audit = (REPOSITORY / "Sources/shells/ControllerRuntime/Verbs/ControllerServer+Audit.swift").read_text()
+    audit = (REPOSITORY / "Sources/controller/ControllerRuntime/Verbs/ControllerServer+Audit.swift").read_text()
     known |= set(re.findall(r'\(verb, arguments\) = \(\s*"([a-z.-]+)"', audit))
     known |= {alias for program in ("kvnode", "kvrouter", "kvcontrollerd")
               for alias in re.findall(r"\[alias: (.*?)\]", run(program, "--help").stdout)}
-    aliases = (REPOSITORY / "Sources/cores/ControllerCore/State/RuntimeSettingAliases.swift").read_text()
+    aliases = (REPOSITORY / "Sources/controller/ControllerCore/State/RuntimeSettingAliases.swift").read_text()
     known |= set(re.findall(r'"([a-z.-]+)": \.', aliases))
     unknown = {f"{name(page)}: {setting}" for page in FOR_USERS
                for setting in re.findall(r"`([a-z]+(?:[.-][a-z]+)*\.[a-z-]+)(?: = [^`]*)?`", prose(page))

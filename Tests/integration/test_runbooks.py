@@ -26,7 +26,7 @@ PROCEDURES = [page for page in PAGES if page.stem[:2] not in ("KV", "RK")]
 
 def codes():
     found = set()
-    for source in (REPOSITORY / "Sources/cores/HealthCore").rglob("*.swift"):
+    for source in (REPOSITORY / "Sources/controller/HealthCore").rglob("*.swift"):
         found |= set(re.findall(r'"(RK\d{3})"', source.read_text()))
     return found
 

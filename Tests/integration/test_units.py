@@ -108,7 +108,7 @@ def test_the_unit_hands_over_every_secret():
 
 
 def test_exit_codes_that_are_not_tried_again():
-    code = (REPOSITORY / "Sources/cores/SettingsCore/ConfigurationError.swift").read_text()
+    code = (REPOSITORY / "Sources/daemon/SettingsCore/ConfigurationError.swift").read_text()
     codes = set(re.findall(r"case \w+ = (\d+)", code))
     for service in SERVICES.values():
         unit = (UNITS / service).read_text()

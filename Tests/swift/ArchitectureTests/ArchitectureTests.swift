@@ -16,17 +16,16 @@ enum Repository {
     }
 
     static func layers() throws -> Layers {
-        var folders: [String: String] = [:]
-        for folder in try names(in: "Sources") where folder != "C" {
-            for target in try names(in: "Sources/\(folder)") { folders[target] = folder }
-        }
-        return Layers(folders: folders)
+        let declarations = try read("Package.swift").matches(
+            of: /\b(base|core|part|shell|program)\(\s*"\w+\/(\w+)"/)
+        let layers = declarations.map { (String($0.2), String($0.1)) }
+        return Layers(declared: Dictionary(uniqueKeysWithValues: layers))
     }
 
-    /// All targets, with the directory of each.
+    /// All Swift targets, with the directory of each.
     static func targets() throws -> [(name: String, directory: String)] {
-        try (Layers.order.map { "Sources/\($0)" } + ["Tests/support", "Tests/swift"]).flatMap {
-            parent in
+        let subsystems = try names(in: "Sources").filter { $0 != "C" }.map { "Sources/\($0)" }
+        return try (subsystems + ["Tests/support", "Tests/swift"]).flatMap { parent in
             try names(in: parent).map { ($0, "\(parent)/\($0)") }
         }
     }
@@ -40,11 +39,16 @@ enum Repository {
 }
 
 @Suite struct ArchitectureTests {
-    @Test func everyFolderIsALayerOfTargets() throws {
-        #expect(Set(try Repository.names(in: "Sources")) == Set(Layers.order + ["C"]))
-        let manifest = try Repository.read("Package.swift")
+    @Test func everyTargetIsBuiltAndHasALayer() throws {
+        let (manifest, layers) = (try Repository.read("Package.swift"), try Repository.layers())
         for (name, directory) in try Repository.targets() {
-            #expect(manifest.contains("\"\(name)\": ["), "\(directory) is not built")
+            if directory.hasPrefix("Sources/") {
+                #expect(layers.declared[name] != nil, "\(directory) has no layer")
+            } else {
+                #expect(
+                    manifest.contains("\"\(name)\": [") || manifest.contains("\"\(directory)\""),
+                    "\(directory) is not built")
+            }
         }
     }
 
@@ -66,7 +70,7 @@ enum Repository {
     /// Whoever asks where a replica may go must be able to ask twice.
     @Test func choicesOfTheControllerChangeNothing() throws {
         var readers = 0
-        for path in Repository.swiftFiles(below: "Sources/cores/ControllerCore/Choices") {
+        for path in Repository.swiftFiles(below: "Sources/controller/ControllerCore/Choices") {
             let text = try Repository.read(path)
             guard text.contains("\nextension Controller {") else { continue }
             readers += 1
@@ -77,7 +81,7 @@ enum Repository {
 
     /// A rule reads a view and returns proposals. With the controller itself it could act, and share state.
     @Test func rulesDoNotExtendTheController() throws {
-        let paths = Repository.swiftFiles(below: "Sources/cores/ControllerCore/Rules")
+        let paths = Repository.swiftFiles(below: "Sources/controller/ControllerCore/Rules")
         for path in paths {
             let text = try Repository.read(path)
             for forbidden in [

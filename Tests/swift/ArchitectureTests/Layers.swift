@@ -1,12 +1,10 @@
-// The layers of the repository, as its folders say them: what every import is held to.
-
-/// The layer of each target in Sources. A target imports from its own layer and from lower ones; circles
-/// within a layer are refused by the build.
+/// The layer that Package.swift declares for each target in Sources. A target imports from its own layer
+/// and from lower ones; the build refuses cycles within a layer.
 struct Layers {
-    /// The folders of Sources, lowest first.
-    static let order = ["base", "cores", "parts", "shells", "programs"]
+    /// The layers, lowest first.
+    static let order = ["base", "core", "part", "shell", "program"]
 
-    let folders: [String: String]
+    let declared: [String: String]
 
     /// Beside the layers: the worlds of simulators, which see cores and below only.
     static let worlds = ["SimulationKit", "ControllerKit", "Scoreboard"]
@@ -15,23 +13,23 @@ struct Layers {
     /// What tests of several targets need: it sees the base and the toolchain's own modules.
     static let testKit = "TestKit"
 
-    /// Cores that are in `parts` because they use these codecs. All other rules for cores apply to them.
+    /// Cores that are in the layer `part` because they use these codecs. All other rules for cores apply to them.
     static let protocolCores = [
         "RedisCommands", "LeaderCommands", "Programs", "SessionCore", "ClusterReports",
     ]
     static let codecs = ["RESP", "WireProtocol", "AdminAPI"]
 
     func isCore(_ target: String) -> Bool {
-        folders[target] == "cores" || Self.protocolCores.contains(target)
+        declared[target] == "core" || Self.protocolCores.contains(target)
     }
 
     /// Whether nothing but the toolchain's pure modules may be used there.
     func isPure(_ target: String) -> Bool {
-        folders[target] == "base" || isCore(target) || Self.worlds.contains(target)
+        declared[target] == "base" || isCore(target) || Self.worlds.contains(target)
     }
 
     private func height(of target: String) -> Int? {
-        folders[target].flatMap { Self.order.firstIndex(of: $0) }
+        declared[target].flatMap { Self.order.firstIndex(of: $0) }
     }
 
     /// Whether the layers let `target` use `module`, another target of this repository; nil when there is
@@ -49,8 +47,10 @@ struct Layers {
         if Self.protocolCores.contains(target) {
             return isPure(module) || Self.codecs.contains(module)
         }
-        if target == Self.testKit { return folders[module] == Self.order[0] }
-        guard let height = height(of: target) else { return isTest || harness != nil }
+        if target == Self.testKit { return declared[module] == Self.order[0] }
+        guard let height = height(of: target) else {
+            return isTest || harness != nil || target == "kvsim"
+        }
         return moduleHeight <= height
     }
 }
@@ -82,8 +82,8 @@ enum Rules {
     /// with scores, and it logs the results.
     static let mayUseDouble =
         ["ClusterOverview", "OperationViews", "RunbookSteps"].map {
-            "Sources/parts/ClusterReports/Views/\($0).swift"
-        } + ["Sources/cores/CollectionCore/Score.swift"]
+            "Sources/controller/ClusterReports/Views/\($0).swift"
+        } + ["Sources/redis/CollectionCore/Score.swift"]
 
     /// What a core must not contain, as whole words in code: clocks, threads, randomness, floating
     /// point and whatever differs from run to run. The reason stands beside.

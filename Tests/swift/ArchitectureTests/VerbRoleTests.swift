@@ -4,10 +4,10 @@ import Testing
 @Suite struct VerbRoleTests {
     /// The files that declare calls or register their handlers.
     private func declarations() throws -> String {
-        let folders = ["parts/AdminAPI/Calls", "shells/ControllerRuntime/Verbs"]
+        let folders = ["controller/AdminAPI/Calls", "controller/ControllerRuntime/Verbs"]
         let paths =
             folders.flatMap { Repository.swiftFiles(below: "Sources/" + $0) } + [
-                "Sources/shells/ControllerRuntime/Console/ForecastChild.swift"
+                "Sources/controller/ControllerRuntime/Console/ForecastChild.swift"
             ]
         return try paths.map { try Repository.read($0) }.joined()
     }

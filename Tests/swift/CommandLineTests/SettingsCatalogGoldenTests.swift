@@ -27,7 +27,7 @@ import Testing
             lines +=
                 ["    public static let \(name): [Setting] = ["] + settings.map(source) + ["    ]"]
         }
-        let path = "../../Sources/cores/DeployCore/Topology/SettingsCatalog+Generated.swift"
+        let path = "../../Sources/deploy/DeployCore/Topology/SettingsCatalog+Generated.swift"
         #expect(try Golden.difference(lines + ["}"], from: path) == nil)
     }
 
