@@ -58,7 +58,7 @@ public enum Limits {
     /// Most bytes of a command to the shards of a group, in which two keys are at most. A daemon of the
     /// first level that meets a longer one than it knows ends the disk.
     public static func shardCommandBytesMax(at level: FormatVersion) -> Int {
-        level < .second ? valueBytesMax : 3 << 20
+        level < .loggedUpdates ? valueBytesMax : 3 << 20
     }
     /// Most bytes of a transaction of the metadata: an append message with it must fit a frame.
     public static let transactionBytesMax = 15 << 20

@@ -59,7 +59,7 @@ public struct ClusterCopy: Hashable, Sendable {
         revision = controller.revision
         var settings = controller.settings
         // Below format version 7 the setting has no effect, and an older kvctl cannot read it.
-        if controller.level < .seventh { settings.allowsHandovers = true }
+        if controller.level < .handovers { settings.allowsHandovers = true }
         self.settings = settings
         self.records = records.filter { record in
             Self.keys.contains(record.key)

@@ -37,13 +37,13 @@ extension Controller {
         var decision = Decision(
             number: log.next, at: clock - min(clock, ago.count / 1_000_000), nodes: nodes,
             group: group, operation: operation, shard: shard, text: text)
-        if level >= .third {
+        if level >= .decisionOrigins {
             decision.kind = kind
             decision.groups = Array(groups.prefix(Self.groupsToldMax))
             decision.table = table ?? tableName(shard, operation)
             decision.cause = cause == 0 ? log.command : cause
         }
-        if level >= .sixth {
+        if level >= .typedEvents {
             decision.storedEvent = event
             decision.links = links
             decision.check = check

@@ -41,7 +41,7 @@ extension ControllerServer {
         guard controller?.isActing == true, let quotas = controller?.quotas.stored else { return }
         let routers = sessions.values.filter { session in
             guard let peer = session.connection.peer else { return false }
-            return peer.role == .router && peer.levels.highest >= FormatVersion.sixth.rawValue
+            return peer.role == .router && peer.levels.highest >= FormatVersion.quotas.rawValue
         }
         for (router, shares) in quotaFeed.updates(of: quotas, for: routers, now: loop.now) {
             router.connection.send(.quotaShares) { writer in

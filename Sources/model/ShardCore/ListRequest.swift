@@ -27,7 +27,7 @@ public struct ListRequest: Hashable, Sendable {
     public var bytesMax: UInt32
     /// Only the number of records and the last key are wanted.
     public var isCountOnly: Bool
-    /// From `FormatVersion.sixth` on: a count to the end of the shards, in the order of routed keys, which lets a node skip
+    /// From `FormatVersion.incrementalCounts` on: a count to the end of the shards, in the order of routed keys, which lets a node skip
     /// unchanged data. `from` and the page's `lastKey` are routed keys, both inclusive, and the count may exceed `limit`.
     public var isRoutedCount: Bool
 

@@ -87,10 +87,12 @@ public enum ShardCommand: Hashable, Sendable {
     /// The level of the cluster from which on a log may hold it.
     public var level: FormatVersion {
         switch self {
-        case .restore: .fourth
-        case .adopt: .fifth
-        case .raiseEpoch, .flush: .sixth
-        case .inspect, .takeOver, .releaseHandedOver: .seventh
+        case .restore: .dataBackup
+        case .adopt: .adoptedShards
+        case .raiseEpoch: .tableSwaps
+        case .flush: .databases
+        case .inspect: .shardInspection
+        case .takeOver, .releaseHandedOver: .handovers
         default: .first
         }
     }

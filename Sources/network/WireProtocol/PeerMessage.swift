@@ -69,9 +69,9 @@ extension Message {
             writer.write(match)
             writer.write(hint)
         case .heartbeat(let term, let commit, let sentAt, let round, let heard, let isBrief):
-            let heard = level >= .fourth ? heard : nil
+            let heard = level >= .consistencyLevels ? heard : nil
             let kinds: (plain: UInt8, withStamp: UInt8) =
-                isBrief && level >= .fifth ? (11, 12) : (5, 9)
+                isBrief && level >= .briefLeases ? (11, 12) : (5, 9)
             writer.write(heard == nil ? kinds.plain : kinds.withStamp)
             writer.writeRaw(
                 bytesOf: (
@@ -81,7 +81,7 @@ extension Message {
             if let heard { writer.write(heard) }
         case .heartbeatResponse(
             let term, let accepted, let sentAt, let round, let match, let stamp):
-            let stamp = level >= .fourth ? stamp : nil
+            let stamp = level >= .consistencyLevels ? stamp : nil
             writer.write(UInt8(stamp == nil ? 6 : 10))
             writer.write(term)
             writer.write(accepted)

@@ -68,15 +68,15 @@ public enum LogCommand: Hashable, Sendable {
             (code, id, epoch) = (.shard, command.shard, command.epoch)
             command.encode(into: &value)
         case .ingested(let range):
-            try Self.require(.sixth, at: level)
+            try Self.require(.bulkTransfers, at: level)
             (code, id, epoch) = (.ingested, range.shard, range.epoch)
             range.encode(into: &value)
         case .resync(let reference):
-            try Self.require(.sixth, at: level)
+            try Self.require(.bulkTransfers, at: level)
             (code, id, epoch) = (.resync, .none, .none)
             value.write(reference)
         case .sourceRevived(let shard, let importing):
-            try Self.require(.sixth, at: level)
+            try Self.require(.bulkTransfers, at: level)
             (code, id, epoch) = (.sourceRevived, shard, importing)
         }
         try Self.check(value.count, at: level)

@@ -16,7 +16,8 @@ public struct PendingConversions: Sendable {
     public func mayInclude(
         _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, level: FormatVersion
     ) -> Bool {
-        range == .all && !filled.contains(shard) && (level < .sixth || isConvertedHash != false)
+        range == .all && !filled.contains(shard)
+            && (level < .hashConversion || isConvertedHash != false)
     }
 
     /// `shardCount`, of the group, bounds the memory for shards that are gone.

@@ -28,11 +28,11 @@ extension QuorumPlacement {
     /// It must not wait long, because the group cannot be repaired until the copy ends. Before level 6, it would repeat
     /// copies that are already complete.
     public func takeOverDelay(of replica: ReplicaID, at level: FormatVersion) -> Nanoseconds {
-        level >= .sixth && replica == newcomer ? .seconds(30) : .seconds(300)
+        level >= .bulkTransfers && replica == newcomer ? .seconds(30) : .seconds(300)
     }
 
     private func keeperOrder(at level: FormatVersion) -> [ReplicaID] {
-        guard level >= .sixth else { return owners }
+        guard level >= .bulkTransfers else { return owners }
         // The owner that is being replaced may have stopped on a node that is up.
         let stays = { (owner: ReplicaID) in sets.allSatisfy { $0.contains(owner) } }
         return owners.filter(stays) + owners.filter { !stays($0) }

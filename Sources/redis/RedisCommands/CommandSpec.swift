@@ -43,7 +43,7 @@ public struct CommandSpec: Sendable {
     /// For a command whose arguments determine where its keys are. Must accept any arguments that the arity allows.
     public var findKeys: (@Sendable (ParsedCommand) -> [Int])?
     /// Requires cluster format version 2.
-    public var isOfSecondLevel: Bool
+    public var needsLoggedUpdates: Bool
     /// Waits for all earlier commands of its connection, and blocks later ones.
     public var isBarrier: Bool
     /// Allowed before authentication.
@@ -56,7 +56,7 @@ public struct CommandSpec: Sendable {
 
     public init(
         name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
-        lastKeyPosition: Int? = nil, keyStep: Int = 1, isOfSecondLevel: Bool = false,
+        lastKeyPosition: Int? = nil, keyStep: Int = 1, needsLoggedUpdates: Bool = false,
         isBarrier: Bool = false, isOpen: Bool = false, form: String = "", summary: String,
         readOption: StaticString? = nil
     ) {
@@ -67,7 +67,7 @@ public struct CommandSpec: Sendable {
         self.keyPosition = keyPosition
         self.lastKeyPosition = lastKeyPosition
         self.keyStep = keyStep
-        self.isOfSecondLevel = isOfSecondLevel
+        self.needsLoggedUpdates = needsLoggedUpdates
         self.isBarrier = isBarrier
         self.isOpen = isOpen
         self.form = form

@@ -277,7 +277,8 @@ final class ControllerLink {
         }
         requests[id]!.end = target
         let takesOrigin =
-            connection.peer.map { $0.levels.highest >= FormatVersion.sixth.rawValue } ?? false
+            connection.peer.map { $0.levels.highest >= FormatVersion.hashConversion.rawValue }
+            ?? false
         connection.send(.tableRequest) {
             $0.write(id)
             requests[id]!.request.encode(into: &$0)

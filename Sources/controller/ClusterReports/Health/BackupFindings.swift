@@ -116,7 +116,7 @@ extension ClusterViews {
                 advice: "give every controller the backup settings of the nodes, and restart it")
         }
         // A new cluster comes to its level by itself, and until then there is nothing to be done.
-        if controller.level >= .fourth, let obstacle = controller.dataBackupObstacle,
+        if controller.level >= .dataBackup, let obstacle = controller.dataBackupObstacle,
             controller.nodes.elements.contains(where: \.isLive)
         {
             return Finding(

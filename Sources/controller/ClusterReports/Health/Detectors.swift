@@ -61,7 +61,9 @@ public struct Detectors {
         _ round: [ClientHeat], from router: ConnectionID, _ controller: Controller, now: Instant
     ) {
         // Routers learn what scripts and scans cost from format version 7, which is no change in a client's load.
-        if exchange(&includesTimedWork, with: controller.level >= .seventh) != includesTimedWork {
+        if exchange(&includesTimedWork, with: controller.level >= .measuredLoad)
+            != includesTimedWork
+        {
             tenants = NoisyTenantCheck()
         }
         let loads = round.map { client in

@@ -251,7 +251,7 @@ extension ClusterViews {
                 "the group loses the writes that "
                     + (lost.isEmpty ? "this replica lacks" : "only \(lost) had") + ": \(loss)",
                 "shards that were created, split, merged or moved in the lost entries "
-                    + (controller.level >= .fifth
+                    + (controller.level >= .adoptedShards
                         ? "continue from the newest copy in any group, or empty if there is none"
                         : "stay unavailable below format version 5: see Runbooks/lose-a-quorum.md"),
                 "a lost replica that returns is deleted, or kept and shown by doctor when it has "

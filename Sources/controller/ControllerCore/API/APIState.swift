@@ -32,7 +32,7 @@ public struct APIState: Sendable {
     mutating func accept(
         _ change: APIChange, level: FormatVersion, wallClock: UInt64
     ) throws(DatabaseError) -> MetadataTransaction {
-        guard level >= .sixth else {
+        guard level >= .apiTokens else {
             throw DatabaseError(
                 .refused,
                 "API tokens and idempotency keys need format version 6, but the cluster is at "

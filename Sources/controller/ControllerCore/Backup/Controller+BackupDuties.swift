@@ -14,7 +14,8 @@ extension Controller {
 
     /// Nodes of releases before format version 6 upload every second.
     public var dataBackupInterval: Nanoseconds {
-        level >= .sixth ? runtime.time(.dataBackupInterval) : UploadSchedule.intervalMin
+        level >= .backupDestinations
+            ? runtime.time(.dataBackupInterval) : UploadSchedule.intervalMin
     }
 
     /// The RPO: a group with a higher lag is late.
@@ -25,7 +26,7 @@ extension Controller {
 
     /// Why nothing at all is backed up; nil while some node sends changes.
     public var dataBackupObstacle: DatabaseError? {
-        guard level >= .fourth else {
+        guard level >= .dataBackup else {
             return DatabaseError(
                 .refused,
                 "data backups need format version 4, but the cluster is at \(level.rawValue): see "
@@ -55,7 +56,7 @@ extension Controller {
 
     mutating func assignDuties(now: Instant, into effects: inout ControllerEffects) {
         // A controller that has just taken over hears first who does what.
-        guard now >= dataBackup.assignAt, level >= .fourth, hasDataBackup,
+        guard now >= dataBackup.assignAt, level >= .dataBackup, hasDataBackup,
             now - actingSince >= settings.takeOverGrace
         else { return }
         dataBackup.assignAt = now + Self.dutyInterval
@@ -145,7 +146,7 @@ extension Controller {
     /// Has keys copied again where what the backup has of them does not lead to the present, though
     /// their group is stored.
     mutating func renewPages(of holes: [BackupHole]) {
-        guard isActing, level >= .fourth else { return }
+        guard isActing, level >= .dataBackup else { return }
         for hole in holes where hole.table.isStream {
             let id = GroupID(stream: hole.table)
             guard let backup = dataBackup[id], !backup.isAway, isToRenew(hole, backup) else {

@@ -311,7 +311,7 @@ extension Controller {
 
     /// Where all moves copy, records stay as earlier releases wrote them.
     func storable(_ method: MoveMethod) -> MoveMethod? {
-        level >= .seventh && settings.allowsHandovers ? method : nil
+        level >= .handovers && settings.allowsHandovers ? method : nil
     }
 
     // MARK: What there is

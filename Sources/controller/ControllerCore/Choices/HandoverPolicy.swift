@@ -16,7 +16,7 @@ struct HandoverPolicy {
             generalObjection = "a copy was requested"
         } else if !cluster.settings.allowsHandovers {
             generalObjection = "the controller setting moves.handover is off"
-        } else if cluster.level < .seventh {
+        } else if cluster.level < .handovers {
             generalObjection = "a handover needs format version 7"
         } else {
             generalObjection = nil

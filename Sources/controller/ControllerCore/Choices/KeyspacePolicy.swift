@@ -134,7 +134,7 @@ extension ClusterView {
     /// recent transactions, whereas rules that enforce a limit (`split.rate`, `split.bytes`) use `keyspace`.
     var balancingKeyspace: KeyspacePolicy {
         var policy = keyspace
-        guard level < .seventh else { return policy }
+        guard level < .colocation else { return policy }
         policy.isTransactional = { [tables = loads.transactionalTables, now] in
             tables.contains($0, now: now)
         }

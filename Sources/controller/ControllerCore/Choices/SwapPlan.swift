@@ -12,7 +12,7 @@ public struct SwapPlan: Sendable {
     public let recordCounts: [UInt64?]
 
     public init(_ name: String, with other: String, in cluster: Controller) throws(DatabaseError) {
-        guard cluster.level >= .sixth else {
+        guard cluster.level >= .tableSwaps else {
             throw DatabaseError(
                 .refused,
                 "swapping tables requires cluster format version 6, but the cluster is at "

@@ -15,7 +15,7 @@ enum TableRules {
                 request
         else { return nil }
         if quorum != nil {
-            if level < .fifth { return formatVersionTooLow(level) }
+            if level < .quorumTables { return formatVersionTooLow(level) }
             guard partitioning != .range else {
                 return DatabaseError(
                     .invalidRequest, "a quorum table must be a HASH table, not a RANGE table")
@@ -27,7 +27,7 @@ enum TableRules {
                 )
             }
         }
-        if acks != .majority, level < .fourth {
+        if acks != .majority, level < .consistencyLevels {
             return DatabaseError(
                 .refused,
                 "a table with writes at a consistency level other than majority needs format "
@@ -35,7 +35,7 @@ enum TableRules {
                     + "status")
         }
         let isOfNames = name == Table.ofNames
-        if isOfNames, level < .second {
+        if isOfNames, level < .loggedUpdates {
             return DatabaseError(
                 .refused,
                 "Redis string keys (SET, GET) need cluster format version 2, but the cluster "
@@ -48,7 +48,7 @@ enum TableRules {
         }
         let database = DatabaseID(tableName: name)
         if database?.hasTables == false || partitioning.usesSlots {
-            if level < .sixth { return lacksDatabases(at: level) }
+            if level < .databases { return lacksDatabases(at: level) }
             guard quorum == nil, partitioning.usesSlots || partitioning == .range && splits.isEmpty
             else {
                 return DatabaseError(

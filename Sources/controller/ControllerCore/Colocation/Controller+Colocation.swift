@@ -20,7 +20,7 @@ extension Controller {
     mutating func observe(
         _ links: [TransactionLink], now: Instant, into effects: inout ControllerEffects
     ) {
-        guard level >= .seventh else { return }
+        guard level >= .colocation else { return }
         var changed = SortedRecords<TableID, Table>()
         var decisions = 0
         for link in links {
@@ -64,7 +64,7 @@ extension Controller {
         _ change: ColocationChange, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        try requireFormatVersion(.seventh, for: "colocation and transaction scopes")
+        try requireFormatVersion(.colocation, for: "colocation and transaction scopes")
         var records: [Table]
         let text: String
         switch change {

@@ -6,7 +6,7 @@ import ShardCore
 extension ClusterEvent {
     /// The text to store at a format version. Callers may append details.
     func text(at level: FormatVersion) -> String {
-        level >= .sixth ? text : LegacyEvents.sentence(for: self) ?? text
+        level >= .typedEvents ? text : LegacyEvents.sentence(for: self) ?? text
     }
 
     private var text: String {

@@ -61,7 +61,7 @@ extension Controller {
     ) {
         let id = node.record.id
         nodes.update(id) { $0.probation = probation }
-        if level >= .sixth, probation.record != node.probation.record {
+        if level >= .storedProbation, probation.record != node.probation.record {
             store(transaction(saving: probation, of: id), then: .nothing, into: &effects)
         }
         guard let change else { return }
@@ -103,7 +103,7 @@ extension Controller {
     /// Empty below level 6.
     func transaction(saving probation: Probation, of id: NodeID) -> MetadataTransaction {
         var transaction = MetadataTransaction()
-        guard level >= .sixth else { return transaction }
+        guard level >= .storedProbation else { return transaction }
         if probation.record.isEmpty {
             transaction.changes = [.delete(key: StoreKey.probation(id))]
         } else {

@@ -40,7 +40,7 @@ extension Controller {
 
     /// Controllers of older levels could not even read the operation.
     func expectDataBackups() throws(DatabaseError) {
-        if level < .fourth, let obstacle = dataBackupObstacle { throw obstacle }
+        if level < .dataBackup, let obstacle = dataBackupObstacle { throw obstacle }
     }
 
     /// Asks for it once in each controller's time.
@@ -115,7 +115,7 @@ extension Controller {
 
     /// Brings the backup up to the present. Nothing reports the end: the caller polls the backup.
     mutating func markLogs() {
-        guard isActing, level >= .fourth, hasDataBackup else { return }
+        guard isActing, level >= .dataBackup, hasDataBackup else { return }
         dataBackup.uploads.flush()
         for log in backedUpLogs {
             guard let writer = log.writer else { continue }

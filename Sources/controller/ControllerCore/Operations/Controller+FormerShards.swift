@@ -99,7 +99,7 @@ extension Controller {
     /// From level 6 on the log does not carry the moved records. A member that was away pulls them from the former
     /// copy, and without that needs a copy of its whole group.
     private mutating func keepsForMember(_ id: OperationID, now: Instant) -> Bool {
-        guard level >= .sixth, let status = leftovers.former[id], let end = status.moveEnd,
+        guard level >= .bulkTransfers, let status = leftovers.former[id], let end = status.moveEnd,
             let group = groups[end.group], tables.isActive(status.record.table),
             !status.isDisputed, runtime[.releaseAfter] > 0
         else { return false }

@@ -173,7 +173,9 @@ extension Controller {
         _ id: OperationID, _ table: TableID, _ outcome: CommandOutcome, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        if level >= .sixth, tables.claims.shouldRepeat(table, after: outcome.error) { return }
+        if level >= .hashConversion, tables.claims.shouldRepeat(table, after: outcome.error) {
+            return
+        }
         if let error = outcome.error {
             guard [.wrongKind, .tableExists, .isTable].contains(error.code) else { return }
             decide(

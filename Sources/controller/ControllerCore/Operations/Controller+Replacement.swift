@@ -112,7 +112,7 @@ extension Controller {
         for status: OperationStatus, in group: GroupStatus, now: Instant
     ) {
         let record = status.record
-        guard level >= .sixth, [.adding, .catchingUp].contains(record.step),
+        guard level >= .bulkTransfers, [.adding, .catchingUp].contains(record.step),
             now >= status.nameSourcesAt, nodes[record.new.node]?.isLive == true
         else { return }
         let healthy = group.record.placements.filter { place in
@@ -134,7 +134,7 @@ extension Controller {
         let record = status.record
         operations.rest(record.id, now: now)
         operations.update(record.id) { $0.newReplica = NewReplicaWatch() }
-        guard level >= .sixth, record.step != .creating, !drivers.isEmpty,
+        guard level >= .bulkTransfers, record.step != .creating, !drivers.isEmpty,
             now >= status.holdAgainAt
         else { return }
         for node in drivers {
@@ -147,7 +147,7 @@ extension Controller {
     /// Whether the new replica's node is down, and worth waiting for. Copies resume from level 6 on.
     private mutating func awaitsReturn(_ status: OperationStatus, now: Instant) -> Bool {
         let record = status.record
-        guard level >= .sixth, [.adding, .catchingUp].contains(record.step),
+        guard level >= .bulkTransfers, [.adding, .catchingUp].contains(record.step),
             let node = nodes[record.new.node],
             node.health == .down, !node.wasWiped
         else { return false }
@@ -300,7 +300,7 @@ extension Controller {
             keepsUp = $0.newReplica.keepsUp(
                 match: member.match, leaderLast: view.report.lastIndex, now: now)
         }
-        guard member.match != .none, lag <= Self.caughtUpEntries, keepsUp || level < .sixth,
+        guard member.match != .none, lag <= Self.caughtUpEntries, keepsUp || level < .bulkTransfers,
             let own = groups.newcomers[record.new.replica], own.state == .active,
             nodes[record.new.node]?.isLive == true
         else { return }
@@ -327,7 +327,7 @@ extension Controller {
             ?? bytes(of: record.group).share(min(last, member.match.rawValue), of: last)
         operations.copy(record.id, now: now) { $0.reach(reached, now: now) }
         // A copy that resumes repeats its last slices.
-        let resumes = level >= .sixth
+        let resumes = level >= .bulkTransfers
         operations.update(record.id) { status in
             let most = status.copied.bytes
             let sent = member.snapshotBytes ?? most

@@ -67,7 +67,7 @@ extension Controller {
     /// While its group has no live majority, even an outdated replica is kept. Nodes can set one aside
     /// from format version 2 on.
     private func mayBeBestCopy(_ replica: RetiredReplica) -> Bool {
-        guard level >= .second, let places = groups[replica.group]?.record.placements else {
+        guard level >= .quorumRecovery, let places = groups[replica.group]?.record.placements else {
             return false
         }
         let live = places.count { nodes[$0.node]?.isLive == true }

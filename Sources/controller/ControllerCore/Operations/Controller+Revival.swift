@@ -52,7 +52,7 @@ extension Controller {
         of id: GroupID, from wanted: String?, now: Instant
     ) throws(DatabaseError) -> QuorumRecoveryPlan {
         let group = try find(group: id)
-        guard level >= .second else {
+        guard level >= .quorumRecovery else {
             throw DatabaseError(
                 .refused,
                 "unsafe quorum recovery needs format version 2, but the cluster is at "
@@ -176,7 +176,7 @@ extension Controller {
             var outcome =
                 "\(event.text(at: level)), led by "
                 + "\(name(group.leader.node)); repair adds the others"
-            if level >= .fifth {
+            if level >= .adoptedShards {
                 guard let next = reconcile(behind: record, now: now, into: &effects) else { return }
                 outcome += ", and operation \(next) reconciles its shards with the map"
             }

@@ -344,7 +344,7 @@ extension Controller {
         let done = event.text(at: level)
         if record.isCancelled {
             let stopped =
-                level >= .sixth
+                level >= .typedEvents
                 ? "stopped by the operator after the split: " : LegacyEvents.cancelledSplit
             return finish(
                 change, as: .cancelled, stopped + done, event: event,

@@ -31,7 +31,7 @@ extension Controller {
         {
             throw objection
         }
-        guard level >= .sixth || wanted.location.isEmpty && !wanted.skipsGaps else {
+        guard level >= .backupDestinations || wanted.location.isEmpty && !wanted.skipsGaps else {
             throw DatabaseError(
                 .refused,
                 "restoring table \(wanted.name) from a separate source or across gaps needs format "
@@ -59,7 +59,7 @@ extension Controller {
             ids.table = max(ids.table, table.id.rawValue + 1)
         } else {
             // Older nodes restore the claims in `_keys`, which refer to the lost cluster's IDs.
-            guard !wanted.keepsID || level >= .sixth else {
+            guard !wanted.keepsID || level >= .backupDestinations else {
                 throw DatabaseError(
                     .refused,
                     "ID \(table.id) of table \(table.name) was already used in this cluster; assigning "
@@ -85,7 +85,7 @@ extension Controller {
             // The cluster is as empty as it was.
             ids.table = nextTable
             guard wanted.keepsID else { throw error }
-            let lacksNodes = error.code == .refused && level >= .fourth
+            let lacksNodes = error.code == .refused && level >= .dataBackup
             throw DatabaseError(
                 error.code,
                 "table \(table.name) cannot be restored: \(error.message)"
@@ -134,7 +134,7 @@ extension Controller {
         _ table: Table, _ ranges: [KeyRange], joining set: RestoredColocation? = nil,
         in change: inout OperationChange
     ) throws(DatabaseError) {
-        try requireFormatVersion(.fourth, for: "restores")
+        try requireFormatVersion(.dataBackup, for: "restores")
         guard tables.total < settings.tablesMax else {
             throw DatabaseError(
                 .tooLarge,
@@ -144,8 +144,8 @@ extension Controller {
         table.state = .restoring
         let servesTransactions =
             table.colocation != nil || table.name == Table.ofNames && runtime[.splitKeys] == 0
-        table.colocation = level >= .seventh ? set?.colocation : nil
-        if level < .seventh { table.transactionScope = .block }
+        table.colocation = level >= .colocation ? set?.colocation : nil
+        if level < .colocation { table.transactionScope = .block }
         var takers = takers(of: GroupKind(table))
         if takers.isEmpty {
             change.newGroups = try plan(GroupKind(table)).get()
@@ -395,7 +395,7 @@ extension Controller {
             }
         case (.verifying, _) where operations.isHeldBack(record): break
         case (.verifying, false):
-            verify(part, shard, checksCollections: level >= .seventh, of: id, now: now)
+            verify(part, shard, checksCollections: level >= .shardInspection, of: id, now: now)
         case (.verifying, true):
             return compare(
                 part, shard, work, isDrill: record.kind == .drill, of: id, now: now)
@@ -461,7 +461,7 @@ extension Controller {
     private mutating func order(
         _ node: NodeID, toRead shard: Shard, _ work: TableRestore, of id: OperationID, now: Instant
     ) -> DatabaseError? {
-        guard level >= .sixth else { return nil }
+        guard level >= .backupDestinations else { return nil }
         return restoreSources.order(node, toRead: shard.id, work, of: id, &outbox, now: now)
     }
 
@@ -658,7 +658,7 @@ extension Controller {
             let text = event.text(at: level)
             // Logged now, because the table stays even if the operation is cancelled. Below level 6 the
             // operation's last entry stands for the event.
-            if level >= .sixth {
+            if level >= .typedEvents {
                 decide(
                     "operation \(record.id): \(text)", event: event, operation: record.id, now: now,
                     into: &effects)

@@ -94,7 +94,7 @@ extension Controller {
             let (leader, next) = try? planTransfer(of: id, to: name(node))
         else { return }
         // An older controller would carry out a proposed transfer at once.
-        guard level >= .sixth else {
+        guard level >= .proposedTransfers else {
             return sayOnce(
                 rule, .group(id),
                 "\(rule.rawValue) suggests moving the leader of group \(id) to \(name(node)): \(reason)",

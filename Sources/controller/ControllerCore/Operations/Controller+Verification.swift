@@ -50,7 +50,7 @@ extension Controller {
     mutating func beginVerification(
         of name: String?, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        try requireFormatVersion(.seventh, for: "table verifications")
+        try requireFormatVersion(.shardInspection, for: "table verifications")
         if let running = operations.open.first(where: { $0.record.kind == .verifyTables }) {
             throw isWorkedOn("the tables", running)
         }

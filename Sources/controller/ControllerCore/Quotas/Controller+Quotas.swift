@@ -40,7 +40,7 @@ extension Controller {
         _ change: QuotaChange, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        try requireFormatVersion(.sixth, for: "quotas")
+        try requireFormatVersion(.quotas, for: "quotas")
         let key = StoreKey.quota(change.subject)
         var transaction = MetadataTransaction()
         let text: String

@@ -74,7 +74,7 @@ extension MetadataRecovery {
 
     /// No node knows how long it was to be kept. By the default the first controller would at once delete what is older.
     mutating func keepDataBackup() {
-        guard level >= .fourth else { return }
+        guard level >= .dataBackup else { return }
         let (name, longest) = (RuntimeSetting.dataBackupKeep.name, "3650d")
         settings.append((name, longest))
         note(

@@ -376,7 +376,7 @@ extension MetadataRecovery {
         guard case .fenced = claim.holding.standing, !owners.isEmpty,
             owners.allSatisfy({ $0.epoch > held.epoch.next() && $0.group != claim.group })
         else { return false }
-        let mayBeHandover = holdings.contains { $0.level >= FormatVersion.seventh.rawValue }
+        let mayBeHandover = holdings.contains { $0.level >= FormatVersion.handovers.rawValue }
         former.append(
             FormerShard(
                 operation: IDAllocators.take(&nextOperation), shard: held.id, table: held.table,

@@ -79,7 +79,7 @@ public struct RouterMembers: Sendable {
     /// controllers reject these records; they are stored once the upgrade is finalized.
     mutating func takeChanges(at level: FormatVersion) -> MetadataTransaction {
         var transaction = MetadataTransaction()
-        guard level >= .sixth, !unsaved.isEmpty else { return transaction }
+        guard level >= .routerMembers, !unsaved.isEmpty else { return transaction }
         for entry in entries where unsaved.remove(entry.slot) != nil {
             transaction.put(StoreKey.router(entry.slot)) { entry.member.encode(into: &$0) }
         }

@@ -6,7 +6,7 @@ import ShardCore
 struct LargeGroupRule: Rule {
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         // Below that level, moves go through the log.
-        guard cluster.level >= .sixth, cluster.mode(of: .largeShard) != .off,
+        guard cluster.level >= .bulkTransfers, cluster.mode(of: .largeShard) != .off,
             cluster.hasRoomToAct(.largeShard)
         else {
             return []

@@ -26,7 +26,7 @@ struct LogTailRule: Rule {
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         // Below that version, nothing reunites a table with rare transactions. A proposed key would be far from the end
         // once it is approved.
-        guard cluster.level >= .seventh, cluster.mode(of: .largeShard) == .auto else {
+        guard cluster.level >= .colocation, cluster.mode(of: .largeShard) == .auto else {
             watches = [:]
             return []
         }

@@ -63,7 +63,7 @@ extension ClusterView {
     /// An operator who has set only `repair.after` has already chosen when repair begins. Below format version 7,
     /// nodes do not report the writes that a wait would make fail.
     var repairGrace: Nanoseconds {
-        guard level >= .seventh else { return .zero }
+        guard level >= .storedTimers else { return .zero }
         let isStartChosen =
             runtime.explicit(.repairAfter) != nil
             || settings.repairAfter != ControllerSettings.defaultRepairAfter

@@ -16,7 +16,9 @@ extension Controller {
     public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
 
     /// The setting `copy.rate` in bytes per second; nil while it is off, or while some nodes may not know it.
-    public var copyRateLimit: UInt64? { level >= .seventh ? runtime.explicit(.copyRate) : nil }
+    public var copyRateLimit: UInt64? {
+        level >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
+    }
 
     /// For so long at most a rule waits before it answers a failure or a load.
     public var longestWait: Nanoseconds {

@@ -30,7 +30,7 @@ extension Controller {
         }
         let leads = report.role == .leader && report.state == .active
         // Older nodes would take the reminder for that of a group with a leader.
-        let isWitnessedOwner = report.role == .leaderless && level >= .sixth
+        let isWitnessedOwner = report.role == .leaderless && level >= .quorumRollbackDetection
         // Read before the update, which would copy the group's arrays if `group` were still in use.
         let leader = group.leader
         let isFirst = leader.term == .none && group.reports[index]?.lastIndex != LogIndex.none

@@ -75,7 +75,7 @@ extension Controller {
         let isSet = max(clock, expected) - min(clock, expected) > Self.clockStepMax
         if upgradeWaitSeen?.since != rise.since { upgradeWaitSeen = rise.since.map { ($0, now) } }
         // Held before its security is stored, a new cluster would pass for one that was founded open.
-        let mustGoOn = rise.isFounding && level < .third && desk.founded != nil
+        let mustGoOn = rise.isFounding && level < .authentication && desk.founded != nil
         let next = (isSet ? rise.interrupted() : rise).next(
             daemons, after: upgradeWait, isHeld: isRiseHeld && !mustGoOn,
             clock: isSet ? clock : clock + upgradeWaitLead, revision: revision, term: term)
@@ -111,7 +111,7 @@ extension Controller {
         }
         var transaction = MetadataTransaction()
         transaction.changes = rise.changes(to: next, version: settings.version)
-        if next.level >= .third, level < .third {
+        if next.level >= .authentication, level < .authentication {
             transaction.changes += foundSecurity()
         }
         store(transaction, then: .levelRise(next, request), into: &effects)
@@ -123,7 +123,7 @@ extension Controller {
     ) {
         isRiseOnItsWay = false
         // Nothing else of it can be stored below its level.
-        let isFounded = level < .third && !desk.storing.isEmpty
+        let isFounded = level < .authentication && !desk.storing.isEmpty
         rise = next
         effects.append(.levels)
         if isFounded { securityStored(now: now, into: &effects) }

@@ -10,7 +10,7 @@ import ValueCore
 
 extension Controller {
     /// Whoever meets the claim of a table that is still being created finds it in the map.
-    var showsNewTables: Bool { level >= .second }
+    var showsNewTables: Bool { level >= .loggedUpdates }
 
     // MARK: Claims
 
@@ -120,7 +120,7 @@ extension Controller {
         if case .claim(let table, _) = action { stale = tables.claims.holder(ofNameOf: table) }
         RecordUpdate(action, gone: stale).encode(into: &update)
         var flags: OperationFlags = []
-        if case .claim(_, into: let shard) = action, shard != .none, level >= .sixth {
+        if case .claim(_, into: let shard) = action, shard != .none, level >= .hashConversion {
             flags = .keepsSequencer
         }
         var writer = ByteWriter()
@@ -141,7 +141,7 @@ extension Controller {
         let retryAt = now + settings.commandRetryDelay
         // A restored `_keys` may be from the other side of a swap.
         let isRepeated =
-            level >= .sixth && tables.procedures[id]?.operation != OperationID.none
+            level >= .hashConversion && tables.procedures[id]?.operation != OperationID.none
             && tables.claims.shouldRepeat(named, after: outcome.error)
         var refusal: DatabaseError?
         tables.update(id) { procedure in
@@ -205,7 +205,7 @@ extension Controller {
         table.id = IDAllocators.take(&ids.table)
         table.name = name
         table.state = .creating
-        table.isConvertedHash = level >= .sixth
+        table.isConvertedHash = level >= .hashConversion
         begin(table, on: [home.group], takesHash: true, waiter, into: &effects)
     }
 

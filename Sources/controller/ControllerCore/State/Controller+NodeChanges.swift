@@ -68,7 +68,7 @@ extension Controller {
     ) throws(DatabaseError) {
         let node = try find(node: name)
         let id = node.record.id
-        let repair = level >= .seventh ? SpareReturn.repair(of: id, in: operations) : nil
+        let repair = level >= .spareReturn ? SpareReturn.repair(of: id, in: operations) : nil
         // A script that returns a repaired node to the pool must not fail because the controller was faster.
         guard node.record.isSpare != isSpare || (isSpare && repair != nil) else {
             throw DatabaseError(

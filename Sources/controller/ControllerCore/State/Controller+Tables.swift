@@ -21,7 +21,7 @@ extension Controller {
         case .confirmMap where tables.lingering.isEmpty: outbox.answer(request, nil)
         case .confirmMap: followLingering(waiter, body)
         case .number: issueNumber(request, into: &effects)
-        case .flush where level < .sixth:
+        case .flush where level < .databases:
             outbox.answer(request, TableRules.lacksDatabases(at: level))
         case .flush(let database):
             guard let id = tables.id(named: database.tableName), tables.isActive(id) else {
@@ -110,7 +110,7 @@ extension Controller {
 
     /// A number that no node has, and no other process gets.
     private mutating func issueNumber(_ request: RequestID, into effects: inout ControllerEffects) {
-        guard level >= .fifth else {
+        guard level >= .quorumTables else {
             return outbox.answer(request, TableRules.formatVersionTooLow(level))
         }
         let number: NodeID = IDAllocators.take(&ids.node)

@@ -53,6 +53,6 @@ struct StoredTimer: Sendable {
 
 extension ClusterView {
     var timerReading: StoredTimer.Reading {
-        .init(now: now, wallClock: level >= .seventh && clock != nil ? wallClock(now) : nil)
+        .init(now: now, wallClock: level >= .storedTimers && clock != nil ? wallClock(now) : nil)
     }
 }

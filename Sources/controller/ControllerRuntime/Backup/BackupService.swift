@@ -116,7 +116,9 @@ final class BackupService: Sendable {
     }
 
     func follow(_ version: FormatVersion) {
-        if version >= .sixth, awaitsFormat.exchange(false, ordering: .relaxed) { wakeUp.signal() }
+        if version >= .backupDestinations, awaitsFormat.exchange(false, ordering: .relaxed) {
+            wakeUp.signal()
+        }
     }
 
     /// This controller acts. Answers the session's number.

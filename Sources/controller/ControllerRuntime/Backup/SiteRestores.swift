@@ -83,7 +83,9 @@ final class SiteRestores {
             switch result {
             case .failure(let error): jobs.end(id, .failure(error))
             case .success(let plan):
-                if let sample = plan.sample, server.controller?.level ?? .first >= .sixth {
+                if let sample = plan.sample,
+                    server.controller?.level ?? .first >= .backupDestinations
+                {
                     var source = plan.source
                     source.secrets.credentials = opened.currentCredentials
                     server.step(.restoreSource(.probe(id, source, object: sample)))
@@ -252,7 +254,7 @@ final class SiteRestores {
             problems: plan.problems.map { BackupFindingView(name: $0.table, problem: $0.problem) })
         (view.source, view.notes) = (plan.source.location, plan.notes)
         view.incompleteKeys = listedKeys(of: plan)
-        if controller.level < .seventh, !plan.incompleteCollections.isEmpty {
+        if controller.level < .largeFields, !plan.incompleteCollections.isEmpty {
             view.notes.append(
                 "below format version 7, nodes of release 0.4 may restore these collections damaged, "
                     + "and nothing checks them: finalize the upgrade first, or run kvctl table verify after it"

@@ -68,7 +68,7 @@ extension ControllerServer {
             }
         }
         // Below format version 6 nothing is stored, so each controller goes by what it remembers.
-        let seen = rise.level >= .sixth ? routers : levels.routers.values.map(\.hello)
+        let seen = rise.level >= .routerMembers ? routers : levels.routers.values.map(\.hello)
         let routerTargets = ScrapeTarget.routers(
             stored: state.range(prefix: RouterMember.keyPrefix).compactMap {
                 try? RouterMember(decoding: $0.value).identity

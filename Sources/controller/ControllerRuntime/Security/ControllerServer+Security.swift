@@ -247,7 +247,7 @@ extension ControllerSession {
     /// Of nodes and routers that know its level.
     func tell(_ state: SecurityState) {
         guard let peer = connection.peer, peer.role == .node || peer.role == .router,
-            peer.levels.highest >= FormatVersion.third.rawValue, state.number > 0
+            peer.levels.highest >= FormatVersion.authentication.rawValue, state.number > 0
         else { return }
         let told = peer.role == .router ? state : state.withoutPasswords
         connection.send(.security) { told.encode(into: &$0) }

@@ -52,7 +52,8 @@ extension ControllerSession: AdminCaller {
     func answer(_ token: UInt32, _ json: Bytes) {
         let knowsPieces =
             connection.peer.map {
-                $0.role == .operatorTool && $0.levels.highest >= FormatVersion.second.rawValue
+                $0.role == .operatorTool
+                    && $0.levels.highest >= FormatVersion.loggedUpdates.rawValue
             } ?? false
         let most = knowsPieces ? Limits.answerBytesMax : Limits.frameBytesMax - 16
         guard json.count <= most else {

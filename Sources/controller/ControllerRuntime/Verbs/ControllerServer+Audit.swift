@@ -106,7 +106,7 @@ extension ControllerServer {
         if let user = origin?.user { shown["clientUser"] = .string(user) }
         if let address = origin?.address { shown["clientAddress"] = .string(address) }
         let text = JSONValue.object(shown).encoded(pretty: false)
-        let proven = controller.level >= .third ? caller.principal.auditName : nil
+        let proven = controller.level >= .authentication ? caller.principal.auditName : nil
         let request = AuditState.Request(
             number: controller.auditHead.next,
             caller: Self.cut(caller.name, 128), proven: proven,

@@ -36,7 +36,7 @@ extension ControllerServer {
     func acceptCertificates(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
         let controller = try acting()
         // Checked before a CA root secret is generated.
-        guard controller.level >= .third || controller.rise.isFounding else {
+        guard controller.level >= .authentication || controller.rise.isFounding else {
             throw DatabaseError(
                 .refused,
                 "certificates need format version 3, but the cluster is at \(controller.level.rawValue): see "
@@ -110,7 +110,7 @@ extension ControllerServer {
         }
         let controller = try acting()
         guard
-            controller.level < .third || controller.security.state.number > 0
+            controller.level < .authentication || controller.security.state.number > 0
                 || controller.securityInForce.mode == .open
         else {
             throw DatabaseError(

@@ -57,7 +57,7 @@ final class SplitChecks {
             let connection = node.connection.flatMap({ server.sessions[$0]?.connection }),
             let peer = connection.peer
         else { return retry(id) }
-        guard peer.levels.highest >= FormatVersion.seventh.rawValue else {
+        guard peer.levels.highest >= FormatVersion.shardInspection.rawValue else {
             return finish(id, .unknown)
         }
         let message = NodeCommands(

@@ -342,7 +342,8 @@ public struct ApplyPlanner {
     private mutating func configureCluster() {
         stage = .cluster
         var wanted = topology.clusterSettings
-        if plan.completesCreation, situation.observed.build.formatVersion ?? .first >= .sixth {
+        if plan.completesCreation, situation.observed.build.formatVersion ?? .first >= .clusterNames
+        {
             wanted["cluster.name"] = wanted["cluster.name"] ?? topology.name
         }
         let changes = Set(situation.inventory.settings + wanted.keys).sorted()

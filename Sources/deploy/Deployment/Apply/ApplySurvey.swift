@@ -40,7 +40,7 @@ struct ApplySurvey {
                     clamping: try calls.view("upgrade status", as: UpgradeView.self).level))
         }
         self.topology.chooseBackupSettings(
-            supportsDestination: format.map { $0 >= .sixth } ?? false,
+            supportsDestination: format.map { $0 >= .backupDestinations } ?? false,
             installed: topology.daemons(.controller).compactMap {
                 observed.hosts[$0.name]?.files[$1.settingsPath]?.text
             })

@@ -72,7 +72,7 @@ final class ControllerLink {
             isFirst: isFirst)
         loadNumber = node.loadNumber
         // An older controller would take the padding before this field for a backup report.
-        if (connection.peer?.levels.highest ?? 0) < FormatVersion.sixth.rawValue {
+        if (connection.peer?.levels.highest ?? 0) < FormatVersion.loadReports.rawValue {
             heartbeat.load?.transactionalTables = []
         }
         connection.send(.nodeHeartbeat) { heartbeat.encode(into: &$0) }

@@ -64,7 +64,7 @@ extension NodeServer {
     /// The load of the groups that are led here.
     func measureLoad() -> LoadReport {
         let measured = vitals.take()
-        var report = load.report(groupTotals, withCosts: level >= .sixth, now: now) {
+        var report = load.report(groupTotals, withCosts: level >= .loadReports, now: now) {
             group, shard in
             guard let replica = replicas[group], replica.isLeader,
                 let owned = replica.store.state.shards[shard]
@@ -72,18 +72,18 @@ extension NodeServer {
             if case .fenced = owned.phase { return nil }
             return owned
         }
-        if level >= .sixth { report.vitals = measured }
+        if level >= .loadReports { report.vitals = measured }
         report.transactionalTables = transactionalTables.report(now: now)
         report.blockedGroups = replicas.elements.filter { $0.answersForAll.isBlocked }.map(\.group)
         let untimed = costs.update()
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
-        if level < .seventh { report.timings = nil }
+        if level < .measuredLoad { report.timings = nil }
         peers.measure(now: now)
         // A long interruption also breaks the connection to the controller, and must be reported once that is back.
         if controllers.canReport {
             let links = peers.takeReports(now: now)
-            if level >= .seventh { report.links = links }
+            if level >= .colocation { report.links = links }
         }
         return report
     }
@@ -107,7 +107,7 @@ extension GroupReplica {
             isServing: isLeader && core.canPropose,
             members: isLeader && isLed ? memberReports() : [])
         if let failure, disk.failure == nil { report.failure = failure.message }
-        if node.level >= .sixth { report.shortage = fills.shortage }
+        if node.level >= .bulkTransfers { report.shortage = fills.shortage }
         return report
     }
 

@@ -28,7 +28,7 @@ extension NodeServer {
             groups: Array(cluster.map.groups.elements))
         // Tools of lower levels take no more than they know.
         let levels = connection.peer?.levels ?? .first
-        if keyring.state.number > 0, levels.highest >= FormatVersion.third.rawValue {
+        if keyring.state.number > 0, levels.highest >= FormatVersion.authentication.rawValue {
             var writer = ByteWriter()
             keyring.state.encode(into: &writer)
             head.security = writer.take()
@@ -36,7 +36,8 @@ extension NodeServer {
         connection.send(.holdings) { head.encodeHead(into: &$0) }
         for replica in replicas.elements {
             var holding = replica.holding
-            holding.isLeaderless = !replica.isLed && levels.highest >= FormatVersion.fifth.rawValue
+            holding.isLeaderless =
+                !replica.isLed && levels.highest >= FormatVersion.quorumTables.rawValue
             connection.send(.holdings) { holding.encode(into: &$0) }
         }
         connection.send(.holdings) { _ in }

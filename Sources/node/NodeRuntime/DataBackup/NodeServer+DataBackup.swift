@@ -15,7 +15,7 @@ import WireProtocol
 extension NodeServer {
     /// Notes from now on what is applied here, if there is a place for it and the cluster's level has backups.
     func openCapture() {
-        guard capture == nil, level >= .fourth, let disk = disks.first else { return }
+        guard capture == nil, level >= .dataBackup, let disk = disks.first else { return }
         guard let place = settings.dataBackup else {
             return disk.worker.submit { [path = disk.path] in ChangeSpool.clear(path) }
         }

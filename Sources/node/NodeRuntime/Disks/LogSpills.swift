@@ -168,7 +168,7 @@ final class LogSpills {
     }
 
     private func updateLimit(of replica: GroupReplica, shortfall: UInt64 = 0) {
-        guard replica.isLed, replica.node.level >= .sixth else { return }
+        guard replica.isLed, replica.node.level >= .bulkTransfers else { return }
         let (size, store) = (replica.disk.size, replica.store)
         let budget = SpillBudget(
             configured: queuedBytes > Self.queuedBytesMax ? 0 : replica.node.settings.spillBytes,

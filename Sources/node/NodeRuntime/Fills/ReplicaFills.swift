@@ -87,7 +87,7 @@ final class ReplicaFills: TransferParty {
     // MARK: Messages
 
     /// A node that reaches the level later than its peers joins in when they repeat themselves.
-    private var takesPart: Bool { replica.isLed && replica.node.level >= .sixth }
+    private var takesPart: Bool { replica.isLed && replica.node.level >= .bulkTransfers }
 
     func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
         let query = try FillQuery.decode(query)

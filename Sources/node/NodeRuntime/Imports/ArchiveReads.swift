@@ -72,7 +72,7 @@ final class ArchiveReads {
 
     /// Why the shard's records cannot be read; empty if they can.
     func problem(of shard: ShardID) -> String {
-        guard node.settings.dataBackup != nil || node.level >= .sixth else {
+        guard node.settings.dataBackup != nil || node.level >= .backupDestinations else {
             return
                 "node \(node.settings.name) cannot restore the records: backup.destination or data-backup.to is not set on it"
         }
@@ -171,7 +171,7 @@ final class ArchiveReads {
             group: group, shard: owned.shard.id, epoch: owned.shard.epoch,
             source: ArchivedShard(
                 owned, keys: records.keys, isLed: isLed, omitsClaims: isLed && isForeign,
-                allowsLargeFields: node.level >= .seventh
+                allowsLargeFields: node.level >= .largeFields
             ) {
                 (range, poll) throws(DatabaseError) in
                 guard isLed else {

@@ -29,7 +29,9 @@ final class ArchiveSources {
     func listing(for shard: ShardID, of cluster: UInt64) -> ArchiveListing? {
         if let order = orders[shard] { return try? open(order.source) }
         // Below format version 6 there are no orders, and no other source than the destination.
-        guard cluster == node.cluster.identity.cluster || node.level < .sixth else { return nil }
+        guard cluster == node.cluster.identity.cluster || node.level < .backupDestinations else {
+            return nil
+        }
         return try? open(RestoreSource(cluster: cluster))
     }
 

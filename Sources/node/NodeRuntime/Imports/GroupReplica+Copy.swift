@@ -25,7 +25,7 @@ extension GroupReplica {
 
     /// Called every tick on the leader, and on every replica when a shard or a cursor has changed.
     func continueCopies() {
-        if node.level < .sixth { continueChunks() } else { copies.chunks.removeAll() }
+        if node.level < .bulkTransfers { continueChunks() } else { copies.chunks.removeAll() }
         shardTransfers.poll()
     }
 

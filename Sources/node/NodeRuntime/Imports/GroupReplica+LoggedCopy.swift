@@ -13,7 +13,7 @@ extension GroupReplica {
         guard !store.imports.isEmpty || !copies.chunks.isEmpty, mayCopy, disk.lackOfRoom == nil
         else { return }
         let now = node.now
-        for id in store.imports where node.level < .sixth {
+        for id in store.imports where node.level < .bulkTransfers {
             guard let owned = store.state.shards[id],
                 case .importing(let source, _, let cursor) = owned.phase
             else { continue }

@@ -166,7 +166,7 @@ final class RangeRefills {
     ) {
         let places = node.cluster.map.groups[held.shard.group]?.placements ?? []
         let content: QuorumRequest.Content =
-            node.level >= .sixth ? .refill(entries, after: progress) : .copies(entries)
+            node.level >= .bulkTransfers ? .refill(entries, after: progress) : .copies(entries)
         for owner in owners {
             lastNumber += 1
             sent[lastNumber] = Sent(

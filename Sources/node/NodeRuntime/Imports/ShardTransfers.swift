@@ -79,7 +79,7 @@ final class ShardTransfers: TransferParty {
     func willCommit(_ state: GroupState) {
         let changes = replica.store.changes
         var isSuspect = changes.contents.isSuspect
-        if replica.node.level >= .sixth { changes.contents.importHints.startStoring() }
+        if replica.node.level >= .bulkTransfers { changes.contents.importHints.startStoring() }
         for applied in changes.commands {
             if changes.contents.importHints.trackQuorumRecovery(
                 applied.command, effect: applied.effect)
@@ -87,7 +87,7 @@ final class ShardTransfers: TransferParty {
                 isSuspect = true
             }
             // Nothing is ingested below level 6.
-            if case .shard = applied.command, replica.node.level < .sixth { continue }
+            if case .shard = applied.command, replica.node.level < .bulkTransfers { continue }
             isSuspect =
                 applied.command.makesSuspect(replica.id, effect: applied.effect) ?? isSuspect
         }
@@ -119,7 +119,7 @@ final class ShardTransfers: TransferParty {
         guard prepare() else { return }
         continueLog()
         // Followers need no check of the format version: only a leader starts their transfers.
-        let leads = replica.isLeader && replica.node.level >= .sixth
+        let leads = replica.isLeader && replica.node.level >= .bulkTransfers
         if leads, replica.mayCopy { startTransfers() }
         for (shard, transfer) in transfers.sortedByKey {
             guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }

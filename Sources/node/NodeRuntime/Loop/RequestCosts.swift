@@ -48,7 +48,7 @@ final class RequestCosts {
         timer.exclude(time)
         node.tableLoads.add(time: time, to: table)
         node.load.add(time: time, to: parts, group: group)
-        if node.level >= .seventh {
+        if node.level >= .measuredLoad {
             node.sessions.session(of: waiter)?.report(time, isExecution: true, for: waiter)
         }
     }
@@ -132,7 +132,7 @@ final class RequestCosts {
     }
 
     func endTurn() {
-        isMeasuring = hasClock && node.level >= .seventh
+        isMeasuring = hasClock && node.level >= .measuredLoad
         guard isMeasuring else { return }
         let metrics = node.metrics
         let otherWork =

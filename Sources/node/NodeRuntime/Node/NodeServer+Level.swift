@@ -13,7 +13,7 @@ extension NodeServer {
     var level: FormatVersion { cluster.levels.onDisk.inForce }
 
     /// A peer may finalize the version before this node hears of it, but not before this node's disks are marked.
-    var allowsHandovers: Bool { max(level, cluster.levels.onDisk.mark ?? level) >= .seventh }
+    var allowsHandovers: Bool { max(level, cluster.levels.onDisk.mark ?? level) >= .handovers }
 
     /// The active controller announces the format version, and whether a newer one is pending.
     func hear(_ news: ControllerStanding.Levels) {

@@ -22,7 +22,7 @@ final class PageSweep {
     init(_ node: NodeServer) { self.node = node }
 
     func step() {
-        guard !isScheduled, node.level >= .sixth else { return }
+        guard !isScheduled, node.level >= .programs else { return }
         progress.beginStep(at: node.now)
         for (replica, owned) in shards() {
             guard let start = progress.enter(owned.shard.id) else { continue }

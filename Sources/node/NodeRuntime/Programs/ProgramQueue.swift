@@ -73,7 +73,7 @@ final class ProgramQueue {
         _ operation: ClientOperation, _ waiter: Waiter,
         within transaction: EnclosingTransaction? = nil
     ) throws(DatabaseError) {
-        guard node.level >= .sixth else {
+        guard node.level >= .programs else {
             throw DatabaseError(
                 .unavailable,
                 "this command requires cluster format version 6: see kvctl upgrade status")

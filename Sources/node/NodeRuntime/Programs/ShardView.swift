@@ -55,7 +55,7 @@ final class ShardView: ProgramHost {
     var loggedTime: Timestamp { basis == .applied ? Timestamp(replica.store.state.floor) : now }
     var partitioning: Partitioning { owned.partitioning }
     var allowsPages: Bool { owned.hasWholeSlots }
-    var allowsLargeFields: Bool { replica.node.level >= .seventh }
+    var allowsLargeFields: Bool { replica.node.level >= .largeFields }
     var lackOfRoom: DatabaseError? { replica.disk.lackOfRoom }
     /// The loop has waited long enough for the disk. The next attempt finds what this one has read in the caches.
     private(set) var isDelayed = false

@@ -172,7 +172,7 @@ final class AntiEntropyWorkers {
         }
         kept.update(shard) { one in
             one.keeper.place(held.placement)
-            one.keeper.resumesCopies = node.level >= .sixth
+            one.keeper.resumesCopies = node.level >= .bulkTransfers
             one.isPaused = held.placement.newcomer.map(replica.fills.isHeld) ?? false
             one.keeper.miss(away, now: node.now)
             one.keeper.pageBytes = IOGrant(rate: one.scheduler.rate(of: .move)).chunkBytes

@@ -91,7 +91,7 @@ extension GroupReplica {
     /// Log entries with such operations are unknown to the first release. Whoever sends one knows of the level already,
     /// and this node does in a moment.
     private func checkLevel() throws(DatabaseError) {
-        guard node.level < .second else { return }
+        guard node.level < .loggedUpdates else { return }
         throw DatabaseError(
             .unavailable,
             "this feature requires cluster format version 2, but the cluster is at"

@@ -12,7 +12,11 @@ extension GroupReplica {
 
     func startSnapshot(to target: ReplicaID) {
         guard snapshotSenders[target] == nil else { return }
-        if node.level >= .sixth { fills.start(for: target) } else { pushSnapshot(to: target) }
+        if node.level >= .bulkTransfers {
+            fills.start(for: target)
+        } else {
+            pushSnapshot(to: target)
+        }
     }
 
     func logSnapshotStart(to target: ReplicaID, at index: LogIndex) {
@@ -45,7 +49,7 @@ extension GroupReplica {
         let last = core.lastPosition
         if needsResync, position == last { return true }
         let keepsEntries = last.index > position.index && last.term >= position.term
-        return core.needsSnapshot(at: position) && !(keepsEntries && node.level >= .sixth)
+        return core.needsSnapshot(at: position) && !(keepsEntries && node.level >= .bulkTransfers)
     }
 
     /// Precondition: the store was never installed, and no progress file names it.

@@ -21,7 +21,7 @@ final class StrainExchange {
         node.times.advance(to: now)
         let strain = max(node.times.strain, peers.highest(now: now))
         for disk in node.disks { disk.scheduler.advance(strain: strain) }
-        guard node.level >= .seventh else { return }
+        guard node.level >= .measuredLoad else { return }
         send(StrainReport(strain: node.times.strain, disturbsClients: disturbsClients))
     }
 

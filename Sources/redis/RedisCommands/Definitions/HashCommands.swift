@@ -67,7 +67,7 @@ enum HashCommands {
     static let counters: [DataCommand] = [
         DataCommand(
             spec(
-                "hincrby", arity: 4, [.read, .write], perhaps: .create, isOfSecondLevel: true,
+                "hincrby", arity: 4, [.read, .write], perhaps: .create, needsLoggedUpdates: true,
                 form: "table key increment",
                 summary: "increment a record's integer value; returns the result"),
             .update(.modify) { (command) throws(DatabaseError) in
@@ -77,7 +77,8 @@ enum HashCommands {
             reply: .one(Replies.number)),
         DataCommand(
             spec(
-                "hincrbyfloat", arity: 4, [.read, .write], perhaps: .create, isOfSecondLevel: true,
+                "hincrbyfloat", arity: 4, [.read, .write], perhaps: .create,
+                needsLoggedUpdates: true,
                 form: "table key decimal",
                 summary: "increment by a decimal number; returns the result"),
             .update(.modify) { (command) throws(DatabaseError) in
@@ -167,11 +168,12 @@ enum HashCommands {
 
     private static func spec(
         _ name: String, arity: Int, _ rights: TablePermissions, perhaps: TablePermissions = [],
-        isOfSecondLevel: Bool = false, isBarrier: Bool = false, form: String, summary: String
+        needsLoggedUpdates: Bool = false, isBarrier: Bool = false, form: String, summary: String
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .hash, access: .names(rights, perhaps: perhaps),
-            keyPosition: 1, isOfSecondLevel: isOfSecondLevel, isBarrier: isBarrier, form: form,
+            keyPosition: 1, needsLoggedUpdates: needsLoggedUpdates, isBarrier: isBarrier,
+            form: form,
             summary: summary)
     }
 }

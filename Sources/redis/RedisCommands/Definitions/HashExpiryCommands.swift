@@ -101,7 +101,7 @@ enum HashExpiryCommands {
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .hash, access: .names(rights, perhaps: perhaps),
-            keyPosition: 1, isOfSecondLevel: true, form: form, summary: summary)
+            keyPosition: 1, needsLoggedUpdates: true, form: form, summary: summary)
     }
 
     // MARK: Arguments

@@ -147,7 +147,7 @@ enum StringCommands {
     private static let set = DataCommand(
         CommandSpec(
             name: "set", arity: -3, group: .string, access: .names(.write, perhaps: .read),
-            keyPosition: 1, isOfSecondLevel: true,
+            keyPosition: 1, needsLoggedUpdates: true,
             form: "key value [NX|XX] [GET] [EX seconds] [PX milliseconds] [EXAT seconds] "
                 + "[PXAT milliseconds] [KEEPTTL]",
             summary: "set the value of a key; returns nil if the NX or XX condition is not met",
@@ -207,7 +207,7 @@ enum StringCommands {
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .string, access: .names(rights), keyPosition: 1,
-            lastKeyPosition: last, keyStep: step, isOfSecondLevel: true, isBarrier: isBarrier,
+            lastKeyPosition: last, keyStep: step, needsLoggedUpdates: true, isBarrier: isBarrier,
             form: form, summary: summary)
     }
 

@@ -55,14 +55,14 @@ struct CommandDefinition: Sendable {
     /// See `CommandSpec` for the parameters. `traits` matter only if `run` opens a slot under the command's ID.
     init(
         name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
-        lastKeyPosition: Int? = nil, isOfSecondLevel: Bool = false, isBarrier: Bool = false,
+        lastKeyPosition: Int? = nil, needsLoggedUpdates: Bool = false, isBarrier: Bool = false,
         isOpen: Bool = false, form: String = "", summary: String, afterMulti: AfterMulti = .queue,
         traits: CommandTraits = CommandTraits(),
         run: @escaping @Sendable (ClientSession, ParsedCommand) -> Void
     ) {
         spec = CommandSpec(
             name: name, arity: arity, group: group, access: access, keyPosition: keyPosition,
-            lastKeyPosition: lastKeyPosition, isOfSecondLevel: isOfSecondLevel,
+            lastKeyPosition: lastKeyPosition, needsLoggedUpdates: needsLoggedUpdates,
             isBarrier: isBarrier, isOpen: isOpen, form: form, summary: summary)
         body = .session(run)
         self.traits = traits

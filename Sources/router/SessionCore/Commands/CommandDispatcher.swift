@@ -45,7 +45,7 @@ struct CommandDispatcher: SessionComponent {
     func run(_ command: ParsedCommand, _ id: CommandID) {
         recorder.admit()
         session.profile.tableProbe.observe(id)
-        guard !id.definition.spec.isOfSecondLevel || router.hasPlainKeys else {
+        guard !id.definition.spec.needsLoggedUpdates || router.hasPlainKeys else {
             return refuseLevel(command)
         }
         let isEvaluated = evaluation.takes(command, id)

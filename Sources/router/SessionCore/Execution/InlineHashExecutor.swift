@@ -59,7 +59,9 @@ struct InlineHashExecutor: SessionComponent {
         let destination = replay.open(command, id)
         if runsAlone { replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
         var flags: OperationFlags = isQuorum ? .quorumRead : []
-        if session.transaction.isPlanning, router.level >= .sixth { flags.insert(.abortsOnError) }
+        if session.transaction.isPlanning, router.level >= .multiKeyOperations {
+            flags.insert(.abortsOnError)
+        }
         var names = ByteWriter()
         if let positions { names.write(list: positions) { $0.write(command[$1]) } }
         names.bytes.withUnsafeBytes {

@@ -32,7 +32,7 @@ struct MultiKeyExecutor: SessionComponent {
     /// False: the caller has to send one operation per key.
     func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) -> Bool {
         guard id.traits.isMultiKey, command.count > 1 + id.definition.spec.keyStep,
-            !session.transaction.isPlanning, router.level >= .sixth
+            !session.transaction.isPlanning, router.level >= .multiKeyOperations
         else { return false }
         let isRead = id.traits.readsManyKeys
         let keys = command.keyPlaces(id).map { stableHash(command[$0]) }
@@ -134,7 +134,8 @@ struct MultiKeyExecutor: SessionComponent {
     func updateEachKey(_ command: ParsedCommand, _ id: CommandID, _ slot: UInt32) {
         // Within EXEC, a table that the map lacks makes the transaction start again.
         let flags: OperationFlags =
-            session.transaction.isPlanning && command.count > 3 && router.level >= .sixth
+            session.transaction.isPlanning && command.count > 3
+                && router.level >= .multiKeyOperations
             ? .abortsOnError : []
         for (part, place) in command.keyPlaces(id).enumerated() {
             sender.submit(

@@ -67,7 +67,7 @@ struct RecordExecutor: SessionComponent {
             }
             // Before format version 6 a conversion changes the sequencer that the client has read.
             if let expected = options.expected, expected != .zero, session.isKnownHash(command),
-                router.level < .sixth
+                router.level < .hashConversion
             {
                 return try inlineHashes.changeRecord(
                     .set(command[3]), if: expected, acks: acks, command, id)
@@ -114,7 +114,7 @@ struct RecordExecutor: SessionComponent {
             throw .contextNotSupported
         }
         // In a table, an earlier command of the transaction on another field leaves this condition intact.
-        if isPlanning, let expected, expected != .zero, router.level >= .sixth,
+        if isPlanning, let expected, expected != .zero, router.level >= .multiKeyOperations,
             Limits.isValidTableName(command[1]),
             session.transaction.tryConversion(of: command.bytes(1))
         {
@@ -124,7 +124,7 @@ struct RecordExecutor: SessionComponent {
         let isInPlace =
             isPlanning
             ? session.isMapConfirmed
-            : expected != nil && session.isHashFound && router.level < .sixth
+            : expected != nil && session.isHashFound && router.level < .hashConversion
         if isInPlace, keyRoute(command[1]) != nil {
             return try inlineHashes.changeRecord(.remove, if: expected, command, id)
         }

@@ -396,7 +396,7 @@ extension Router {
     func countQuery(of table: Bytes) -> ListWalk.Query {
         var query = ListWalk.Query(table: table)
         query.isCountOnly = true
-        query.isRoutedCount = level >= .sixth
+        query.isRoutedCount = level >= .incrementalCounts
         query.limit = .max
         query.bytesMax = .max
         return query

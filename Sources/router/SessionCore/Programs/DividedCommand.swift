@@ -89,7 +89,7 @@ struct DividedCommand {
         default: return nil
         }
         // Before the first part is written.
-        try list.checkSizes(allowsLarge: router.level >= .seventh)
+        try list.checkSizes(allowsLarge: router.level >= .largeFields)
         kind = .fields(list, id.definition.reply, isRead: !id.spec.isWrite)
     }
 

@@ -37,7 +37,7 @@ struct EvaluationPolicy: SessionComponent {
     var takesHashes: Bool { !session.transaction.isPlanning && hasPages }
 
     var hasPages: Bool {
-        router.level >= .sixth && router.core.map.table(of: session.database) != nil
+        router.level >= .programs && router.core.map.table(of: session.database) != nil
             && largeHashes(in: session.database) != .inline
     }
 

@@ -98,7 +98,7 @@ struct ProgramExecutor: SessionComponent {
 
     func take(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
         if id.isPublish { return evaluator.publish(command, id) }
-        guard router.level >= .sixth else {
+        guard router.level >= .programs else {
             guard router.knowsLevel || session.isMapConfirmed else {
                 return session.confirmMap(command)
             }

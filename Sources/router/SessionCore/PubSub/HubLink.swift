@@ -99,7 +99,7 @@ final class HubLink {
         }
         followMap()
         for (call, error) in exchange(&rejected, with: []) { call.completion(.failure(error)) }
-        if router.knowsLevel, router.level < .sixth {
+        if router.knowsLevel, router.level < .pubSub {
             for call in queue.takeExpired(at: .distantFuture) {
                 call.completion(.failure(Self.needsFormatVersion6))
             }
@@ -114,7 +114,7 @@ final class HubLink {
     /// Sends the departures and the next batch.
     func flush() {
         sendDepartures()
-        guard flight == nil, !queue.isEmpty, retryAt <= now, router.level >= .sixth else { return }
+        guard flight == nil, !queue.isEmpty, retryAt <= now, router.level >= .pubSub else { return }
         guard let location = firstShard else { return createTable() }
         guard let address, address.term.group == location.group, router.core.isOpen(address.node)
         else { return }

@@ -56,7 +56,7 @@ final class KeyCounter {
     /// Starts the counts that are due.
     func refresh() {
         // Below format version 6, a count reads every record.
-        guard router.level >= .sixth else { return }
+        guard router.level >= .incrementalCounts else { return }
         for index in databases.indices
         where databases[index].running == nil && table(of: databases[index].id) != nil
             && databases[index].restsUntil <= router.now + Self.savingsMax

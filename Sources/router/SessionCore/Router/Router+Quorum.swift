@@ -8,7 +8,7 @@ import WireProtocol
 
 extension Router {
     /// Quorum tables are there.
-    var knowsQuorumTables: Bool { level >= .fifth }
+    var knowsQuorumTables: Bool { level >= .quorumTables }
 
     /// Takes over an operation on one key; the error, if any, is the answer.
     func submit(

@@ -130,20 +130,20 @@ public final class Router {
     /// A controller announces the cluster format version.
     public func raiseLevel(to announced: FormatVersion) {
         level = max(level, announced)
-        if level >= .second { core.numberWrites(as: name) }
+        if level >= .loggedUpdates { core.numberWrites(as: name) }
     }
 
     /// Nodes have forms for plain keys, deadlines and transactions.
-    var hasPlainKeys: Bool { level >= .second }
+    var hasPlainKeys: Bool { level >= .loggedUpdates }
     /// The first controller that answers tells the level, and then the map.
     var knowsLevel: Bool { core.map.revision != .none }
 
     /// Nodes take reads that any replica may answer, and writes that say who has to have them.
-    var knowsRequestLevels: Bool { level >= .fourth }
+    var knowsRequestLevels: Bool { level >= .consistencyLevels }
 
     /// Nodes of the first level take no longer request for a list than a value may be.
     var listRequestBytesMax: Int {
-        level < .second ? Limits.valueBytesMax : Limits.listRequestBytesMax
+        level < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
     }
 
     // MARK: Clients

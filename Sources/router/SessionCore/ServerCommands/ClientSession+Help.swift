@@ -122,7 +122,7 @@ extension ClientSession {
     fileprivate func listCommands(_ command: ParsedCommand) {
         guard var specs = filteredCommands(command) else { return }
         // kvctl 0.4 relies on XINFO if it is listed, but before format version 7 a leader may lack it.
-        if router.knowsLevel, router.level < .seventh {
+        if router.knowsLevel, router.level < .keyIntrospection {
             specs.removeAll { $0.name.hasPrefix("xinfo") }
         }
         reply { writer in

@@ -83,7 +83,7 @@ extension ClientSession {
         let id = CommandTable.find(command)!
         if isTable(command[2]) {
             scans.estimateSize(of: command.bytes(2), samples: samples, id)
-        } else if router.level >= .seventh, keyRoute(command[2]) != nil {
+        } else if router.level >= .keyIntrospection, keyRoute(command[2]) != nil {
             measureAtLeader(command, id, samples: samples)
         } else {
             dispatcher.run(command, .keyMemoryUsage)

@@ -71,7 +71,7 @@ extension ClientSession {
         return [
             // Persistence is always on, whatever a program concludes from these words.
             ("save", ""), ("appendonly", "yes"), ("appendfsync", "always"),
-            ("databases", String(router.level >= .sixth ? DatabaseID.count : 1)),
+            ("databases", String(router.level >= .databases ? DatabaseID.count : 1)),
             ("maxmemory", "0"), ("maxmemory-policy", "noeviction"),
             ("maxclients", String(router.settings.clientsMax)),
             ("proto-max-bulk-len", String(Limits.valueBytesMax)),

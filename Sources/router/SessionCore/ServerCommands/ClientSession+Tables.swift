@@ -256,7 +256,7 @@ extension ClientSession {
         if let named = clientTable(named: command[1]) { return reply { $0.describe(named) } }
         // kvctl 0.4 takes whatever this command describes for a table.
         let mayBeHash =
-            router.level >= .seventh && !profile.tableProbe.isProbing
+            router.level >= .keyIntrospection && !profile.tableProbe.isProbing
             && pagedHashTables.mayExist(command[1])
         if mayBeHash, !replies.ring.isEmpty { return postpone(command, .waitingForEarlier) }
         guard isMapConfirmed else { return confirmMap(command) }

@@ -39,7 +39,7 @@ struct DatabaseCommands: SessionComponent {
 
     /// Throws below format version 6. False if the command waits until the version is known.
     func areAvailable(for command: ParsedCommand) throws(DatabaseError) -> Bool {
-        if router.level >= .sixth { return true }
+        if router.level >= .databases { return true }
         guard router.knowsLevel || session.isMapConfirmed else {
             session.confirmMap(command)
             return false

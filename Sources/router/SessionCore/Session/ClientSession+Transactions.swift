@@ -42,7 +42,7 @@ extension CommandTable {
         .init(
             name: "watch", arity: -2, group: .transactions, access: .names(.read),
             keyPosition: 1,
-            lastKeyPosition: -1, isOfSecondLevel: true, isBarrier: true, form: "key [key ...]",
+            lastKeyPosition: -1, needsLoggedUpdates: true, isBarrier: true, form: "key [key ...]",
             summary: "abort the next EXEC if one of the keys changes",
             afterMulti: .reject("WATCH inside MULTI is not allowed"),
             traits: CommandTraits(handler: .watch, usesRecords: true, typeRules: (.accept, .reject))
@@ -89,7 +89,7 @@ extension ClientSession {
         // Until the level is known, what depends on it is queued: EXEC waits for it.
         case .queue
         where dispatcher.isBarrier(command, id) && (router.knowsLevel || !id.traits.scansHash)
-            && (id.traits.handler != .exchange || router.level < .sixth):
+            && (id.traits.handler != .exchange || router.level < .tableSwaps):
             refuse(Self.isRefusedWithin(id.spec))
         case .queue where databases.selectsAnother(command, id):
             refuse(DatabaseCommands.spansDatabases)
@@ -200,7 +200,7 @@ extension ClientSession {
         guard databases.admitsTransaction() else { return }
         let need = evaluation.need(of: transaction.commands)
         let isEvaluated = need != nil
-        guard !isEvaluated || router.level >= .sixth else {
+        guard !isEvaluated || router.level >= .programs else {
             return reject(ProgramExecutor.needsFormatVersion6)
         }
         guard !isEvaluated || router.core.map.table(of: database) != nil else {
@@ -248,7 +248,7 @@ extension ClientSession {
 
     /// Sends what is to take effect at once, or answers why not.
     func submit(_ plan: TransactionPlan, _ destination: Destination, needsOneGroup: Bool = true) {
-        if needsOneGroup, router.level >= .seventh {
+        if needsOneGroup, router.level >= .colocation {
             router.links.observe(plan, in: router.core.map) { clientDescription }
         }
         if let obstacle = plan.obstacle {

@@ -130,7 +130,7 @@ struct BalanceInput {
         let yieldsToRepair =
             requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork
         var kinds: [GroupKind] = []
-        let allowsHandovers = cluster.settings.allowsHandovers && cluster.level >= .seventh
+        let allowsHandovers = cluster.settings.allowsHandovers && cluster.level >= .handovers
         // For look-up only.
         var diskSets: [[Placement]: Int] = [:]
         return cluster.groups.elements.map { status in
@@ -231,7 +231,8 @@ extension BalanceInput: ShardSource {
     /// Nodes of format versions 2 to 5 serve transactions without reporting them.
     private func outdatedLeader(of group: GroupID) -> Obstacle? {
         guard let leader = cluster.serving(group), let levels = cluster.nodes[leader]?.levels,
-            (FormatVersion.second.rawValue..<FormatVersion.sixth.rawValue).contains(levels.highest)
+            (FormatVersion.loggedUpdates.rawValue..<FormatVersion.loadReports.rawValue).contains(
+                levels.highest)
         else { return nil }
         return .refused(
             "\(cluster.name(leader)) must be upgraded to report which tables serve transactions")

@@ -139,7 +139,7 @@ extension Controller {
         -> Bool
     {
         guard case .asked = work else { return false }
-        return level < .third && rise.isFounding && now - since < Self.foundingPatience
+        return level < .authentication && rise.isFounding && now - since < Self.foundingPatience
     }
 
     /// What a node's removal is stored with: whoever has its key is out when it is gone, and not a moment later, when another
@@ -176,7 +176,7 @@ extension Controller {
         _ work: PendingSecurityWork.Work, on next: inout Security, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) -> CertificateGrant? {
-        guard level >= .third else {
+        guard level >= .authentication else {
             throw DatabaseError(
                 .unavailable,
                 "certificates need format version 3, but the cluster is at \(level.rawValue): see "
@@ -284,7 +284,7 @@ extension Controller {
     ) {
         desk.members = members
         pumpSecurity(now: now, into: &effects)
-        guard isActing, level >= .third, desk.storing.isEmpty, clock != nil else { return }
+        guard isActing, level >= .authentication, desk.storing.isEmpty, clock != nil else { return }
         if now >= desk.tidyAt {
             desk.tidyAt = now + Self.tidyInterval
             enqueue(.tidy, now: now, into: &effects)
@@ -314,7 +314,7 @@ extension Controller {
         guard isActing, security.state.number == 0,
             state.number > 1 || rise.isFounding || nodes.isEmpty
         else { return }
-        if level < .third {
+        if level < .authentication {
             desk.founded = state
         } else {
             enqueue(.found(state), now: now, into: &effects)

@@ -1,0 +1,97 @@
+/// The format version that each feature needs.
+///
+/// A gate names its feature, as in `level >= .programs`, so that a search finds all of its uses. The numbers of
+/// released features never change.
+extension FormatVersion {
+    // MARK: Version 2
+
+    /// Replicas evaluate updates from the log, which plain keys and transactions need.
+    @inlinable public static var loggedUpdates: Self { .second }
+    /// Unsafe quorum recovery, and nodes that set a retired replica aside.
+    @inlinable public static var quorumRecovery: Self { .second }
+
+    // MARK: Version 3
+
+    /// Certificates, users, and authenticated identities in the audit log.
+    @inlinable public static var authentication: Self { .third }
+    /// Decisions record their kind, their subject and the command that caused them.
+    @inlinable public static var decisionOrigins: Self { .third }
+
+    // MARK: Version 4
+
+    /// Continuous data backup, and restores of tables.
+    @inlinable public static var dataBackup: Self { .fourth }
+    /// Acknowledgement and read levels per table and per request.
+    @inlinable public static var consistencyLevels: Self { .fourth }
+
+    // MARK: Version 5
+
+    /// Tables that use quorum replication instead of Raft.
+    @inlinable public static var quorumTables: Self { .fifth }
+    /// Heartbeats that promise a shorter lease.
+    @inlinable public static var briefLeases: Self { .fifth }
+    /// A recovered group adopts the shards that the controller assigns to it.
+    @inlinable public static var adoptedShards: Self { .fifth }
+
+    // MARK: Version 6
+
+    /// Leaders evaluate collections and scripts, and log their effects.
+    @inlinable public static var programs: Self { .sixth }
+    /// Numbered databases, and flushing them.
+    @inlinable public static var databases: Self { .sixth }
+    /// Publish and subscribe.
+    @inlinable public static var pubSub: Self { .sixth }
+    /// Quotas per user and table.
+    @inlinable public static var quotas: Self { .sixth }
+    /// Reads of several keys in one operation, and transactions that abort on an error.
+    @inlinable public static var multiKeyOperations: Self { .sixth }
+    /// A hash that becomes a table keeps its sequencer and permissions.
+    @inlinable public static var hashConversion: Self { .sixth }
+    /// Copies are pulled in sorted slices, outside the log, and can resume.
+    @inlinable public static var bulkTransfers: Self { .sixth }
+    /// Counts of keys in the order of routed keys.
+    @inlinable public static var incrementalCounts: Self { .sixth }
+    /// Owners of a quorum table detect that they lost acknowledged writes.
+    @inlinable public static var quorumRollbackDetection: Self { .sixth }
+    /// Heartbeats carry costs, vitals and the tables that serve transactions.
+    @inlinable public static var loadReports: Self { .sixth }
+    /// The event log stores typed events beside their text.
+    @inlinable public static var typedEvents: Self { .sixth }
+    /// The probation of a node survives a controller failover.
+    @inlinable public static var storedProbation: Self { .sixth }
+    /// The metadata lists the routers.
+    @inlinable public static var routerMembers: Self { .sixth }
+    /// API tokens and idempotency keys.
+    @inlinable public static var apiTokens: Self { .sixth }
+    /// The setting `cluster.name`.
+    @inlinable public static var clusterNames: Self { .sixth }
+    /// A leader transfer can wait for approval.
+    @inlinable public static var proposedTransfers: Self { .sixth }
+    /// Two tables can exchange their names.
+    @inlinable public static var tableSwaps: Self { .sixth }
+    /// Backup destinations and intervals in the metadata, and restores from other destinations.
+    @inlinable public static var backupDestinations: Self { .sixth }
+
+    // MARK: Version 7
+
+    /// A shard moves between groups on the same disks without a copy.
+    @inlinable public static var handovers: Self { .seventh }
+    /// Colocated tables and transaction scopes, and the reports of the tables that transactions link.
+    @inlinable public static var colocation: Self { .seventh }
+    /// Groups compute digests of shards and check split keys.
+    @inlinable public static var shardInspection: Self { .seventh }
+    /// Hash fields and members that are longer than a key.
+    @inlinable public static var largeFields: Self { .seventh }
+    /// `XINFO`, `MEMORY USAGE` and descriptions of large hashes.
+    @inlinable public static var keyIntrospection: Self { .seventh }
+    /// Nodes report the measured time of requests, and peers report their strain.
+    @inlinable public static var measuredLoad: Self { .seventh }
+    /// The setting `copy.rate`.
+    @inlinable public static var copyRateLimit: Self { .seventh }
+    /// Grace periods and other timers survive a controller failover.
+    @inlinable public static var storedTimers: Self { .seventh }
+    /// A node that returns after its replacement becomes a spare.
+    @inlinable public static var spareReturn: Self { .seventh }
+    /// A shard's history records automatic splits and moves.
+    @inlinable public static var shardHistory: Self { .seventh }
+}
