@@ -224,12 +224,6 @@ package.targets += [
             "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
             "RedisCommands",
         ]),
-    part(
-        "redis/Programs",
-        [
-            "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
-            "RedisCommands", "LeaderCommands",
-        ]),
     part("redis/LuaScripts", ["KVBase", "RESP", "CLua"]),
     core("redis/PubSubCore", ["KVBase"]),
 ]
@@ -288,27 +282,25 @@ package.targets += [
             "LSMEngine", "BTreeEngine", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "AdminHTTP", "Configuration", "SystemdSupport", "SecurityCore", "Trust", "BackupCore",
             "ObjectStore", "DataBackup", "TelemetryCore", "CollectionCore", "LeaderCommands",
-            "Programs", "LuaScripts", "Cryptography", "RESP",
+            "LuaScripts", "Cryptography", "RESP",
         ]),
     program("node/kvnode", ["NodeRuntime"]),
 ]
 
 // kvrouter, which serves Redis clients.
 package.targets += [
-    core("router/RouterCore", ["KVBase", "QuorumCore", "ShardCore", "ValueCore"]),
     part(
-        "router/SessionCore",
+        "router/RouterCore",
         [
-            "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
-            "RouterCore", "RESP", "WireProtocol", "RedisCommands", "CollectionCore",
-            "LeaderCommands", "Programs",
+            "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RESP",
+            "WireProtocol", "RedisCommands", "CollectionCore", "LeaderCommands",
         ]),
     shell(
         "router/RouterRuntime",
         [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "Trust", "QuorumCore",
-            "ShardCore", "RouterCore", "SessionCore", "WireProtocol", "EventLoop", "RPC", "Metrics",
-            "PubSubCore", "Daemon", "TelemetryCore", "AdminHTTP", "Configuration", "SystemdSupport",
+            "ShardCore", "RouterCore", "WireProtocol", "EventLoop", "RPC", "Metrics", "PubSubCore",
+            "Daemon", "TelemetryCore", "AdminHTTP", "Configuration", "SystemdSupport",
         ]),
     program("router/kvrouter", ["RouterRuntime"]),
 ]
@@ -433,13 +425,12 @@ package.targets += testSupport(
         "StorageKit": ["KVBase", "StorageAPI"],
         "SimulatedHosts": ["KVBase", "Threads", "EventLoop", "SimulationKit"],
         "ClusterSimulator": [
-            "ClientModel", "RESP", "BackupCore",
-            "KVBase", "SimulatedHosts", "Configuration", "EventLoop", "Metrics", "SystemdSupport",
-            "Daemon", "Trust", "ShardCore", "RouterCore", "SessionCore", "RouterRuntime",
-            "Threads", "ReplicationCore", "NodeCore", "ReplicatedLog", "StorageAPI",
-            "StorageOverlay", "LSMEngine", "BTreeEngine", "NodeRuntime", "SimulationKit",
-            "AdminAPI", "ControllerCore", "ControllerRuntime", "MetadataCore", "MetadataStore",
-            "RPC", "WireProtocol", "OperatorClient", "ValueCore", "QuorumCore",
+            "ClientModel", "RESP", "BackupCore", "KVBase", "SimulatedHosts", "Configuration",
+            "EventLoop", "Metrics", "SystemdSupport", "Daemon", "Trust", "ShardCore", "RouterCore",
+            "RouterRuntime", "Threads", "ReplicationCore", "NodeCore", "ReplicatedLog",
+            "StorageAPI", "StorageOverlay", "LSMEngine", "BTreeEngine", "NodeRuntime",
+            "SimulationKit", "AdminAPI", "ControllerCore", "ControllerRuntime", "MetadataCore",
+            "MetadataStore", "RPC", "WireProtocol", "OperatorClient", "ValueCore", "QuorumCore",
         ],
     ])
 
@@ -511,19 +502,16 @@ package.targets += tests([
     ],
     "NodeRuntimeTests": [
         "KVBase", "Threads", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore",
-        "BackupCore", "NodeCore",
-        "StorageAPI", "LSMEngine", "ObjectStore", "DataBackup", "WireProtocol", "EventLoop",
-        "Metrics",
-        "SystemdSupport", "NodeRuntime", "TestKit", "StorageKit", "Programs", "RESP",
-        "TelemetryCore",
+        "BackupCore", "NodeCore", "StorageAPI", "LSMEngine", "ObjectStore", "DataBackup",
+        "WireProtocol", "EventLoop", "Metrics", "SystemdSupport", "NodeRuntime", "TestKit",
+        "StorageKit", "LeaderCommands", "RESP", "TelemetryCore",
     ],
     "SessionCoreTests": [
-        "PubSubCore",
-        "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "RouterCore", "RESP",
-        "WireProtocol", "SessionCore", "RedisCommands", "Programs",
+        "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
+        "RouterCore", "RESP", "WireProtocol", "RedisCommands", "LeaderCommands",
     ],
     "RouterRuntimeTests": [
-        "KVBase", "SecurityCore", "Cryptography", "SessionCore", "EventLoop", "RouterRuntime",
+        "KVBase", "SecurityCore", "Cryptography", "RouterCore", "EventLoop", "RouterRuntime",
         "ShardCore",
     ],
     "ControllerRuntimeTests": [

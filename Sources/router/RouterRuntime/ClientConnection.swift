@@ -2,7 +2,7 @@
 
 import EventLoop
 import KVBase
-import SessionCore
+import RouterCore
 import Trust
 
 final class ClientConnection: ClientTransport, TCPConnectionDelegate {

@@ -6,7 +6,6 @@ import KVBase
 import RPC
 import RouterCore
 import SecurityCore
-import SessionCore
 import ShardCore
 import SystemdSupport
 import TelemetryCore

@@ -6,7 +6,6 @@ import PubSubCore
 import QuorumCore
 import RPC
 import RouterCore
-import SessionCore
 import ShardCore
 import WireProtocol
 

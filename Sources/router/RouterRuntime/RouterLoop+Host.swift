@@ -10,7 +10,6 @@ import PubSubCore
 import QuorumCore
 import RPC
 import RouterCore
-import SessionCore
 import ShardCore
 import Synchronization
 import WireProtocol

@@ -10,7 +10,6 @@ import Metrics
 import RPC
 import RouterCore
 import SecurityCore
-import SessionCore
 import ShardCore
 import Synchronization
 import SystemdSupport

@@ -8,7 +8,6 @@ import KVBase
 import Metrics
 import RouterCore
 import SecurityCore
-import SessionCore
 import SystemdSupport
 import Trust
 

@@ -3,7 +3,7 @@
 import EventLoop
 import KVBase
 import Metrics
-import SessionCore
+import RouterCore
 
 /// What a router is started with.
 struct RouterOptions: Sendable {

@@ -122,8 +122,8 @@ enum Repository {
         ("import CUV", "RPC", "f:1: only EventLoop may import CUV"),
         ("\nimport Foundation", "EventLoop", "f:2: EventLoop must do without Foundation"),
         ("import Glibc", "NodeCore", "f:1: NodeCore is pure and must do without Glibc"),
-        ("import Glibc", "SessionCore", "f:1: SessionCore is pure and must do without Glibc"),
-        ("import Threads", "SessionCore", "f:1: the layers do not let SessionCore import Threads"),
+        ("import Glibc", "RouterCore", "f:1: RouterCore is pure and must do without Glibc"),
+        ("import Threads", "RouterCore", "f:1: the layers do not let RouterCore import Threads"),
         (
             "import Threads", "ClusterReports",
             "f:1: the layers do not let ClusterReports import Threads"

@@ -15,7 +15,7 @@ struct Layers {
 
     /// Cores that are in the layer `part` because they use these codecs. All other rules for cores apply to them.
     static let protocolCores = [
-        "RedisCommands", "LeaderCommands", "Programs", "SessionCore", "ClusterReports",
+        "RedisCommands", "LeaderCommands", "RouterCore", "ClusterReports",
     ]
     static let codecs = ["RESP", "WireProtocol", "AdminAPI"]
 

@@ -1,7 +1,7 @@
 // Statistics by command and script.
 
 import KVBase
-import Programs
+import LeaderCommands
 import TelemetryCore
 import Testing
 

@@ -1,8 +1,8 @@
 // The cost of programs whose records are all with the former owner of a shard.
 
 import KVBase
+import LeaderCommands
 import NodeCore
-import Programs
 import RESP
 import ShardCore
 import Testing

@@ -5,8 +5,8 @@ import KVBase
 import SecurityCore
 import Testing
 
+@testable import RouterCore
 @testable import RouterRuntime
-@testable import SessionCore
 
 @Suite struct AccessPolicyTests {
     private let signer = Signer(seal: Bytes(repeating: 3, count: 32), number: 1)

@@ -5,8 +5,8 @@ import EventLoop
 import KVBase
 import Testing
 
+@testable import RouterCore
 @testable import RouterRuntime
-@testable import SessionCore
 
 @Suite struct PasswordCheckTests {
     private let loop: EventLoop

@@ -4,8 +4,8 @@ import KVBase
 import ShardCore
 import Testing
 
+@testable import RouterCore
 @testable import RouterRuntime
-@testable import SessionCore
 
 @Suite struct UsageTrackerTests {
     private static let hour: UInt64 = 3_600_000

@@ -3,7 +3,7 @@
 import KVBase
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct ClientFilterTests {
     private func includes(_ options: String, id: UInt64 = 5, age: UInt64 = 60) throws -> Bool {

@@ -6,7 +6,7 @@ import RedisCommands
 import SecurityCore
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct CommandAccessTests {
     /// The compiler wants `access` of each command; here it has to fit what else the command says.

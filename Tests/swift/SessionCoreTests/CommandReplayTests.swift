@@ -3,7 +3,7 @@
 import KVBase
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct CommandReplayTests {
     @Test(arguments: 1...UInt64(20))

@@ -4,7 +4,7 @@ import KVBase
 import RedisCommands
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct CommandSweepTests {
     private static let tails = [

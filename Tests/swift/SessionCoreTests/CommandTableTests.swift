@@ -5,7 +5,7 @@ import RESP
 import RedisCommands
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 /// Hands over the command that a client would type.
 func withCommand<Result>(_ text: String, _ body: (ParsedCommand) throws -> Result) throws -> Result

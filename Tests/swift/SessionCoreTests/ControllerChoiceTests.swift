@@ -1,5 +1,5 @@
 import KVBase
-import SessionCore
+import RouterCore
 import Testing
 
 @Suite struct ControllerChoiceTests {

@@ -3,7 +3,7 @@
 import KVBase
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct HashGrowthTests {
     private let name = Bytes("user:1".utf8)

@@ -2,11 +2,10 @@
 
 import KVBase
 import PubSubCore
-import RouterCore
 import ShardCore
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct HubLinkTests {
     private let host = TestHost()

@@ -5,7 +5,7 @@ import SecurityCore
 import ShardCore
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct InfoTests {
     private let host = TestHost()

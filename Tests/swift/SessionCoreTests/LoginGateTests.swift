@@ -1,7 +1,7 @@
 import KVBase
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite final class LoginGateTests {
     private var gate = LoginGate()

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 /// With `isPublished` the router gets the new map at once. Otherwise a node's error reveals the change.
 @Suite struct NameChangeOrderTests {

@@ -5,7 +5,7 @@ import PubSubCore
 import SecurityCore
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct PubSubTests {
     private let first: TestHost

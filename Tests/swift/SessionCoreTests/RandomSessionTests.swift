@@ -3,7 +3,7 @@
 import KVBase
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 /// The commands of one client, on keys of its own, and the replies that running them one by one gives.
 private struct Script {

@@ -1,5 +1,5 @@
 import KVBase
-import SessionCore
+import RouterCore
 import ShardCore
 import Testing
 

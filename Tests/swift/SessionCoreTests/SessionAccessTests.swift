@@ -4,7 +4,7 @@ import KVBase
 import SecurityCore
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct SessionAccessTests {
     private struct Certificate: ClientCertificate {

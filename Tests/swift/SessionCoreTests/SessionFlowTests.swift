@@ -3,7 +3,7 @@
 import KVBase
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct SessionFlowTests {
     private let host = TestHost { $0.inputBytesMax = 1 << 20 }

@@ -1,11 +1,11 @@
 // What SLOWLOG remembers.
 
 import KVBase
-import Programs
+import LeaderCommands
 import Testing
 import WireProtocol
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct SlowLogTests {
     private func entry(_ time: UInt64) -> SlowLog.Entry {

@@ -1,12 +1,11 @@
 // What routers report about transactions, and blocks that are atomic only within each shard.
 
 import KVBase
-import RouterCore
 import SecurityCore
 import ShardCore
 import Testing
 
-@testable import SessionCore
+@testable import RouterCore
 
 @Suite struct TransactionScopeTests {
     private let host = TestHost(level: .seventh)

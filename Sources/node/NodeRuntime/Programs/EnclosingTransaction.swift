@@ -1,8 +1,8 @@
 // A transaction on tables that contains a program, from its arrival to its log entry.
 
 import KVBase
+import LeaderCommands
 import NodeCore
-import Programs
 import ShardCore
 import ValueCore
 

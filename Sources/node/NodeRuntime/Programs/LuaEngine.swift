@@ -2,8 +2,8 @@
 
 import Cryptography
 import KVBase
+import LeaderCommands
 import LuaScripts
-import Programs
 import RESP
 
 final class LuaEngine: ScriptEngine {

@@ -6,8 +6,8 @@
 import CollectionCore
 import EventLoop
 import KVBase
+import LeaderCommands
 import NodeCore
-import Programs
 import ReplicationCore
 import ShardCore
 import StorageAPI

@@ -2,9 +2,9 @@
 
 import EventLoop
 import KVBase
+import LeaderCommands
 import Metrics
 import NodeCore
-import Programs
 import ReplicationCore
 import ShardCore
 import ValueCore

@@ -1,8 +1,8 @@
 // One shard of a database, as a program on the leader reads it.
 
 import KVBase
+import LeaderCommands
 import NodeCore
-import Programs
 import ShardCore
 import StorageAPI
 import ValueCore

@@ -5,8 +5,8 @@
 
 import EventLoop
 import KVBase
+import LeaderCommands
 import NodeCore
-import Programs
 import ReplicationCore
 import ShardCore
 import ValueCore

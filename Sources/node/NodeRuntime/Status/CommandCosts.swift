@@ -1,8 +1,8 @@
 // The CPU time, calls and failures of each command and script that this node evaluates.
 
 import KVBase
+import LeaderCommands
 import NodeCore
-import Programs
 import TelemetryCore
 
 /// Covers the current period and the previous one.

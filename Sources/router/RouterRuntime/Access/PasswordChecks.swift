@@ -3,8 +3,8 @@
 import Cryptography
 import EventLoop
 import KVBase
+import RouterCore
 import SecurityCore
-import SessionCore
 import Threads
 
 /// Does the hashing and waiting that `LoginGate` decides on. Used on the loop's thread.

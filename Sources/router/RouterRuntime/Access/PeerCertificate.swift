@@ -2,8 +2,8 @@
 
 import Cryptography
 import KVBase
+import RouterCore
 import SecurityCore
-import SessionCore
 
 struct PeerCertificate: ClientCertificate {
     private let certificate: Certificate

@@ -4,7 +4,7 @@
 
 import KVBase
 import Metrics
-import SessionCore
+import RouterCore
 
 struct ResponseHistory: Sendable {
     /// Of `troubles`, in milliseconds.

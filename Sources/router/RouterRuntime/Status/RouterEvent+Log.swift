@@ -2,7 +2,6 @@
 
 import KVBase
 import RouterCore
-import SessionCore
 import ShardCore
 import SystemdSupport
 

@@ -4,7 +4,6 @@ import EventLoop
 import KVBase
 import Metrics
 import RouterCore
-import SessionCore
 import ShardCore
 import Trust
 

@@ -5,7 +5,6 @@ import KVBase
 import Metrics
 import RPC
 import RouterCore
-import SessionCore
 import ShardCore
 
 enum RouterMetrics {

@@ -6,7 +6,6 @@ import EventLoop
 import KVBase
 import Metrics
 import RouterCore
-import SessionCore
 import ShardCore
 import Synchronization
 

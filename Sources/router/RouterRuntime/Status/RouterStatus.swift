@@ -3,7 +3,6 @@
 import KVBase
 import RPC
 import RouterCore
-import SessionCore
 import ShardCore
 import Synchronization
 

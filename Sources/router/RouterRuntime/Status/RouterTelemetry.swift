@@ -3,7 +3,6 @@
 import Daemon
 import KVBase
 import RouterCore
-import SessionCore
 import TelemetryCore
 
 extension RouterLoop {

@@ -1,7 +1,7 @@
 // A router's usage by table and client over the last minute or two.
 
 import KVBase
-import SessionCore
+import RouterCore
 import ShardCore
 
 struct UsageTracker {

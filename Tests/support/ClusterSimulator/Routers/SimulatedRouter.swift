@@ -1,14 +1,13 @@
 // The production router in a simulated process.
 
 import KVBase
-import RouterCore
 import ShardCore
 import SimulatedHosts
 import SystemdSupport
 import Trust
 
+@testable import RouterCore
 @testable import RouterRuntime
-@testable import SessionCore
 
 public final class SimulatedRouter {
     public let process: SimulatedProcess

@@ -2,7 +2,7 @@
 
 import KVBase
 import RESP
-import SessionCore
+import RouterCore
 import Testing
 
 final class TestClient: ClientTransport {

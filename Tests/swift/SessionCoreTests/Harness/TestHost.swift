@@ -3,13 +3,12 @@
 import KVBase
 import PubSubCore
 import QuorumCore
-import RouterCore
 import SecurityCore
 import ShardCore
 import Testing
 import WireProtocol
 
-@testable import SessionCore
+@testable import RouterCore
 
 /// Table `t` has the keys below "m" on node 1 and the others on node 2. Plain keys are on node 1.
 final class TestHost: RouterHost {

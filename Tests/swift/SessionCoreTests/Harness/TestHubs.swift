@@ -2,7 +2,7 @@
 
 import KVBase
 import PubSubCore
-import SessionCore
+import RouterCore
 import Testing
 
 final class TestHubs {

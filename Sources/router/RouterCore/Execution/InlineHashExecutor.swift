@@ -1,0 +1,280 @@
+// Operations on a hash that is not a table in the map, where `EvaluationPolicy` does not leave them to the leader.
+//
+// Such a hash is packed into the record of its key, so a command is one operation, however many fields it names. If the
+// hash has become a table, `CommandReplay` runs the command again.
+
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+import WireProtocol
+
+struct InlineHashExecutor: SessionComponent {
+    /// The bytes of commands that one client may have in flight. Those of several clients, plus what `HashGrowth` admits,
+    /// must fit into a record.
+    private static let burstBytesMax = 128 << 10
+
+    private static let commandTooLong = DatabaseError(
+        .tooLarge,
+        "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
+            + " fewer fields at once")
+
+    let session: ClientSession
+
+    // MARK: Reads
+
+    func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
+    {
+        // The key of a record may be too long for the request. All fields are read then.
+        let fits = id.traits.target != .records || command[2].count < Limits.valueBytesMax / 2
+        try read(fits ? request.positions : nil, isQuorum: request.isQuorum, command, id)
+    }
+
+    func scan(_ request: ScanRequest, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError)
+    {
+        let isQuorum =
+            if case .range(let range) = request.selection { range.isQuorum } else { false }
+        try read(nil, isQuorum: isQuorum, command, id)
+    }
+
+    /// `positions`: nil for all fields.
+    private func read(
+        _ positions: Range<Int>?, isQuorum: Bool, _ command: ParsedCommand, _ id: CommandID
+    ) throws(DatabaseError) {
+        guard let route = keyRoute(command[1]) else {
+            guard session.isMapConfirmed else { return session.confirmMap(command) }
+            let read = try Read(command, id)
+            return session.reply { write(read, command, id, InlineFields(), .zero, &$0) }
+        }
+        if id.traits.target != .records { try checkLength(command) }
+        // It starts over if the hash has pages, so it runs alone.
+        let runsAlone = id.traits.target == .records && evaluation.takesHashes
+        if runsAlone {
+            guard replies.ring.isEmpty else { return session.postpone(command, .waitingForEarlier) }
+            session.postpone(command, .working)
+        }
+        let destination = replay.open(command, id)
+        if runsAlone { replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
+        var flags: OperationFlags = isQuorum ? .quorumRead : []
+        if session.transaction.isPlanning, router.level >= .multiKeyOperations {
+            flags.insert(.abortsOnError)
+        }
+        var names = ByteWriter()
+        if let positions { names.write(list: positions) { $0.write(command[$1]) } }
+        names.bytes.withUnsafeBytes {
+            sender.submit(.look, flags, nil, route, command[1], $0, destination)
+        }
+    }
+
+    // MARK: Writes
+
+    func update(
+        _ fields: [FieldUpdate], if condition: UpdateOptions = [], _ command: ParsedCommand,
+        _ id: CommandID
+    ) throws(DatabaseError) {
+        let (name, createsHash) = (command[1], id.traits.createsHash)
+        guard let route = keyRoute(name) else {
+            if createsHash { return createNames(command) }
+            guard session.isMapConfirmed else { return session.confirmMap(command) }
+            return try collector.replyMissing(command, id, count: fields.count)
+        }
+        let canBeTable = createsHash && evaluation.convertsToFit && Limits.isValidTableName(name)
+        // An estimate of the encoded size. All updates of a transaction must fit together.
+        let byteCount = command.byteCount - name.count + 8 * fields.count
+        let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
+        guard before + byteCount <= Limits.valueBytesMax else {
+            if canBeTable, evaluation.convertsByGrowth || evaluation.mayFitAsTable(name) {
+                return session.awaitOwnTable(command)
+            }
+            guard let failure = session.transaction.evaluationFailure else {
+                throw Self.commandTooLong
+            }
+            // The leader would have taken the command, so the rest must not commit without it.
+            return session.endTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
+        }
+        if createsHash {
+            if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
+                return session.postpone(command, .waitingForEarlier)
+            }
+            if evaluation.convertsByGrowth, !session.isHashFound,
+                !router.growth.admits(command.byteCount, to: name, now: router.now)
+            {
+                return session.awaitGrowth(command)
+            }
+        }
+        sender.submit(
+            RecordUpdate(.fields(fields, condition)), route, name, replay.open(command, id))
+    }
+
+    /// Writes a record without converting the hash. Each field has the sequencer of the whole hash.
+    func changeRecord(
+        _ change: ValueUpdate.Change, if expected: Sequencer?, acks: WriteAcks? = nil,
+        _ command: ParsedCommand, _ id: CommandID
+    ) throws(DatabaseError) {
+        guard var route = keyRoute(command[1]) else {
+            throw ClientSession.lacksTableOfNames
+        }
+        try checkLength(command)
+        let destination = replay.open(command, id)
+        if acks == .all { route.acks = .all }
+        if acks != nil { replies[destination.slot].tally = RecordDetail.level.rawValue }
+        let presence: UpdateOptions = expected.map { $0 == .zero ? .ifAbsent : .ifPresent } ?? []
+        sender.submit(
+            RecordUpdate(.fields([FieldUpdate(command[2], ValueUpdate(change, nil, presence))])),
+            route, command[1], destination, expected: expected == .zero ? nil : expected)
+    }
+
+    private func checkLength(_ command: ParsedCommand) throws(DatabaseError) {
+        if command.byteCount - command[1].count > Limits.valueBytesMax { throw Self.commandTooLong }
+    }
+
+    // MARK: Responses
+
+    /// For every slot that `CommandReplay.open` has opened.
+    func receive(_ slot: UInt32, _ id: CommandID, _ answer: OperationAnswer) {
+        let isRead = id.traits.scansHash || id.traits.operationClass == .get
+        let error = answer.databaseError
+        if let table = isRead ? answer.claimant : error?.table {
+            return replay.schedule(slot, on: table)
+        }
+        if replies[slot].tally == RecordDetail.runsAlone.rawValue,
+            (try? answer.storedValue())?.kind == .pagedHash
+        {
+            return programs.takeOver()
+        }
+        do throws(DatabaseError) {
+            if let error { throw error }
+            // A write has been applied, so its reply is sent in any case.
+            if isRead || id.traits.returnsValues, !session.admitsValue(of: answer.payload.count),
+                isRead
+            {
+                throw .outputBufferFull
+            }
+            guard isRead else { return try finishWrite(slot, id, answer) }
+            let fields = try answer.hashFields()
+            try replay.withCommand(of: slot) { (command) throws(DatabaseError) in
+                let read = try Read(command, id)
+                try admitReply(to: read, command, id, fields)
+                end(slot, id) { write(read, command, id, fields, answer.sequencer, &$0) }
+            }
+        } catch {
+            let isStale = error.code == .hasPages && !evaluation.convertsHashes
+            let error = isStale ? .mapLacksPages : error
+            end(slot, id, error) { $0.error(error) }
+        }
+    }
+
+    private func finishWrite(_ slot: UInt32, _ id: CommandID, _ answer: OperationAnswer)
+        throws(DatabaseError)
+    {
+        let (hash, fields) = try answer.fieldAnswers()
+        let target = id.traits.target
+        if target == .records, !fields[0].answer.isMet {
+            throw .conditionFailed(found: fields[0].answer.existed ? answer.sequencer : .zero)
+        }
+        if hash.isLarge, target != .records, evaluation.convertsByGrowth {
+            try replay.withCommand(of: slot) { router.noteLarge($0.bytes(1), isNew: !hash.existed) }
+        }
+        var format = id.definition.reply
+        if case .parameterized = format {
+            try replay.withCommand(of: slot) { (command) throws(DatabaseError) in
+                format = try format.bound(to: command)
+            }
+        }
+        let reportsLevel = target == .records && replies[slot].tally == RecordDetail.level.rawValue
+        end(slot, id) { writer in
+            format.write(count: target == .keys ? 1 : fields.count, into: &writer) { index in
+                guard target != .keys else { return StoreResult(hash, value: nil) }
+                var result = StoreResult(fields[index].answer, value: fields[index].value)
+                result.isApplied = result.isApplied && hash.isMet
+                result.sequencer = answer.sequencer
+                if reportsLevel { result.acks = answer.holders }
+                return result
+            }
+        }
+    }
+
+    /// A reply that can repeat fields may be much larger than the hash, so it is measured before it is built.
+    private func admitReply(
+        to read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: InlineFields
+    ) throws(DatabaseError) {
+        var (byteCount, elements) = (0, 0)
+        switch read {
+        case .get(let request, let format):
+            guard case .each = format, id.traits.projection!.hasValue else { return }
+            elements = request.positions.count
+            for position in request.positions {
+                byteCount += fields[command[position]]?.content.count ?? 0
+            }
+        case .scan(let request):
+            guard case .sample(let count, let hasValues) = request.selection, count < 0,
+                !fields.all.isEmpty
+            else { return }
+            // The expected size. `ScanExecutor.sample` checks the actual one.
+            elements = -count
+            let total = fields.all.reduce(0) {
+                $0 + $1.name.count + (hasValues ? $1.value.content.count : 0)
+            }
+            byteCount = elements * total / fields.all.count
+        }
+        guard byteCount <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
+        // An element has at least 6 bytes of framing.
+        guard session.admitsValue(of: byteCount + 6 * elements) else { throw .outputBufferFull }
+    }
+
+    private func write(
+        _ read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: InlineFields,
+        _ sequencer: Sequencer, _ writer: inout RESPWriter
+    ) {
+        switch read {
+        case .get(let request, let format):
+            format.write(count: request.positions.count, into: &writer) { index in
+                let field = command[request.positions.lowerBound + index]
+                var result = StoreResult(found: fields[field])
+                result.sequencer = sequencer
+                // The leader has responded.
+                if request.stalenessMax != nil { result.staleness = .zero }
+                if id.traits.projection == .expiry { result.now = router.host.clusterTime }
+                return result
+            }
+        case .scan(let request):
+            request.writeReply(fields: fields.all, sequencer: sequencer, into: &writer) {
+                (count) throws(DatabaseError) in
+                try scans.sample(count, of: fields.all.map(ListedRecord.init))
+            }
+        }
+    }
+
+    private func end(
+        _ slot: UInt32, _ id: CommandID, _ error: DatabaseError? = nil,
+        _ body: (inout RESPWriter) -> Void
+    ) {
+        session.count(id.traits.operationClass, error?.code, slot: slot)
+        session.finish(slot, body)
+        // The replay of a later command may have waited for this one.
+        if replay.isPending { session.markResumable() }
+    }
+}
+
+/// The request of a read, parsed again to write its reply.
+private enum Read {
+    case get(GetRequest, ReplyFormat)
+    case scan(ScanRequest)
+
+    init(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
+        switch id.definition.body {
+        case .store(.get(_, let parse)):
+            self = try .get(parse(command), id.definition.reply.bound(to: command))
+        case .store(.scan(let parse)): self = try .scan(parse(command))
+        default: preconditionFailure("internal error: \(id.spec.name) is not a read")
+        }
+    }
+}
+
+extension ListedRecord {
+    fileprivate init(_ field: InlineHash.Field) {
+        self.init(key: Bytes(field.name), value: Bytes(field.value.content), sequencer: .zero)
+    }
+}

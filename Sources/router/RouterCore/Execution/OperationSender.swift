@@ -1,0 +1,108 @@
+// Sends an operation to its group, or adds it to the transaction that is being planned.
+
+import KVBase
+import RedisCommands
+import ShardCore
+import ValueCore
+
+struct OperationSender: SessionComponent {
+    /// An encoded empty list.
+    private static let noFields = Bytes(repeating: 0, count: 4)
+
+    let session: ClientSession
+
+    func submit(
+        _ code: OperationCode, _ flags: OperationFlags, _ expected: Sequencer?,
+        _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
+        _ value: UnsafeRawBufferPointer, _ destination: Destination
+    ) {
+        // A longer key would make the node close the connection, which all clients share.
+        guard key.count <= Limits.keyBytesMax else {
+            return responses.receive(
+                destination,
+                DatabaseError(
+                    .tooLarge,
+                    "key too large: \(key.count) bytes; at most \(Limits.keyBytesMax) are allowed"))
+        }
+        guard !session.transaction.isPlanning else {
+            return session.transaction.plan(
+                code, flags: flags, expected: expected, route: route, key: key, value: value,
+                for: destination, isCharged: router.quotas.hasQuotas)
+        }
+        guard route.isLed else {
+            return quorum.submit(code, expected, route, key, value, destination)
+        }
+        let group = route.location.group
+        if !flags.contains(.stale),
+            let late = session.lateAnswer(since: router.unreachedSince[group]),
+            !router.reachesLeader(of: group)
+        {
+            return responses.receive(destination, late)
+        }
+        session.charge(route, isWrite: code.isWrite, key.count + value.count, destination)
+        let error = router.core.submit(
+            code, flags: flags, expected: expected, route: route, key: key, value: value,
+            for: destination, now: router.now)
+        if let error { responses.receive(destination, error) }
+    }
+
+    func submit(
+        _ update: RecordUpdate, _ route: ClusterMap.Route, _ name: UnsafeRawBufferPointer,
+        _ destination: Destination, flags: OperationFlags = [], expected: Sequencer? = nil
+    ) {
+        router.updates.removeAll()
+        update.encode(into: &router.updates)
+        router.updates.bytes.withUnsafeBytes {
+            submit(.updateName, flags, expected, route, name, $0, destination)
+        }
+    }
+
+    func submit(
+        _ update: ValueUpdate, _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
+        _ destination: Destination
+    ) {
+        router.updates.removeAll()
+        update.encode(into: &router.updates)
+        router.updates.bytes.withUnsafeBytes {
+            submit(.update, [], nil, route, key, $0, destination)
+        }
+    }
+
+    /// Reads the record of a key. Without a table of names, the map stands in for it.
+    func look(
+        at name: UnsafeRawBufferPointer, _ projection: Projection, _ destination: Destination,
+        flags: OperationFlags = []
+    ) {
+        if let route = keyRoute(name) {
+            return look(at: name, route, projection, destination, flags: flags)
+        }
+        guard let named = clientTable(named: name) else {
+            return responses.receive(destination, .nothing)
+        }
+        var id = ByteWriter()
+        id.write(named.table.id)
+        var record = ByteWriter()
+        id.bytes.withUnsafeBytes { id in
+            let claim = StoredValue(kind: .table, content: id)
+            record.write(claim.flags)
+            claim.write(into: &record)
+        }
+        record.bytes.withUnsafeBytes { responses.receive(destination, .found($0)) }
+    }
+
+    func look(
+        at name: UnsafeRawBufferPointer, _ route: ClusterMap.Route, _ projection: Projection,
+        _ destination: Destination, flags: OperationFlags = []
+    ) {
+        let flags = flags.union(projection.flags)
+        guard projection == .expiry else {
+            return submit(.look, flags, nil, route, name, .noBytes, destination)
+        }
+        // An inline hash has its own expiry time in its content, so request that content without any field.
+        Self.noFields.withUnsafeBytes { submit(.look, flags, nil, route, name, $0, destination) }
+    }
+}
+
+extension Projection {
+    var flags: OperationFlags { hasValue ? [] : .withoutValue }
+}

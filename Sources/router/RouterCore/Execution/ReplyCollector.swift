@@ -1,0 +1,234 @@
+// Builds the reply of a command that sends one operation per key or field.
+
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+
+/// The results so far, where the slot's `tally` is not enough.
+private struct PartialReply {
+    let format: ReplyFormat
+    /// For `ReplyFormat.each`: the encoded elements, and their total size.
+    private(set) var elements: [Bytes]
+    private(set) var byteCount = 0
+    /// The first error, unless a later one leaves the outcome unknown.
+    private(set) var error: DatabaseError?
+    /// For the first part that names a key: the later ones that name it again.
+    var repeats: [Int: [Int]] = [:]
+
+    init(_ format: ReplyFormat, parts: Int = 0) {
+        self.format = format
+        elements = Array(repeating: [], count: parts)
+    }
+
+    mutating func keep(_ element: Bytes, at part: Int) {
+        guard error == nil else { return }
+        let others = repeats[part] ?? []
+        byteCount += element.count * (1 + others.count)
+        guard byteCount <= ReplyLimits.bytesMax else { return fail(.valuesTooLarge) }
+        elements[part] = element
+        for other in others { elements[other] = element }
+    }
+
+    mutating func fail(_ failure: DatabaseError) {
+        elements = []
+        byteCount = 0
+        if error == nil || (error!.code != .unknownOutcome && failure.code == .unknownOutcome) {
+            error = failure
+        }
+    }
+}
+
+struct ReplyCollector: SessionComponent {
+    struct State {
+        /// By slot.
+        fileprivate var partial: [UInt32: PartialReply] = [:]
+        fileprivate var byteCount = 0
+    }
+
+    let session: ClientSession
+
+    var bufferedBytes: Int { session.collectorState.byteCount }
+
+    func reset() { session.collectorState = State() }
+
+    // MARK: Requests
+
+    /// Opens the command's slot, and returns the destination of its first part.
+    func open(_ command: ParsedCommand, _ id: CommandID, parts: Int = 1) throws(DatabaseError)
+        -> Destination
+    {
+        guard id.traits.needsCollection else {
+            return Destination(session.client, session.openSlot(id, parts: parts), 0)
+        }
+        let format = try id.definition.reply.bound(to: command)
+        let slot = session.openSlot(id, parts: parts)
+        session.collectorState.partial[slot] = PartialReply(format, parts: parts)
+        return Destination(session.client, slot, 0)
+    }
+
+    /// Replies without asking a node, as if none of the `count` keys or fields existed.
+    func replyMissing(_ command: ParsedCommand, _ id: CommandID, count: Int = 1)
+        throws(DatabaseError)
+    {
+        let format = try id.definition.reply.bound(to: command)
+        session.reply { format.write(count: count, into: &$0) { _ in StoreResult(exists: false) } }
+    }
+
+    /// Calls `read` for the keys at `positions`, the parts of `slot`. If the reply could exceed its limit, a repeated key
+    /// is read only once: otherwise a short command could make a node send gigabytes.
+    @inline(__always)
+    func forEachDistinct(
+        _ positions: Range<Int>, of command: ParsedCommand, _ slot: UInt32,
+        _ read: (UnsafeRawBufferPointer, Destination) -> Void
+    ) {
+        // A transaction has a lower limit, which the node enforces.
+        let mayExceed =
+            positions.count * Limits.valueBytesMax > ReplyLimits.bytesMax
+            && !session.transaction.isPlanning && session.collectorState.partial[slot] != nil
+        let parts = mayExceed ? distinctParts(positions, of: command, slot) : nil
+        for index in 0..<(parts?.count ?? positions.count)
+        where index == 0 || replies.ring.isOpen(slot) {
+            let part = parts?[index] ?? index
+            read(
+                command[positions.lowerBound + part],
+                Destination(session.client, slot, UInt32(part)))
+        }
+    }
+
+    private func distinctParts(_ positions: Range<Int>, of command: ParsedCommand, _ slot: UInt32)
+        -> [Int]
+    {
+        var firstParts = [Bytes: Int](minimumCapacity: positions.count)
+        let parts = (0..<positions.count).filter { part in
+            let key = command.bytes(positions.lowerBound + part)
+            guard let first = firstParts[key] else {
+                firstParts[key] = part
+                return true
+            }
+            session.collectorState.partial[slot]!.repeats[first, default: []].append(part)
+            return false
+        }
+        replies[slot].remaining = UInt32(parts.count)
+        return parts
+    }
+
+    // MARK: Responses
+
+    func receive(_ destination: Destination, _ id: CommandID, _ answer: OperationAnswer) {
+        var error = responses.error(of: id, answer)
+        // A write has been applied, so its reply is sent in any case.
+        if id.traits.returnsValues, answer.error == nil,
+            !session.admitsValue(of: answer.payload.count), id.traits.operationClass == .get
+        {
+            error = .outputBufferFull
+        }
+        let slot = replies[destination.slot]
+        guard slot.remaining == 1, session.collectorState.partial.isEmpty else {
+            return collect(destination, id, answer, error)
+        }
+        end(destination.slot, id, error) {
+            write(id.definition.reply, id, answer, tally: slot.tally, &$0)
+        }
+    }
+
+    private func collect(
+        _ destination: Destination, _ id: CommandID, _ answer: OperationAnswer,
+        _ error: DatabaseError?
+    ) {
+        let serial = destination.slot
+        var slot = replies[serial]
+        let (format, tally) = (id.definition.reply, slot.tally)
+        slot.remaining -= 1
+        let before = session.collectorState.partial[serial]?.byteCount ?? 0
+        if let error {
+            session.collectorState.partial[serial, default: PartialReply(format)].fail(error)
+        } else if case .count(let existing) = format {
+            if exists(id, answer) == existing { slot.tally += 1 }
+        } else if case .each = format {
+            var element = RESPWriter(version: session.version)
+            write(format, id, answer, tally: tally, &element)
+            session.collectorState.partial[serial]!.keep(element.take(), at: Int(destination.part))
+        }
+        let after = session.collectorState.partial[serial]?.byteCount ?? 0
+        session.collectorState.byteCount += after - before
+        replies[serial] = slot
+        // A read that is too large need not wait for its other values: responses for a slot that has left the ring are ignored.
+        let isRefused =
+            id.traits.operationClass == .get && replies.ring.isHead(serial) && droppedTables.isEmpty
+            && session.collectorState.partial[serial]?.error?.code == .tooLarge
+        guard slot.remaining == 0 || isRefused else { return }
+        let partial = session.collectorState.partial.removeValue(forKey: serial)
+        session.collectorState.byteCount -= after
+        end(serial, id, partial?.error) { writer in
+            guard case .each = format, let elements = partial?.elements else {
+                return write(partial?.format ?? format, id, answer, tally: tally, &writer)
+            }
+            writer.array(count: elements.count)
+            for element in elements { element.withUnsafeBytes { writer.append(encoded: $0) } }
+        }
+    }
+
+    @inline(__always)
+    private func end(
+        _ slot: UInt32, _ id: CommandID, _ error: DatabaseError?,
+        _ success: (inout RESPWriter) -> Void
+    ) {
+        if id.traits.handler == .watch { session.watchDidEnd(replies[slot], error) }
+        session.count(id.traits.operationClass, error?.code, slot: slot)
+        session.finish(slot) { writer in
+            if let error { writer.error(error) } else { success(&writer) }
+        }
+    }
+
+    /// Writes the reply for the last response, or one element of an array. `tally` excludes this response.
+    private func write(
+        _ format: ReplyFormat, _ id: CommandID, _ answer: OperationAnswer, tally: UInt32,
+        _ writer: inout RESPWriter
+    ) {
+        switch format {
+        case .ok: writer.ok()
+        case .count(let existing):
+            writer.integer(Int64(tally) + (exists(id, answer) == existing ? 1 : 0))
+        case .one(let element), .each(let element):
+            do throws(DatabaseError) {
+                try element(result(id, answer, tally: tally), &writer)
+            } catch { writer.error(error) }
+        case .parameterized: preconditionFailure("internal error: `open` binds the reply format")
+        }
+    }
+
+    private func exists(_ id: CommandID, _ answer: OperationAnswer) -> Bool {
+        // The drop of a table has no payload.
+        guard id.traits.payload == .updateAnswer, !answer.payload.isEmpty else {
+            return answer.isFound
+        }
+        return (try? answer.updateAnswer())?.answer.existed ?? false
+    }
+
+    private func result(_ id: CommandID, _ answer: OperationAnswer, tally: UInt32)
+        throws(DatabaseError) -> StoreResult
+    {
+        let reportsLevel = tally == RecordDetail.level.rawValue
+        var result: StoreResult
+        switch id.traits.payload {
+        case .nothing:
+            result = StoreResult(exists: answer.isFound, isApplied: answer.error == nil)
+            if reportsLevel { result.acks = answer.holders }
+        case .value:
+            var (value, staleness) = (answer.payload, Nanoseconds?.none)
+            if reportsLevel { (staleness, value) = (answer.agedValue.age, answer.agedValue.value) }
+            result = StoreResult(exists: answer.isFound, value: answer.isFound ? value : nil)
+            result.staleness = staleness
+        case .storedValue:
+            result = StoreResult(found: try answer.storedValue())
+            if id.traits.projection == .expiry { result.now = router.host.clusterTime }
+        case .updateAnswer:
+            let (update, value) = try answer.updateAnswer()
+            result = StoreResult(update, value: value)
+        }
+        result.sequencer = answer.sequencer
+        return result
+    }
+}

@@ -1,0 +1,426 @@
+// Scans of a table or of all keys, page by page. A scan runs alone on its connection.
+
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+import ShardCore
+import WireProtocol
+
+private struct RunningScan {
+    /// What happens when `walk` is complete.
+    enum Step {
+        case replyAll, replyCount, replyRange
+        case page(ScanPage, ScanOptions)
+        case search(KeySearch)
+        case sample(RecordSample)
+        /// Multiplies the average size of the first records by the number of all.
+        case estimateSize(sample: (count: Int, byteCount: Int)?)
+    }
+
+    let slot: UInt32
+    let format: ScanReply
+    var walk: ListWalk
+    /// Taken out while it runs, so that its buffers are not copied.
+    var step: Step?
+    /// The rest of a reply that is written in parts.
+    var unsent: (records: [ListedRecord], next: Int)?
+}
+
+struct ScanExecutor: SessionComponent {
+    struct State {
+        fileprivate var running: RunningScan?
+    }
+
+    /// What one turn writes of a long reply, which bounds the wait of other clients.
+    private static let replyPartBytes = 512 << 10
+    /// The fixed cost of writing a record, expressed in bytes.
+    private static let replyRecordBytes = 64
+    private static let noRecord = ListedRecord(key: [], value: [], sequencer: .zero)
+
+    let session: ClientSession
+
+    var slot: UInt32? { session.scanState.running?.slot }
+    var walk: ListWalk? { session.scanState.running?.walk }
+    var hasUnsentReply: Bool { session.scanState.running?.unsent != nil }
+
+    func reset() { session.scanState.running = nil }
+
+    // MARK: Starting
+
+    /// `table`: nil to scan the keys that the user may read.
+    func scan(_ request: ScanRequest, table: Bytes?, _ id: CommandID) throws(DatabaseError) {
+        let name = table ?? session.database.encodedTableName
+        let isRestricted = table == nil && !session.isFree
+        let prefix = isRestricted ? session.account?.rights.commonBeginning(of: .read) ?? [] : []
+        var query = ListWalk.Query(table: name)
+        let step: RunningScan.Step
+        switch request.selection {
+        case .all:
+            query.limit = ReplyLimits.recordsMax
+            query.bytesMax = ReplyLimits.bytesMax
+            step = .replyAll
+        case .matching(let pattern):
+            let search = KeySearch(pattern, in: session.database, within: prefix)
+            (query, step) = (search.query, .search(search))
+        case .count where isRestricted:
+            let search = KeySearch(
+                GlobPattern(Bytes("*".utf8)), in: session.database, within: prefix,
+                isCountOnly: true)
+            (query, step) = (search.query, .search(search))
+        case .count: (query, step) = (router.countQuery(of: name), .replyCount)
+        case .page(let cursor, let options):
+            guard
+                var page = ScanPage(
+                    table: table ?? [], cursor: cursor,
+                    count: max(options.count, pageSizeMin(name)), from: table == nil ? prefix : nil,
+                    cursors: router.cursors)
+            else { throw .invalidCursor }
+            guard case .ask(let first) = page.next(&router.cursors) else {
+                preconditionFailure("internal error: a new scan page has nothing to request")
+            }
+            (query, step) = (
+                table == nil ? first.overKeys(of: session.database) : first, .page(page, options)
+            )
+        case .range(let range):
+            (query.from, query.isFromExclusive) = (range.from, range.isFromExclusive)
+            (query.to, query.limit, query.isQuorum) = (range.to, range.limit, range.isQuorum)
+            step = .replyRange
+        case .sample(let count, let hasValues):
+            let named = name.withUnsafeBytes { router.core.map.table(named: $0) }
+            let sample = RecordSample(
+                count, of: name, named, hasValues: hasValues, limit: ReplyLimits.recordsMax,
+                within: prefix, &router.generator)
+            (query, step) = (sample.query, .sample(sample))
+        }
+        begin(query, step, request.reply, id)
+    }
+
+    /// Replies with the approximate size of a table in bytes.
+    func estimateSize(of table: Bytes, samples: Int, _ id: CommandID) {
+        var query = ListWalk.Query(table: table)
+        query.limit = min(samples, Limits.listPageMax)
+        begin(query, .estimateSize(sample: nil), .count, id)
+    }
+
+    private func begin(
+        _ query: ListWalk.Query, _ step: RunningScan.Step, _ format: ScanReply, _ id: CommandID
+    ) {
+        let slot = session.openSlot(id)
+        replay.runAlone()
+        session.scanState.running = RunningScan(
+            slot: slot, format: format, walk: ListWalk(query), step: step)
+        ask(session.scanState.running!.walk.start(router.core.map))
+        advance()
+    }
+
+    private func proceed(_ query: ListWalk.Query, then step: RunningScan.Step) {
+        session.scanState.running!.step = step
+        session.scanState.running!.walk = ListWalk(query, after: walk)
+        ask(session.scanState.running!.walk.start(router.core.map))
+        advance()
+    }
+
+    /// A page of a quorum table asks each virtual range: so it has a few records of each, whatever
+    /// COUNT says.
+    private func pageSizeMin(_ table: Bytes) -> Int {
+        guard let table = table.withUnsafeBytes({ router.core.map.table(named: $0) })?.table,
+            table.quorum != nil, case .hash(let ranges, _) = table.partitioning
+        else { return 0 }
+        return 2 * Int(ranges)
+    }
+
+    // MARK: Pages
+
+    private func ask(_ requests: [ListWalk.Request]) {
+        for request in requests {
+            // The answer to the one before may have ended the walk.
+            guard let running = session.scanState.running else { return }
+            var writer = ByteWriter()
+            request.page.encode(into: &writer)
+            let destination = Destination(
+                session.client, running.slot, running.walk.part(source: request.source))
+            guard writer.count <= router.listRequestBytesMax else {
+                responses.receive(
+                    destination,
+                    DatabaseError(
+                        .tooLarge,
+                        "the start and end keys of the scan are too long for cluster format"
+                            + " version 1: see kvctl upgrade status"))
+                continue
+            }
+            let route = ClusterMap.Route(table: request.table, location: request.location)
+            if let page = request.ownersPage {
+                session.charge(route, isWrite: false, 0, destination, isQuorum: true)
+                if let error = router.submit(page, route, destination) {
+                    responses.receive(destination, error)
+                }
+                continue
+            }
+            var flags: OperationFlags = running.walk.query.isQuorum ? .quorumRead : []
+            if !running.walk.query.hasValues { flags.insert(.withoutValue) }
+            session.charge(route, isWrite: false, writer.count, destination)
+            let error = writer.bytes.withUnsafeBytes { value in
+                router.core.submit(
+                    .list, flags: flags, route: route,
+                    key: .noBytes, value: value,
+                    for: destination, now: router.now)
+            }
+            if let error { responses.receive(destination, error) }
+        }
+    }
+
+    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+        guard walk?.source(ofPart: destination.part) != nil else { return }
+        if answer.error == .staleEpoch {
+            guard let requests = session.scanState.running!.walk.restart(router.core.map) else {
+                return fail(
+                    DatabaseError(.unavailable, "the table's shards keep changing: try again"))
+            }
+            if requests.isEmpty, router.core.map.tables[replies[destination.slot].table] == nil {
+                let part = walk!.part(source: 0)
+                return droppedTables.reportMissingIfNameIsFree(
+                    Destination(session.client, destination.slot, part))
+            }
+            ask(requests)
+            return advance()
+        }
+        if let error = answer.databaseError { return fail(error) }
+        do throws(DatabaseError) {
+            var reader = ByteReader(answer.payload)
+            receive(destination, try ListPage(from: &reader))
+        } catch {
+            fail(error)
+        }
+    }
+
+    func receive(_ destination: Destination, _ page: ListPage) {
+        guard let source = walk?.source(ofPart: destination.part) else { return }
+        session.charge(page, of: session.scanState.running!.walk.shards(of: source))
+        ask(session.scanState.running!.walk.receive(source: source, page, router.core.map))
+        advance()
+    }
+
+    private func fail(_ error: DatabaseError) {
+        let slot = session.scanState.running!.slot
+        session.count(.list, error.code, slot: slot)
+        session.finish(slot) { $0.error(error) }
+    }
+
+    // MARK: Steps
+
+    /// Takes the next step if no page is outstanding.
+    func advance() {
+        guard session.scanState.running?.walk.asked == 0,
+            let step = session.scanState.running!.step.take()
+        else { return }
+        switch consume step {
+        case .replyAll: replyAll()
+        case .replyCount:
+            end(
+                count: lacksTableOfNames
+                    ? router.core.map.clientTables.count : Int(clamping: walk!.count))
+        case .replyRange: end(walk!.records, lastKey: walk!.hasMore ? walk!.records.last?.key : nil)
+        case .page(var page, let options): continuePage(&page, options)
+        case .search(var search): continueSearch(&search)
+        case .sample(var sample): continueSample(&sample)
+        case .estimateSize(nil):
+            let (records, hasMore) = found
+            guard hasMore else { return end(count: records.byteCount) }
+            proceed(
+                router.countQuery(of: walk!.query.table),
+                then: .estimateSize(sample: (records.count, records.byteCount)))
+        case .estimateSize(let sample?):
+            let total = Int128(sample.byteCount) * Int128(walk!.count)
+            end(count: Int(clamping: total / Int128(max(1, sample.count))))
+        }
+    }
+
+    private var isOfKeys: Bool {
+        session.scanState.running!.walk.query.table == session.database.encodedTableName
+    }
+
+    /// The only keys are then the tables of the map.
+    private var lacksTableOfNames: Bool {
+        isOfKeys && session.database.hasTables && keyRoute(.noBytes) == nil
+    }
+
+    private var found: (records: [ListedRecord], hasMore: Bool) {
+        lacksTableOfNames
+            ? router.core.map.listTables(for: walk!.query) : (walk!.records, walk!.hasMore)
+    }
+
+    private func isHidden(_ key: ListedRecord) -> Bool {
+        router.core.isGone(key) || !session.mayRead(key.key)
+    }
+
+    private func continuePage(_ page: inout ScanPage, _ options: ScanOptions) {
+        let (records, hasMore) = found
+        if isOfKeys, !session.isFree {
+            page.receive(
+                records, hasMore: hasMore,
+                prefixes: session.account?.rights.prefixes(of: .read) ?? [],
+                isVisible: session.mayRead)
+        } else {
+            page.receive(records, hasMore: hasMore)
+        }
+        switch page.next(&router.cursors) {
+        case .ask(let query):
+            proceed(
+                isOfKeys ? query.overKeys(of: session.database) : query, then: .page(page, options))
+        case .answer(var records, let cursor):
+            if isOfKeys {
+                records.removeAll { isHidden($0) || !options.matchesType($0.kind) }
+            }
+            records.removeAll { !options.matches($0.key) }
+            end(records, cursor: cursor)
+        }
+    }
+
+    private func continueSearch(_ search: inout KeySearch) {
+        let (records, hasMore) = found
+        let continues = search.receive(records, hasMore: hasMore, without: isHidden)
+        guard search.names.count <= ReplyLimits.recordsMax,
+            search.byteCount <= ReplyLimits.bytesMax
+        else {
+            return fail(
+                DatabaseError(
+                    .refused,
+                    "reply too large: more than \(ReplyLimits.recordsMax) keys or"
+                        + " \(ReplyLimits.bytesMax >> 20) MiB match: read page by page, with SCAN"
+                ))
+        }
+        if continues { return proceed(search.query, then: .search(search)) }
+        end { format, writer in
+            format.header(ScanSummary(count: search.count), &writer)
+            for name in search.names {
+                name.withUnsafeBytes { format.entry(($0, .noBytes, .zero), &writer) }
+            }
+        }
+    }
+
+    private func continueSample(_ sample: inout RecordSample) {
+        var (records, hasMore) = found
+        if isOfKeys {
+            let last = records.last?.key
+            records.removeAll(where: isHidden)
+            // The user may be allowed to read only a few keys, further on.
+            if records.isEmpty, hasMore, !session.isFree, let last {
+                var next = walk!.query
+                (next.from, next.isFromExclusive) = (last, true)
+                return proceed(next, then: .sample(sample))
+            }
+        } else if hasMore,
+            sample.extendQuery(found: records.count, replyBytesMax: ReplyLimits.bytesMax)
+        {
+            return proceed(sample.query, then: .sample(sample))
+        }
+        guard let chosen = sample.receive(records, &router.generator) else {
+            return proceed(sample.query, then: .sample(sample))
+        }
+        if chosen.byteCount <= ReplyLimits.bytesMax {
+            end(chosen)
+        } else {
+            fail(Self.sampleTooLarge)
+        }
+    }
+
+    /// Draws from the fields of an inline hash.
+    func sample(_ count: Int, of fields: [ListedRecord]) throws(DatabaseError) -> [ListedRecord] {
+        var sample = RecordSample(
+            count, of: [], nil, hasValues: true, limit: ReplyLimits.recordsMax, &router.generator)
+        let chosen = sample.receive(fields, &router.generator)!
+        guard chosen.byteCount <= ReplyLimits.bytesMax else { throw Self.sampleTooLarge }
+        return chosen
+    }
+
+    private static let sampleTooLarge = DatabaseError(
+        .tooLarge, "reply too large: the selected records exceed \(ReplyLimits.bytesMax >> 20) MiB")
+
+    // MARK: Replies
+
+    private func end(count: Int) { end { $0.header(ScanSummary(count: count), &$1) } }
+
+    private func end(_ records: [ListedRecord], cursor: UInt64 = 0, lastKey: Bytes? = nil) {
+        end { $0.write(records, cursor: cursor, lastKey: lastKey, into: &$1) }
+    }
+
+    private func end(_ write: (ScanReply, inout RESPWriter) -> Void) {
+        let (slot, format) = (session.scanState.running!.slot, session.scanState.running!.format)
+        session.count(.list, nil, slot: slot)
+        session.finish(slot) { write(format, &$0) }
+    }
+
+    private func replyAll() {
+        guard !walk!.hasMore else { return fail(.recordsTooLarge) }
+        let (slot, format) = (session.scanState.running!.slot, session.scanState.running!.format)
+        guard replies.ring.isHead(slot) else { return end(walk!.records) }
+        session.count(.list, nil, slot: slot)
+        let summary = ScanSummary(count: walk!.records.count)
+        session.writePart { format.header(summary, &$0) }
+        // No other reference remains, so records can be freed in place.
+        session.scanState.running!.unsent = (session.scanState.running!.walk.takeRecords(), 0)
+        writeNextPart()
+    }
+
+    private func writeNextPart() {
+        guard !session.isClosed, let slot, var unsent = session.scanState.running!.unsent.take()
+        else { return }
+        let format = session.scanState.running!.format
+        session.writePart { writer in
+            var byteCount = 0
+            while unsent.next < unsent.records.count, byteCount < Self.replyPartBytes {
+                let record = unsent.records[unsent.next]
+                format.write(entry: record, into: &writer)
+                byteCount += record.key.count + record.value.count + Self.replyRecordBytes
+                // Freeing all of them at the end would take about as long as writing them.
+                unsent.records[unsent.next] = Self.noRecord
+                unsent.next += 1
+            }
+        }
+        guard unsent.next < unsent.records.count else { return session.finish(slot) { _ in } }
+        session.scanState.running!.unsent = unsent
+    }
+
+    /// Call at the end of a turn that wrote a part. A timer set by the previous timer could run in the same turn.
+    func scheduleNextPart() {
+        router.host.schedule(after: .zero) { [weak session] in
+            session?.router.tick()
+            session?.scans.writeNextPart()
+        }
+    }
+}
+
+extension Router {
+    func countQuery(of table: Bytes) -> ListWalk.Query {
+        var query = ListWalk.Query(table: table)
+        query.isCountOnly = true
+        query.isRoutedCount = level >= .incrementalCounts
+        query.limit = .max
+        query.bytesMax = .max
+        return query
+    }
+}
+
+extension ListWalk {
+    /// The plan and the source of a page, in the 32 bits of a destination's part.
+    func part(source: UInt32) -> UInt32 { (plan & 0xFFF) << 20 | source }
+
+    /// Nil for a page of an earlier plan.
+    func source(ofPart part: UInt32) -> UInt32? {
+        part >> 20 == plan & 0xFFF ? part & 0xFFFFF : nil
+    }
+}
+
+extension ListWalk.Query {
+    fileprivate func overKeys(of database: DatabaseID) -> ListWalk.Query {
+        var query = self
+        query.table = database.encodedTableName
+        query.hasValues = false
+        return query
+    }
+}
+
+extension [ListedRecord] {
+    var byteCount: Int { reduce(0) { $0 + $1.key.count + $1.value.count } }
+}

@@ -1,0 +1,53 @@
+// The commands that the leader evaluates.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+
+extension CommandTable {
+    static let programCommands: [CommandDefinition] =
+        LeaderCommands.native.map { CommandDefinition($0.spec, .command(timeout: $0.timeout)) }
+        + ScriptCommands.evaluations.map {
+            CommandDefinition($0, $0.name.hasPrefix("evalsha") ? .scriptByDigest : .script)
+        }
+        + container("xinfo", .stream, "inspect a stream")
+        + container("script", .scripting, "manage stored Lua scripts") + [
+            CommandDefinition(ScriptCommands.load, .scriptLoad),
+            CommandDefinition(ScriptCommands.exists, .scriptExists),
+            CommandDefinition(ScriptCommands.flush, .scriptFlush),
+            CommandDefinition(
+                name: "script|kill", arity: 2, group: .scripting, access: .nothing,
+                summary: "no effect: a script ends at its limit, long before it could be killed"
+            ) { session, _ in
+                session.reply { $0.error("NOTBUSY", "No scripts in execution right now.") }
+            },
+        ]
+}
+
+/// What the router does with a command before it sends it to the leader.
+enum ProgramCommand: Sendable {
+    case command(timeout: LeaderCommand.Timeout?)
+    case script, scriptByDigest
+    case scriptLoad, scriptExists, scriptFlush
+}
+
+extension CommandID {
+    var program: ProgramCommand? {
+        if case .program(let kind) = definition.body { kind } else { nil }
+    }
+
+    /// A data command that the leader can evaluate as well.
+    var isAdaptable: Bool {
+        guard case .store = definition.body else { return false }
+        return traits.target == .fields || traits.target == .keys && traits.handler != .scan
+    }
+
+    /// It names one key, in argument 1.
+    func hasOneKey(_ command: ParsedCommand) -> Bool {
+        definition.spec.keyPosition == 1
+            && (definition.spec.lastKeyPosition == nil || command.count == 2)
+    }
+
+    var isPublish: Bool { self == .publish || self == .shardPublish }
+}

@@ -1,0 +1,92 @@
+// A command that waits for its program, or for the response to it.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import ShardCore
+
+struct QueuedCommand {
+    var slot: UInt32 = 0
+    /// Determines the shard; nil if the command has none.
+    let key: Bytes?
+    /// The keys after the first, each of which counts as a request. A script counts once.
+    let additionalKeyCount: Int
+    let isWrite: Bool
+    let isScript: Bool
+    /// It has only `key`, and works on a table of that name too.
+    private(set) var acceptsTable = false
+    /// It must pass through the log, even if it only reads.
+    private(set) var needsQuorum = false
+    private(set) var needsAllReplicas = false
+    /// The router itself asks for the script with this digest.
+    let lookup: Bytes?
+    /// For EVAL and EVALSHA, in hexadecimal.
+    var scriptDigest: Bytes?
+    /// Set if its user has lost a permission for it since it was queued.
+    var denial: Denial?
+    private(set) var encoded: Bytes = []
+    /// For EVALSHA: the start of the EVAL that replaces it, and the source, which is shared with the cache.
+    private var script: (head: Bytes, source: Bytes)?
+
+    init(_ command: ParsedCommand, _ id: CommandID) {
+        let spec = id.definition.spec
+        key = spec.firstKey(of: command)
+        isWrite = id.traits.operationClass != .get && id.traits.operationClass != .list
+        isScript = spec.group == .scripting
+        let hasOneKey = isScript || spec.findKeys == nil && spec.lastKeyPosition == nil
+        additionalKeyCount = hasOneKey ? 0 : max(0, spec.keyPositions(of: command).count - 1)
+        lookup = nil
+        encoded.reserveCapacity(command.byteCount + 32)
+        command.encode(into: &encoded)
+        guard case .store(let operation) = id.definition.body else { return }
+        acceptsTable = id.hasOneKey(command)
+        guard id.traits.target == .records else { return }
+        // The leader reports invalid arguments.
+        switch operation {
+        case .get(_, let parse): needsQuorum = (try? parse(command))?.isQuorum == true
+        case .put(_, let parse): needsAllReplicas = (try? parse(command))?.options.acks == .all
+        case .scan(let parse):
+            if case .range(let range)? = try? parse(command).selection {
+                needsQuorum = range.isQuorum
+            }
+        case .delete, .update, .copy: break
+        }
+    }
+
+    init(lookingUp digest: Bytes) {
+        (key, additionalKeyCount, isWrite, isScript, lookup) = (nil, 0, false, false, digest)
+        replace(with: ScriptCommands.lookup(digest))
+    }
+
+    var subject: SlowLog.Subject { SlowLog.Subject(key: key, scriptDigest: scriptDigest) }
+
+    var byteCount: Int {
+        encoded.count + (script.map { $0.head.count + $0.source.count + 16 } ?? 0)
+    }
+
+    mutating func replace(with arguments: [Bytes]) {
+        encoded = []
+        CommandEncoder.append(arguments, to: &encoded)
+    }
+
+    /// Turns EVALSHA into EVAL.
+    mutating func substitute(_ source: Bytes, in command: ParsedCommand) {
+        var head: Bytes = []
+        CommandEncoder.appendHeader(command.count, to: &head)
+        CommandEncoder.append(argument: Bytes((isWrite ? "EVAL" : "EVAL_RO").utf8), to: &head)
+        script = (head, source)
+        encoded.removeAll(keepingCapacity: true)
+        for position in 2..<command.count {
+            CommandEncoder.append(argument: command[position], to: &encoded)
+        }
+    }
+
+    func encode(into bytes: inout Bytes) {
+        if let script {
+            bytes += script.head
+            CommandEncoder.append(argument: script.source, to: &bytes)
+        }
+        bytes += encoded
+    }
+}

@@ -1,0 +1,127 @@
+// Finds the source for EVALSHA: in the router's cache, or else in the selected database.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import SecurityCore
+
+/// The scripts that this router has seen, by their digests in hexadecimal.
+struct ScriptCache {
+    private static let bytesMax = 32 << 20
+    private static let overheadBytes = 256
+
+    /// Two generations. The older one is dropped when the recent one is full.
+    private var recent: [HashedBytes: Bytes] = [:]
+    private var older: [HashedBytes: Bytes] = [:]
+    private var recentBytes = 0
+
+    mutating func source(of digest: Bytes) -> Bytes? {
+        let key = HashedBytes(digest)
+        if let source = recent[key] { return source }
+        guard let source = older.removeValue(forKey: key) else { return nil }
+        insert(source, for: digest)
+        return source
+    }
+
+    mutating func insert(_ source: Bytes, for digest: Bytes) {
+        if recentBytes > Self.bytesMax / 2 { (older, recent, recentBytes) = (recent, [:], 0) }
+        if recent.updateValue(source, forKey: HashedBytes(digest)) == nil {
+            recentBytes += source.count + Self.overheadBytes
+        }
+    }
+}
+
+struct ScriptResolver: SessionComponent {
+    struct State {
+        /// Lookups for the deferred command, which may be an EXEC with several. Nil: the script is not stored.
+        fileprivate var found: [Bytes: Bytes?] = [:]
+    }
+
+    let session: ClientSession
+
+    /// Call when a command has run without being deferred.
+    func forgetLookups() { if !session.scriptState.found.isEmpty { session.scriptState = State() } }
+
+    /// False if the command was answered or deferred.
+    func prepare(_ queued: inout QueuedCommand, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError) -> Bool
+    {
+        switch id.program {
+        case nil, .command: return true
+        case .script:
+            _ = try ScriptCommands.keys(of: command)
+            queued.scriptDigest = remember(command[1])
+            return true
+        case .scriptByDigest:
+            _ = try ScriptCommands.keys(of: command)
+            guard let source = source(for: command) else { return false }
+            queued.substitute(source, in: command)
+            queued.scriptDigest = ScriptCommands.digest(command[1])
+            return true
+        case .scriptLoad:
+            let digest = remember(command[2])
+            // A user who cannot write gets no storage, and so must load the script at each router.
+            guard session.isFree || session.account?.rights.prefixes(of: .write).isEmpty == false
+            else {
+                session.reply { $0.bulk(digest) }
+                return false
+            }
+        case .scriptFlush: router.scriptCache = ScriptCache()
+        case .scriptExists: break
+        }
+        // The stored scripts have a slot of their own.
+        if evaluator.isPlanning, databases.isSharded {
+            throw ClientSession.isRefusedWithin(id.spec)
+        }
+        return true
+    }
+
+    private func remember(_ source: UnsafeRawBufferPointer) -> Bytes {
+        let digest = ScriptCommands.text(ofDigest: router.host.sha1(source))
+        if router.scriptCache.source(of: digest) == nil {
+            router.scriptCache.insert(Bytes(source), for: digest)
+        }
+        return digest
+    }
+
+    private func source(for command: ParsedCommand) -> Bytes? {
+        let digest = ScriptCommands.digest(command[1])
+        if let digest {
+            if let source = router.scriptCache.source(of: digest) { return source }
+            guard let found = session.scriptState.found[digest] else {
+                lookUp(digest, for: command)
+                return nil
+            }
+            if let found { return found }
+        }
+        router.statistics.count(.other, CommandResult(.invalidRequest))
+        session.reply { $0.error("NOSCRIPT", "No matching script. Please use EVAL.") }
+        return nil
+    }
+
+    private func lookUp(_ digest: Bytes, for command: ParsedCommand) {
+        guard replies.ring.isEmpty || session.transaction.isPlanning else {
+            return session.postpone(command, .waitingForEarlier)
+        }
+        session.postpone(command, .waitingForTable)
+        var queued = QueuedCommand(lookingUp: digest)
+        queued.slot = session.openSlot(.scriptLookup)
+        programs.append(queued)
+    }
+
+    /// `reply`: a bulk string, nil or an error.
+    func didLookUp(_ digest: Bytes, _ reply: Bytes, _ slot: UInt32) {
+        let source = try? RESPReply(parsing: reply).bytes
+        if let source { router.scriptCache.insert(source, for: digest) }
+        session.scriptState.found[digest] = .some(source)
+        session.finish(slot) { _ in }
+        session.proceed()
+    }
+
+    func lookUpDidFail(_ error: DatabaseError, _ slot: UInt32) {
+        session.finish(slot) { _ in }
+        session.scriptState = State()
+        session.giveUp(error)
+    }
+}

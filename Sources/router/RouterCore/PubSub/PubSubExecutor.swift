@@ -1,0 +1,210 @@
+// Runs the pub/sub commands of one connection.
+
+import KVBase
+import PubSubCore
+import RESP
+import RedisCommands
+import SecurityCore
+
+struct PubSubExecutor: SessionComponent {
+    struct State {
+        /// As the client was last told. It outlasts the loss of the hub, until the connection closes.
+        fileprivate var isSubscribed = false
+    }
+
+    private static let allowedWhileSubscribed: Set = [
+        "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ssubscribe", "sunsubscribe",
+        "ping", "quit", "reset",
+    ]
+
+    let session: ClientSession
+
+    // MARK: Subscribed mode
+
+    var isSubscribed: Bool { session.pubSubState.isSubscribed }
+
+    /// RESP2 cannot tell messages from replies, so it allows only commands whose replies look like messages.
+    var isRestricted: Bool { isSubscribed && session.version == .two }
+
+    /// Call if `isRestricted`. False after an error reply.
+    func admits(_ id: CommandID) -> Bool {
+        let name = id.definition.spec.name
+        if Self.allowedWhileSubscribed.contains(name) { return true }
+        session.reply(
+            DatabaseError(
+                .invalidRequest,
+                "Can't execute '\(name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT /"
+                    + " RESET are allowed in this context"))
+        return false
+    }
+
+    /// The reply to PING if `isRestricted`.
+    func pong(_ command: ParsedCommand) {
+        session.reply { writer in
+            writer.array(count: 2)
+            writer.bulk("pong")
+            writer.bulk(command.count > 1 ? command[1] : .noBytes)
+        }
+    }
+
+    /// Ends all subscriptions without confirming that.
+    func reset() {
+        router.subscribers.removeAll(of: session.client)
+        session.pubSubState = State()
+    }
+
+    func count(_ kind: SubscriptionKind) -> Int {
+        router.subscribers.count(of: session.client, kind)
+    }
+
+    // MARK: Publishing
+
+    func publish(_ command: ParsedCommand, isSharded: Bool) {
+        invariant(!session.transaction.isPlanning, "a transaction publishes after its commit")
+        // Receivers must find the effects of earlier commands. A publication in flight has waited for them already.
+        if !replies.ring.isEmpty {
+            let last = commandID(replies.ring.head &+ UInt32(replies.ring.count - 1))
+            guard last == .publish || last == .shardPublish else {
+                return session.postpone(command, .waitingForEarlier)
+            }
+        }
+        if let late = session.lateAnswer(since: router.hub.outage) { return session.reply(late) }
+        publish(
+            command.bytes(2), to: command.bytes(1), isSharded: isSharded,
+            slot: session.openSlot(isSharded ? .shardPublish : .publish))
+    }
+
+    func publish(_ message: Bytes, to channel: Bytes, isSharded: Bool, slot: UInt32) {
+        let destination = Destination(session.client, slot, 0)
+        router.publish(message, to: channel, isSharded: isSharded) { [weak session] result in
+            guard let session, session.isWaiting(for: destination) else { return }
+            switch result {
+            case .success(let count):
+                session.pubSub.succeed(destination.slot) { $0.integer(Int64(count)) }
+            case .failure(let error): session.pubSub.fail(destination.slot, error)
+            }
+        }
+    }
+
+    // MARK: Subscribing
+
+    func subscribe(_ command: ParsedCommand, _ kind: SubscriptionKind) {
+        let names = command.names.map(command.bytes)
+        ask(.subscribe(client: session.client, kind, names)) { executor, slot, _ in
+            executor.confirm(names, kind, isSubscribing: true, slot)
+        }
+    }
+
+    func unsubscribe(_ command: ParsedCommand, _ kind: SubscriptionKind) {
+        let listed = command.names.map(command.bytes)
+        guard count(kind) > 0 else {
+            return confirm(listed, kind, isSubscribing: false, session.openSlot(.other))
+        }
+        ask(.unsubscribe(client: session.client, kind, listed)) { executor, slot, _ in
+            let names =
+                listed.isEmpty
+                ? executor.router.subscribers.names(of: executor.session.client, kind) : listed
+            executor.confirm(names, kind, isSubscribing: false, slot)
+        }
+    }
+
+    /// Applies a change that the hub has made. The command runs alone, and its only replies are pushes.
+    private func confirm(
+        _ names: [Bytes], _ kind: SubscriptionKind, isSubscribing: Bool, _ slot: UInt32
+    ) {
+        let prefix =
+            switch kind {
+            case .channel: ""
+            case .pattern: "p"
+            case .shardChannel: "s"
+            }
+        let verb = prefix + (isSubscribing ? "subscribe" : "unsubscribe")
+        func remaining() -> Int {
+            kind == .shardChannel ? count(.shardChannel) : count(.channel) + count(.pattern)
+        }
+        // They arrived before the change.
+        pushes.release()
+        for name in names {
+            if isSubscribing {
+                router.subscribers.insert(name, kind, for: session.client)
+            } else {
+                router.subscribers.remove(name, kind, for: session.client)
+            }
+            pushes.confirm(verb, name, count: remaining())
+        }
+        if names.isEmpty { pushes.confirm(verb, nil, count: remaining()) }
+        session.pubSubState.isSubscribed = router.subscribers.contains(session.client)
+        succeed(slot) { _ in }
+    }
+
+    // MARK: PUBSUB
+
+    func listChannels(_ command: ParsedCommand, _ kind: SubscriptionKind) {
+        guard command.count <= 3 else { return session.refuseSubcommand(command) }
+        let pattern = command.count == 3 ? command.bytes(2) : Bytes("*".utf8)
+        ask(.listNames(kind, pattern: pattern)) { executor, slot, result in
+            var names: [Bytes] = []
+            if case .names(let all) = result { names = all.filter(executor.session.mayRead) }
+            executor.succeed(slot) { writer in
+                writer.array(count: names.count)
+                for name in names { writer.bulk(name) }
+            }
+        }
+    }
+
+    func countSubscribers(_ command: ParsedCommand, _ kind: SubscriptionKind) {
+        let positions = 2..<command.count
+        guard positions.allSatisfy({ session.checkPermissions(.read, on: command[$0]) }) else {
+            return
+        }
+        let names = positions.map(command.bytes)
+        ask(.countSubscribers(kind, names)) { executor, slot, result in
+            let pairs = Array(zip(names, result.counts))
+            executor.succeed(slot) { writer in
+                writer.array(count: 2 * pairs.count)
+                for (name, count) in pairs {
+                    writer.bulk(name)
+                    writer.integer(Int64(count))
+                }
+            }
+        }
+    }
+
+    func countPatterns() {
+        ask(.countPatterns) { executor, slot, result in
+            executor.succeed(slot) { $0.integer(Int64(result.counts.first ?? 0)) }
+        }
+    }
+
+    // MARK: Replies
+
+    /// Runs a barrier that has one request. `then` must finish the slot, and is not called after a failure.
+    private func ask(
+        _ request: HubRequest, then: @escaping (PubSubExecutor, UInt32, HubResult) -> Void
+    ) {
+        if let late = session.lateAnswer(since: router.hub.outage) { return session.reply(late) }
+        session.beginBarrier()
+        let destination = Destination(session.client, session.openSlot(.other), 0)
+        router.hub.submit(request, of: session) { [weak session] result in
+            guard let session, session.isWaiting(for: destination) else { return }
+            if case .failure(let error) = result {
+                return session.pubSub.fail(destination.slot, error)
+            }
+            then(session.pubSub, destination.slot, result)
+        }
+    }
+
+    private func succeed(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
+        session.count(.other, nil, slot: slot)
+        session.finish(slot, body)
+    }
+
+    private func fail(_ slot: UInt32, _ error: DatabaseError) {
+        session.count(.other, error.code, slot: slot)
+        session.finish(slot) { $0.error(error) }
+    }
+}
+
+extension HubResult {
+    var counts: [UInt32] { if case .counts(let counts) = self { counts } else { [] } }
+}

@@ -1,0 +1,120 @@
+// The confirmed subscriptions of a router's clients, and the limits on their unread messages.
+
+import KVBase
+import PubSubCore
+
+/// Changes when the hub confirms a request, and so in the same order relative to messages as the hub's own index.
+final class Subscribers {
+    /// Unread bytes above which a subscriber is disconnected.
+    static let unreadBytesMax = 32 << 20
+    /// Of all subscribers together. Above it, those with the most are disconnected until a quarter is free.
+    static let totalUnreadBytesMax = 512 << 20
+
+    private unowned let router: Router
+    /// By client number. Every subscriber has a session.
+    private var index = SubscriptionIndex()
+    /// The total of unread bytes when it was last measured, plus all messages since.
+    private var unreadBound = 0
+
+    init(router: Router) { self.router = router }
+
+    private var sessions: [ClientSession] {
+        index.subscribers.compactMap { router.clients[UInt32($0)] }
+    }
+
+    // MARK: Subscriptions
+
+    func count(of client: UInt32, _ kind: SubscriptionKind) -> Int {
+        index.count(of: UInt64(client), kind)
+    }
+
+    func contains(_ client: UInt32) -> Bool { index.count(of: UInt64(client)) > 0 }
+
+    func names(of client: UInt32, _ kind: SubscriptionKind) -> [Bytes] {
+        index.names(of: UInt64(client), kind)
+    }
+
+    func insert(_ name: Bytes, _ kind: SubscriptionKind, for client: UInt32) {
+        index.insert(name, kind, for: UInt64(client))
+    }
+
+    func remove(_ name: Bytes, _ kind: SubscriptionKind, for client: UInt32) {
+        index.remove(name, kind, for: UInt64(client))
+    }
+
+    /// Also ends subscriptions that the hub has not confirmed yet.
+    func removeAll(of client: UInt32) {
+        index.removeAll(of: UInt64(client))
+        router.hub.depart(client)
+    }
+
+    /// Closing is the only way to tell a Redis client that it may have missed messages.
+    func closeAll() {
+        let closing = sessions
+        index = SubscriptionIndex()
+        guard !closing.isEmpty else { return }
+        router.statistics.interruptedSubscribers += UInt64(closing.count)
+        router.host.log(.subscriptionsEnded(clients: closing.count))
+        for session in closing {
+            session.drain()
+            // It may be blocked in a command, or not read its replies.
+            router.host.schedule(after: router.settings.tuning.requestDeadline) { [weak session] in
+                if let session, !session.isClosed { session.disconnect() }
+            }
+        }
+    }
+
+    /// For a shutdown, which must not wait for clients to read messages.
+    func disconnectBacklogged() {
+        for session in sessions
+        where session.replies.ring.isEmpty && session.transport.pendingWriteBytes > 0 {
+            removeAll(of: session.client)
+            session.disconnect()
+        }
+    }
+
+    // MARK: Messages
+
+    func deliver(_ publication: Publication) {
+        for (pattern, subscribers) in index.receivers(of: publication) {
+            let push = PushWriter.Message(publication: publication, pattern: pattern)
+            for subscriber in subscribers {
+                // Permissions are checked for each message, since they may have changed.
+                guard let session = router.clients[UInt32(subscriber)], session.mode != .closing,
+                    session.mayRead(publication.channel)
+                else { continue }
+                guard session.pushes.unreadBytes + push.weight <= Self.unreadBytesMax else {
+                    evict(session)
+                    continue
+                }
+                session.pushes.send(push)
+                router.statistics.deliveredMessages += 1
+                unreadBound += push.weight
+                if unreadBound > Self.totalUnreadBytesMax { enforceTotal() }
+            }
+        }
+    }
+
+    private func enforceTotal() {
+        let backlogs = sessions.map { (session: $0, bytes: $0.pushes.unreadBytes) }
+        unreadBound = backlogs.reduce(0) { $0 + $1.bytes }
+        for (session, bytes) in backlogs.sorted(by: { $0.bytes > $1.bytes }) {
+            guard unreadBound > Self.totalUnreadBytesMax / 4 * 3 else { return }
+            unreadBound -= bytes
+            evict(session)
+        }
+    }
+
+    private func evict(_ session: ClientSession) {
+        router.statistics.slowSubscribers += 1
+        router.host.log(.outputLimitExceeded(Self.tooSlow, session.address))
+        removeAll(of: session.client)
+        session.pushes.discard()
+        session.disconnect()
+    }
+
+    private static let tooSlow = DatabaseError(
+        .overloaded,
+        "too many pub/sub messages are unread: the limits are \(unreadBytesMax >> 20) MiB per"
+            + " subscriber and \(totalUnreadBytesMax >> 20) MiB for all subscribers")
+}

@@ -1,0 +1,176 @@
+// The number of keys in each database, for INFO.
+//
+// Leaders count as they do for DBSIZE, but on behalf of the router, so all clients share one count and none depends on it.
+
+import KVBase
+import ShardCore
+import WireProtocol
+
+final class KeyCounter {
+    /// How long after the start of a count INFO waits for it.
+    static let patience = Nanoseconds.milliseconds(250)
+    /// A database is being counted for at most one part in so many of the time.
+    private static let dutyDivisor: UInt64 = 20
+    /// Idle time that can be saved up, so that quick counts need no pause.
+    private static let savingsMax = Nanoseconds.seconds(2)
+    private static let pauseAfterFailure = Nanoseconds.seconds(1)
+
+    private struct Count {
+        var walk: ListWalk
+        /// The `Destination.slot` of its requests.
+        let serial: UInt32
+        let began: Instant
+        var lastPageAt: Instant
+        var isAwaited: Bool
+    }
+
+    private struct Database {
+        let id: DatabaseID
+        /// Its number in `RequestRouter`. Requests that wait for a leader hold up the later ones of their client.
+        var client: UInt32?
+        var result: (table: TableID, keyCount: UInt64)?
+        var running: Count?
+        /// The last count outlasted `patience`.
+        var isSlow = false
+        /// The next count may start when `savingsMax` of this is left.
+        var restsUntil = Instant.origin
+    }
+
+    private unowned let router: Router
+    private var databases = DatabaseID.all.map { Database(id: $0) }
+    private var lastSerial: UInt32 = 0
+    /// In order of arrival, each with the serial of the last count that it waits for.
+    private var waiters: [(serial: UInt32, completion: () -> Void)] = []
+
+    init(router: Router) { self.router = router }
+
+    /// The result of the last complete count, if the database still has the same table.
+    func keyCount(of database: DatabaseID) -> UInt64? {
+        guard let result = databases[Int(database.number)].result,
+            result.table == table(of: database)
+        else { return nil }
+        return result.keyCount
+    }
+
+    /// Starts the counts that are due.
+    func refresh() {
+        // Below format version 6, a count reads every record.
+        guard router.level >= .incrementalCounts else { return }
+        for index in databases.indices
+        where databases[index].running == nil && table(of: databases[index].id) != nil
+            && databases[index].restsUntil <= router.now + Self.savingsMax
+        {
+            start(index)
+        }
+    }
+
+    /// Abandons the running counts, for which a shutdown would otherwise wait.
+    func stop() {
+        for index in databases.indices {
+            if databases[index].running != nil { end(index, isComplete: false) }
+            if let client = databases[index].client.take() { router.core.closeClient(client) }
+        }
+    }
+
+    /// Whether a count is running that is expected to end soon.
+    var isWorthAwaiting: Bool { firstAwaited != nil }
+
+    /// Calls `completion` in a later event, when the running counts have ended or outlasted `patience`.
+    /// Precondition: `isWorthAwaiting`.
+    func notify(_ completion: @escaping () -> Void) { waiters.append((lastSerial, completion)) }
+
+    private var firstAwaited: UInt32? {
+        databases.compactMap { $0.running?.isAwaited == true ? $0.running?.serial : nil }.min()
+    }
+
+    private func table(of database: DatabaseID) -> TableID? {
+        router.core.map.table(of: database)?.table.id
+    }
+
+    // MARK: Counting
+
+    private func start(_ index: Int) {
+        lastSerial &+= 1
+        let serial = lastSerial
+        if databases[index].client == nil { databases[index].client = router.core.openClient() }
+        var walk = ListWalk(router.countQuery(of: databases[index].id.encodedTableName))
+        let requests = walk.start(router.core.map)
+        databases[index].running = Count(
+            walk: walk, serial: serial, began: router.now, lastPageAt: router.now,
+            isAwaited: !databases[index].isSlow)
+        router.host.schedule(after: Self.patience) { [weak self] in
+            guard let self, databases[index].running?.serial == serial else { return }
+            router.tick()
+            databases[index].running!.isAwaited = false
+            releaseWaiters()
+        }
+        send(requests, index)
+    }
+
+    private func send(_ requests: [ListWalk.Request], _ index: Int) {
+        let count = databases[index].running!
+        guard count.walk.asked > 0 else { return end(index, isComplete: true) }
+        // A shutdown waits for the requests in flight.
+        guard router.shutdown == .none else { return end(index, isComplete: false) }
+        for request in requests {
+            var writer = ByteWriter()
+            request.page.encode(into: &writer)
+            let destination = Destination(
+                databases[index].client!, count.serial, count.walk.part(source: request.source))
+            let error = writer.bytes.withUnsafeBytes {
+                router.core.submit(
+                    .list,
+                    route: ClusterMap.Route(table: request.table, location: request.location),
+                    key: .noBytes, value: $0, for: destination, now: router.now)
+            }
+            guard error == nil else { return end(index, isComplete: false) }
+        }
+    }
+
+    /// Ignores responses that are not for a running count.
+    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+        if let error = answer.databaseError { return receive(destination, error) }
+        guard let (index, source) = sender(of: destination) else { return }
+        var reader = ByteReader(answer.payload)
+        guard let page = try? ListPage(from: &reader) else { return end(index, isComplete: false) }
+        databases[index].running!.lastPageAt = router.now
+        send(databases[index].running!.walk.receive(source: source, page, router.core.map), index)
+    }
+
+    func receive(_ destination: Destination, _ error: DatabaseError) {
+        guard let (index, _) = sender(of: destination) else { return }
+        guard error.code == .staleEpoch,
+            let requests = databases[index].running!.walk.restart(router.core.map)
+        else { return end(index, isComplete: false) }
+        send(requests, index)
+    }
+
+    private func sender(of destination: Destination) -> (index: Int, source: UInt32)? {
+        guard let index = databases.firstIndex(where: { $0.client == destination.client }),
+            let count = databases[index].running, count.serial == destination.slot,
+            let source = count.walk.source(ofPart: destination.part)
+        else { return nil }
+        return (index, source)
+    }
+
+    private func end(_ index: Int, isComplete: Bool) {
+        let count = databases[index].running.take()!
+        if isComplete {
+            databases[index].result = table(of: databases[index].id).map { ($0, count.walk.count) }
+        }
+        databases[index].isSlow = router.now - count.began >= Self.patience
+        // Waiting in vain for a leader has cost the nodes nothing.
+        let pause = (count.lastPageAt - count.began) * Self.dutyDivisor
+        let earliest =
+            isComplete ? count.began : router.now + Self.savingsMax + Self.pauseAfterFailure
+        databases[index].restsUntil = max(databases[index].restsUntil, earliest) + pause
+        releaseWaiters()
+    }
+
+    private func releaseWaiters() {
+        let first = firstAwaited
+        let released = waiters.prefix { first == nil || $0.serial < first! }
+        waiters.removeFirst(released.count)
+        for waiter in released { waiter.completion() }
+    }
+}

@@ -1,0 +1,503 @@
+// A router without its I/O: sessions on one side, nodes and controllers on the other.
+
+import KVBase
+import SecurityCore
+import ShardCore
+import WireProtocol
+
+/// The state that sessions share. The host delivers a batch of events to it and to its sessions, then calls `endTurn`,
+/// which sends the requests and replies. The same seed and events give the same output.
+public final class Router {
+    public enum Shutdown {
+        case none
+        /// Sessions close where that loses no command.
+        case parting
+        /// Sessions read no more, and close when they have answered.
+        case draining
+    }
+
+    /// How long a busy client may take to send another command, whose reply then closes its connection.
+    public static let partingTime = Nanoseconds.milliseconds(100)
+    /// A client that disconnects after waiting this long for a response is taken to have timed out.
+    private static let clientTimeoutMin = Nanoseconds.milliseconds(100)
+    private static let statusInterval = Nanoseconds.milliseconds(100)
+
+    unowned let host: any RouterHost
+    @exclusivity(unchecked) private(set) var settings: RouterSettings
+    /// The time of the current event.
+    @exclusivity(unchecked) public private(set) var now: Instant
+    public let startTime: Instant
+    /// The cluster's format version.
+    @exclusivity(unchecked) public private(set) var level = FormatVersion.first
+    @exclusivity(unchecked) public var shutdown = Shutdown.none
+
+    public let clients = ClientRegistry()
+    private(set) var access: AccessPolicy
+    @exclusivity(unchecked) public var quotas = QuotaLimiter()
+
+    /// Only `flush` calls out during a mutation, and `RouterHost.send` does not call back.
+    @exclusivity(unchecked) public internal(set) var core: RequestRouter
+    @exclusivity(unchecked) private var effects = RouterEffects()
+    public internal(set) var quorum: QuorumRouter
+    var quorumEffects = QuorumEffects()
+    var isDrawingNumber = false
+    /// Identifies this run of the router in the numbers of its writes.
+    private let name: UInt64
+    /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
+    @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
+    /// Who waits to learn whether a table is gone, or for one to be created.
+    private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
+    private var creations:
+        [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
+
+    private(set) lazy var hub = HubLink(router: self)
+    private(set) lazy var subscribers = Subscribers(router: self)
+    private(set) lazy var keyCounter = KeyCounter(router: self)
+
+    var cursors: CursorTable
+    /// For RANDOMKEY and HRANDFIELD.
+    var generator: SeededRandom
+    var growth = HashGrowth()
+    @exclusivity(unchecked) var links = LinkReporter()
+    var scriptCache = ScriptCache()
+    /// Scratch space for encoding an update.
+    @exclusivity(unchecked) var updates = ByteWriter()
+
+    @exclusivity(unchecked) public internal(set) var statistics = RouterStatistics()
+    @exclusivity(unchecked) var commandStatistics = CommandStatistics()
+    var errorStatistics = ErrorStatistics()
+    @exclusivity(unchecked) public var meter = ClientMeter()
+    /// Whether nodes report the CPU time of requests. Until the first report, the router estimates it from counts.
+    @exclusivity(unchecked) private(set) var receivesCosts = false
+    public internal(set) var slowLog = SlowLog()
+    /// Not yet reported to the host.
+    @exclusivity(unchecked) private var latencies = LatencySamples()
+    private var usage: [UsageKey: Usage] = [:]
+    private var statusUpdatedAt = Instant.origin
+    /// For the slow log: the node whose response is being handled, or the routed key of a quorum operation.
+    @exclusivity(unchecked) private(set) var answering: (node: NodeID, submitted: Instant)?
+    var answeredKey: Bytes = []
+
+    /// `host` must outlive the router. `seed` must differ between routers and between their runs.
+    public init(
+        host: any RouterHost, settings: RouterSettings, security: SecurityState, seed: UInt64
+    ) {
+        self.host = host
+        self.settings = settings
+        now = host.now
+        startTime = now
+        access = AccessPolicy(security, ownPasswords: settings.ownPasswords)
+        core = RequestRouter(tuning: settings.tuning)
+        core.setSlowBound(settings.slowRequest)
+        core.setZone(settings.zone)
+        quorum = QuorumRouter(tuning: settings.tuning)
+        quorum.setZone(settings.zone)
+        generator = SeededRandom(seed: seed)
+        name = max(1, generator.next())
+        cursors = CursorTable(first: 1 + generator.below(1 << 51))
+    }
+
+    /// Reads the host's clock, once per event.
+    public func tick() { now = host.now }
+
+    // MARK: Configuration
+
+    /// Requests in flight keep their deadline, and clients that gave the old password stay logged in.
+    public func reload(_ settings: RouterSettings) {
+        self.settings = settings
+        core.setRequestDeadline(settings.tuning.requestDeadline)
+        quorum.setRequestDeadline(settings.tuning.requestDeadline)
+        core.setSlowBound(settings.slowRequest)
+        renewAccess(access.state, access.formerAuthorities)
+    }
+
+    /// `formerAuthorities`: the CAs that are no longer trusted, in DER.
+    public func setSecurity(_ state: SecurityState, formerAuthorities: [Bytes]) {
+        guard state != access.state || formerAuthorities != access.formerAuthorities else { return }
+        renewAccess(state, formerAuthorities)
+    }
+
+    private func renewAccess(_ state: SecurityState, _ formerAuthorities: [Bytes]) {
+        access = AccessPolicy(
+            state, ownPasswords: settings.ownPasswords, formerAuthorities: formerAuthorities)
+        var judged: [Bytes: Account?] = [:]
+        for session in clients.all { session.accessDidChange(judged: &judged) }
+    }
+
+    var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
+
+    /// A controller announces the cluster format version.
+    public func raiseLevel(to announced: FormatVersion) {
+        level = max(level, announced)
+        if level >= .loggedUpdates { core.numberWrites(as: name) }
+    }
+
+    /// Nodes have forms for plain keys, deadlines and transactions.
+    var hasPlainKeys: Bool { level >= .loggedUpdates }
+    /// The first controller that answers tells the level, and then the map.
+    var knowsLevel: Bool { core.map.revision != .none }
+
+    /// Nodes take reads that any replica may answer, and writes that say who has to have them.
+    var knowsRequestLevels: Bool { level >= .consistencyLevels }
+
+    /// Nodes of the first level take no longer request for a list than a value may be.
+    var listRequestBytesMax: Int {
+        level < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
+    }
+
+    // MARK: Clients
+
+    /// Whether a new client may connect, if necessary in place of one that has not logged in. Counts a refusal.
+    public func admitClient(from address: @autoclosure () -> SocketAddress, limit: Int) -> Bool {
+        let hasRoom =
+            clients.count < limit || clients.evictPendingLogin(for: address().host, now: host.now)
+        if !hasRoom { statistics.refusedClients += 1 }
+        return hasRoom
+    }
+
+    public func openSession(on transport: any ClientTransport) -> ClientSession {
+        statistics.acceptedClients += 1
+        let session = ClientSession(
+            router: self, transport: transport, client: core.openClient(),
+            serial: statistics.acceptedClients)
+        clients.insert(session)
+        session.classifySilentClient()
+        return session
+    }
+
+    func sessionDidClose(_ session: ClientSession) {
+        if !session.replies.ring.isEmpty {
+            tick()
+            statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
+        }
+        core.closeClient(session.client)
+        if quorum.pendingOperations > 0 { quorum.closeClient(session.client) }
+        subscribers.removeAll(of: session.client)
+        clients.remove(session)
+    }
+
+    // MARK: Nodes
+
+    /// Whether an operation on the group could leave now.
+    func reachesLeader(of group: GroupID) -> Bool {
+        core.map.leader(of: group).map { core.isOpen($0.node) } ?? false
+    }
+
+    public func nodeDidOpen(_ node: NodeID) {
+        tick()
+        core.nodeDidOpen(node, now: now, into: &effects)
+        quorum.nodeDidOpen(node)
+        updateStatus()
+    }
+
+    public func nodeDidClose(_ node: NodeID, wasRefused: Bool) {
+        tick()
+        let wasOpen = core.isOpen(node)
+        core.nodeDidClose(node, now: now, into: &effects)
+        quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
+        hub.nodeDidClose(node)
+        if wasRefused, !wasOpen { host.reportUnreachable(node) }
+        updateStatus()
+    }
+
+    /// It carries out nothing more on this connection, which ends now.
+    public func nodeDidFinish(_ node: NodeID) {
+        tick()
+        core.nodeDidClose(node, hasFinished: true, now: now, into: &effects)
+        quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
+        hub.nodeDidClose(node, hasFinished: true)
+        updateStatus()
+    }
+
+    public func receiveResponses(
+        from node: NodeID, _ body: UnsafeRawBufferPointer
+    ) throws(DatabaseError) {
+        tick()
+        var reader = ByteReader(body)
+        while !reader.isAtEnd {
+            let response = try Response(from: &reader)
+            var hint: (term: Term, node: NodeID)?
+            if response.error == .notLeader {
+                var payload = ByteReader(response.payload)
+                if let read = try? LeaderHint(from: &payload), payload.isAtEnd {
+                    hint = (read.term, read.node)
+                }
+            }
+            let verdict = core.receive(
+                from: node, token: response.token, error: response.error,
+                holders: response.flags.holders, hint: hint,
+                claimant: OperationAnswer(response).claimant, now: now, into: &effects)
+            deliver(response, verdict, from: node)
+        }
+    }
+
+    /// A node reports the CPU time of requests that it has yet to answer.
+    public func receiveCosts(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        receivesCosts = true
+        var reader = ByteReader(body)
+        while !reader.isAtEnd {
+            let cost = try RequestCost(from: &reader)
+            guard let destination = core.destination(of: cost.token, sentTo: node) else { continue }
+            clients[destination.client]?.charge(cost, destination)
+        }
+    }
+
+    /// A node tells what became of writes that a former leader has not answered.
+    public func receiveFates(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        tick()
+        var reader = ByteReader(body)
+        let group: GroupID = try reader.read()
+        let term: Term = try reader.read()
+        var fates: [WriteResolution] = []
+        var responses: [(write: Response, read: Response, headByteCount: Int)] = []
+        while !reader.isAtEnd {
+            let serial = try reader.readUInt32()
+            let response = try Response(from: &reader)
+            let headByteCount = Int(try reader.readUInt8())
+            let hasPrevious = headByteCount > 0
+            fates.append(
+                WriteResolution(
+                    token: response.token, serial: serial, error: response.error,
+                    hasPrevious: hasPrevious))
+            var previous = response
+            if hasPrevious {
+                previous.error = nil
+                previous.sequencer = try reader.readSequencer()
+                previous.flags = previous.sequencer == .zero ? [] : .found
+                previous.payload = try reader.readSlice()
+            }
+            responses.append((response, previous, headByteCount))
+        }
+        let verdicts = core.receive(
+            fates, from: node, of: group, in: term, now: now, into: &effects)
+        for (response, verdict) in zip(responses, verdicts) {
+            for read in verdict.reads {
+                var answer = response.read
+                if case .deliver(_, .get, _) = read {
+                    answer.payload = UnsafeRawBufferPointer(
+                        rebasing: answer.payload.dropFirst(response.headByteCount))
+                }
+                deliver(answer, read, from: node)
+            }
+            deliver(response.write, verdict.write, from: node)
+        }
+    }
+
+    private func deliver(_ response: Response, _ verdict: ResponseVerdict, from node: NodeID) {
+        guard case .deliver(let destination, let code, let submitted) = verdict else { return }
+        observe(code, took: now - submitted)
+        answering = (node, submitted)
+        defer { answering = nil }
+        if let session = clients[destination.client] {
+            session.receive(destination, OperationAnswer(response))
+        } else {
+            // It ignores the response if an earlier one has ended the client.
+            keyCounter.receive(destination, OperationAnswer(response))
+        }
+    }
+
+    // MARK: Map
+
+    /// Takes over an update; false when a full one is needed.
+    public func take(_ update: MapUpdate) -> Bool {
+        tick()
+        let held = core.map.revision
+        // A controller that is behind tells nothing new, except perhaps about leaders.
+        if update.to < held || (update.to == held && !update.isFull) {
+            for case .leader(let leader) in update.changes {
+                core.observe(leader, now: now, into: &effects)
+            }
+            updateStatus()
+            return true
+        }
+        let isTaken = core.apply(update, now: now, into: &effects)
+        guard isTaken || update.isFull else { return false }
+        if !isTaken {
+            // To ask again would bring the same; its tables are served as far as they are whole.
+            host.log(.invalidMap(update.to))
+        }
+        statistics.mapUpdates += 1
+        quorum.follow(core.map, now: now, into: &quorumEffects)
+        host.mapDidChange()
+        updateStatus()
+        return true
+    }
+
+    /// A node says that it leads.
+    public func observe(_ leader: GroupLeader) {
+        tick()
+        core.observe(leader, now: now, into: &effects)
+        core.ask(leader, now: now, into: &effects)
+    }
+
+    /// Finds out whether a table that claims a name is newer than the map, or gone, once for all who ask meanwhile. `then`
+    /// hears of an error.
+    func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
+        guard askers[table] == nil else { return askers[table]!.append(then) }
+        askers[table] = [then]
+        confirmMap(about: table)
+    }
+
+    private func confirmMap(about table: TableID) {
+        let hadLeft = core.formerName(of: table) != nil
+        host.request(.confirmMap, for: nil, unless: nil) { [unowned self] error in
+            // The answer has not waited for a drop that came behind the question.
+            if error == nil, !hadLeft, core.formerName(of: table) != nil {
+                return confirmMap(about: table)
+            }
+            core.settle(table, isMapConfirmed: error == nil, now: now, into: &effects)
+            for asker in askers.removeValue(forKey: table) ?? [] { asker(error) }
+        }
+    }
+
+    /// Creates a table with the default options, or from the inline hash of that name. Concurrent callers share one request,
+    /// which is withdrawn if it has to wait and all of them object.
+    func ensureTable(
+        _ name: Bytes, isHash: Bool, unless objection: @escaping () -> DatabaseError? = { nil },
+        _ then: @escaping (DatabaseError?) -> Void
+    ) {
+        guard creations[name] == nil else { return creations[name]!.append((objection, then)) }
+        creations[name] = [(objection, then)]
+        let text = String(decoding: name, as: UTF8.self)
+        let create = TableRequest.create(
+            name: text, partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
+            ifMissing: true)
+        let sharedObjection: () -> DatabaseError? = { [unowned self] in
+            let objections = (creations[name] ?? []).map { $0.objection() }
+            return objections.contains(nil) ? nil : objections.first ?? nil
+        }
+        host.request(isHash ? .grow(name: text) : create, for: nil, unless: sharedObjection) {
+            [unowned self] error in
+            for waiter in creations.removeValue(forKey: name) ?? [] { waiter.completion(error) }
+        }
+    }
+
+    // MARK: Turns
+
+    /// When the host must call `advance`; `.distantFuture` for never. Read it after each turn.
+    public var nextWake: Instant {
+        min(
+            core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture, hub.nextWake,
+            links.nextWake)
+    }
+
+    /// A shutdown is complete when this holds.
+    public var isIdle: Bool {
+        clients.count == 0 && core.pendingOperations == 0 && quorum.pendingOperations == 0
+            && hub.isIdle
+    }
+
+    /// Retries and times out operations.
+    public func advance() {
+        tick()
+        core.advance(now: now, into: &effects)
+        quorum.advance(now: now, core.map, into: &quorumEffects)
+    }
+
+    public func endTurn() {
+        tick()
+        if shutdown != .none { keyCounter.stop() }
+        // A reply may resume a session, whose commands may fail at once, and so on. This ends, because every round
+        // consumes buffered commands.
+        repeat {
+            settleEffects()
+            settleQuorumEffects()
+            hub.settle()
+            clients.resume()
+        } while !effects.isEmpty || !quorumEffects.isSettled || clients.hasResumable
+            || hub.hasRejected
+        if clients.hasUnflushed || core.hasUnsent { statistics.busyTurns += 1 }
+        core.flush { node, body, _ in host.send(body, to: node) }
+        flushQuorum()
+        hub.flush()
+        if let report = links.takeReport(now: now) { host.report(report) }
+        // A client that has its reply finds it in the histograms.
+        reportLatencies()
+        clients.flush()
+        core.forgetSlow()
+        if now - statusUpdatedAt >= Self.statusInterval { updateStatus() }
+        switch shutdown {
+        case .none: break
+        case .parting: for session in clients.all { session.closeIfIdle() }
+        case .draining:
+            subscribers.disconnectBacklogged()
+            for session in clients.all { session.drain() }
+        }
+    }
+
+    private func settleEffects() {
+        guard !effects.isEmpty else { return }
+        var current = RouterEffects()
+        swap(&current, &effects)
+        for node in current.unreachable { host.reportUnreachable(node) }
+        for (node, inquiry) in current.inquiries { host.send(inquiry, to: node) }
+        if current.wantsMapRefresh { host.refreshMap() }
+        for table in current.unknownTables { ask(about: table) }
+        for failure in current.failures {
+            if let session = clients[failure.destination.client] {
+                session.responses.receive(failure.destination, failure.error)
+            } else {
+                // It ignores the failure of a client that has left since.
+                keyCounter.receive(failure.destination, failure.error)
+            }
+        }
+    }
+
+    // MARK: Measurements
+
+    /// Refreshes what is too costly to compute for each request.
+    private func updateStatus() {
+        statusUpdatedAt = now
+        clients.measureUnreadReplies()
+        var unreached: [GroupID: Instant] = [:]
+        for group in core.map.groups.elements where group.isLed && !reachesLeader(of: group.id) {
+            unreached[group.id] = unreachedSince[group.id] ?? now
+        }
+        unreachedSince = unreached
+        host.publishStatus()
+    }
+
+    /// Records the latency of a command that was read at `since`. True if it exceeds `slow.request`.
+    func observe(_ operation: OperationClass, since: Instant) -> Bool {
+        let took = now - since
+        latencies.add(command: operation, took: took)
+        return settings.slowRequest > .zero && took > settings.slowRequest
+    }
+
+    func observe(_ code: OperationCode, took duration: Nanoseconds) {
+        latencies.add(upstream: code, took: duration)
+    }
+
+    /// Brings the host's histograms up to date within a turn.
+    public func reportLatencies() {
+        guard !latencies.isEmpty else { return }
+        host.record(latencies)
+        latencies.removeAll()
+    }
+
+    func latencies(of operation: OperationClass) -> LatencySummary {
+        reportLatencies()
+        return host.latencies(of: operation)
+    }
+
+    /// Batched, so that a client that alternates between tables costs one lookup per request.
+    func record(_ used: Usage, for key: UsageKey) {
+        usage[key, default: Usage()] += used
+        if usage.count >= UsageKey.countMax { flushUsage() }
+    }
+
+    /// Passes all usage so far to the host.
+    public func reportUsage() {
+        for session in clients.all { session.use(session.usage.table) }
+        flushUsage()
+    }
+
+    private func flushUsage() {
+        host.record(usage)
+        usage.removeAll(keepingCapacity: true)
+    }
+}

@@ -1,0 +1,102 @@
+// What the connection core needs from the process around it.
+
+import KVBase
+import PubSubCore
+import QuorumCore
+import ShardCore
+import WireProtocol
+
+/// Clocks, timers, and the connections to nodes and controllers. Reads and writes call it once per socket read, frame
+/// or turn, not per request.
+///
+/// No method may run its completion before it returns, because the caller is in the middle of a command.
+public protocol RouterHost: AnyObject {
+    // MARK: Time
+
+    var now: Instant { get }
+    /// In nanoseconds since 1970.
+    var wallClock: UInt64 { get }
+    /// An estimate of the active controller's wall clock, which TTLs refer to.
+    var clusterTime: Timestamp { get }
+    func schedule(after delay: Nanoseconds, _ body: @escaping () -> Void)
+
+    // MARK: Nodes
+
+    /// `requests` is the body of a frame, and valid only during the call. Must not access the router.
+    func send(_ requests: UnsafeRawBufferPointer, to node: NodeID)
+    func send(_ inquiry: WriteInquiry, to node: NodeID)
+    func send(_ requests: [QuorumRequest], to node: NodeID)
+    func send(_ input: HubInput, toHub node: NodeID)
+    /// Connects to the map's new nodes, and disconnects from removed ones.
+    func mapDidChange()
+
+    // MARK: Controllers
+
+    /// Asks the active controller. Completes within the request deadline. A request that could not be delivered at once is
+    /// withdrawn as soon as `objection` returns an error, and completes with that.
+    func request(
+        _ request: TableRequest, for origin: RequestOrigin?,
+        unless objection: (() -> DatabaseError?)?,
+        _ completion: @escaping (DatabaseError?) -> Void)
+    /// Asks for the unique ID in this router's sequencers for quorum tables. Nil on failure.
+    func requestSequencerID(_ completion: @escaping (NodeID?) -> Void)
+    /// When the first request was made that timed out; nil once a controller has responded again.
+    var controllersSilentSince: Instant? { get }
+    func refreshMap()
+    func reportUnreachable(_ node: NodeID)
+    /// Tells the active controller, if there is one. Called only from format version 7.
+    func report(_ links: [TransactionLink])
+
+    // MARK: Clients
+
+    var localAddress: SocketAddress { get }
+    func checkPassword(
+        _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
+        _ asker: PasswordCheck.Asker
+    ) -> PasswordCheck.Verdict
+    func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
+    /// Serves KV.READY: why clients should use another router, or nil.
+    func checkReadiness() -> String?
+
+    // MARK: Observability
+
+    func log(_ event: RouterEvent)
+    func publishStatus()
+    func record(_ latencies: LatencySamples)
+    func record(_ usage: [UsageKey: Usage])
+    /// Records a client that requiring authentication would lock out.
+    func recordUnauthenticatedClient(host: String, user: String)
+    /// Summarizes the command latencies recorded so far.
+    func latencies(of operation: OperationClass) -> LatencySummary
+    var processIdentity: ProcessIdentity { get }
+    var processUsage: ProcessUsage { get }
+}
+
+/// The byte stream to one client. No method may call the session before it returns.
+public protocol ClientTransport: AnyObject {
+    /// The client's address, as a proxy reports it if there is one.
+    var address: SocketAddress { get }
+    /// The address that the client connected to.
+    var localAddress: SocketAddress? { get }
+    var descriptor: Int32? { get }
+    var isOpen: Bool { get }
+    var isSecure: Bool { get }
+    var lacksHandshake: Bool { get }
+    /// The peer is a trusted proxy, which may have terminated TLS.
+    var isProxy: Bool { get }
+    var certificate: (any ClientCertificate)? { get }
+
+    /// Written, but not yet accepted by the network.
+    var pendingWriteBytes: Int { get }
+    /// Increases while the client reads.
+    var writtenBytes: Int { get }
+    /// Returns an empty buffer for the next write, which may reuse the memory.
+    func write(_ bytes: consuming Bytes) -> Bytes
+
+    /// No bytes may be delivered until `resumeReading`.
+    func pauseReading()
+    func resumeReading()
+    /// Closes once all writes and `last` are sent.
+    func close(after last: consuming Bytes)
+    func close()
+}

@@ -1,0 +1,32 @@
+// The router's settings that the connection core acts on.
+
+import KVBase
+
+public struct RouterSettings: Sendable {
+    public var name = ""
+    /// Stale reads prefer the replicas in this zone.
+    public var zone = ""
+    public var clientsMax = 10_000
+    /// In database 0, a hash may become a table because of its name or size.
+    public var createsImplicitTables = true
+    /// A large hash becomes a table even where it could have pages.
+    public var convertsLargeHashes = false
+    public var loginTimeout = Nanoseconds.seconds(10)
+    /// Limit on the unfinished commands of all clients together.
+    public var inputBytesMax = 512 << 20
+    /// Slow requests are recorded without their keys.
+    public var redactsKeys = false
+    public var password: Bytes?
+    /// The password as release 0.1 parsed it, with quotes or a comment, which clients may still send. Nil if it
+    /// is the same.
+    public var formerPassword: Bytes?
+    /// Clients other than trusted proxies must use TLS.
+    public var takesOnlyTLS = false
+    public var tuning = RouterTuning()
+    /// Commands that take longer are logged; zero disables that.
+    public var slowRequest = Nanoseconds.zero
+
+    public init() {}
+
+    var ownPasswords: [Bytes] { [password, formerPassword].compactMap { $0 } }
+}

@@ -1,0 +1,240 @@
+// COMMAND, HELP and KV.HELP: what there is to call, for programs and for people.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import SecurityCore
+
+extension CommandTable {
+    static let commandCommands: [CommandDefinition] = [
+        .init(
+            name: "command", arity: -1, group: .server, access: .nothing,
+            summary: "describe all supported commands"
+        ) { session, command in
+            guard command.count == 1 else { return session.refuseSubcommand(command) }
+            session.describe(commands)
+        },
+        .init(
+            name: "command|count", arity: 2, group: .server, access: .nothing,
+            summary: "return the number of supported commands"
+        ) { session, _ in session.reply { $0.integer(Int64(commands.count)) } },
+        .init(
+            name: "command|list", arity: -2, group: .server, access: .nothing,
+            form: "[FILTERBY MODULE|ACLCAT|PATTERN text]",
+            summary: "list the names of the supported commands"
+        ) { $0.listCommands($1) },
+        .init(
+            name: "command|info", arity: -2, group: .server, access: .nothing,
+            form: "[name [name ...]]",
+            summary: "return the arity, flags and key positions of commands"
+        ) { session, command in
+            guard session.checkNames(command) else { return }
+            session.describe(
+                command.count == 2 ? commands : (2..<command.count).map { find(command[$0])?.spec })
+        },
+        .init(
+            name: "command|docs", arity: -2, group: .server, access: .nothing,
+            form: "[name [name ...]]",
+            summary: "return command documentation, as shown by redis-cli"
+        ) { $0.documentCommands($1) },
+        .init(
+            name: "command|getkeys", arity: -3, group: .server, access: .nothing,
+            form: "command [argument [argument ...]]",
+            summary: "extract the key and table names from a given command"
+        ) { $0.findKeys($1, hasFlags: false) },
+        .init(
+            name: "command|getkeysandflags", arity: -3, group: .server, access: .nothing,
+            form: "command [argument [argument ...]]",
+            summary: "return the keys and tables of a command, with access flags"
+        ) { $0.findKeys($1, hasFlags: true) },
+        .init(
+            name: "command|help", arity: 2, group: .server, access: .nothing,
+            summary: "show this help"
+        ) {
+            $0.listSubcommands($1)
+        },
+        .init(
+            name: "kv.help", arity: 1, group: .rangekeeper, access: .nothing,
+            summary: "show this help"
+        ) {
+            session, _ in
+            session.replyLines(
+                specs.filter { $0.group == .rangekeeper }.map { "\($0.usage): \($0.summary)" })
+        },
+    ]
+}
+
+extension CommandSpec {
+    /// As people write it.
+    fileprivate var usage: String {
+        let name = name.uppercased().split(separator: "|").last!
+        return form.isEmpty ? String(name) : "\(name) \(form)"
+    }
+}
+
+extension ClientSession {
+    // MARK: For programs
+
+    /// False after an error reply. Each name is answered at length: whoever repeats them by the thousand would hold up all others.
+    fileprivate func checkNames(_ command: ParsedCommand) -> Bool {
+        let (count, most) = (command.count - 2, CommandTable.specs.count)
+        guard count > most else { return true }
+        reply(
+            DatabaseError(
+                .tooLarge, "\(count) command names given, but only \(most) commands exist"))
+        return false
+    }
+
+    fileprivate func describe(_ specs: [CommandSpec?]) {
+        reply { writer in
+            writer.array(count: specs.count)
+            for spec in specs {
+                if let spec { Self.write(spec, &writer) } else { writer.null() }
+            }
+        }
+    }
+
+    /// Name, arity, flags, first key, last key, step, categories, tips, key specs, subcommands.
+    private static func write(_ spec: CommandSpec, _ writer: inout RESPWriter) {
+        writer.array(count: 10)
+        writer.bulk(spec.name)
+        writer.integer(Int64(spec.arity))
+        var flags = [spec.isWrite ? "write" : "readonly"]
+        if case .command(timeout: .some)? = CommandTable.find(spec.name)?.program {
+            flags.append("blocking")
+        }
+        if spec.findKeys != nil { flags.append("movablekeys") }
+        writer.set(count: flags.count)
+        for flag in flags { writer.simple(flag) }
+        writer.integer(Int64(spec.keyPosition))
+        writer.integer(Int64(spec.lastKeyPosition ?? spec.keyPosition))
+        writer.integer(spec.keyPosition > 0 ? Int64(spec.keyStep) : 0)
+        writer.set(count: spec.categories.count)
+        for category in spec.categories { writer.simple("@" + category) }
+        for _ in 0..<2 { writer.array(count: 0) }
+        let subcommands = CommandTable.subcommands(of: spec)
+        writer.array(count: subcommands.count)
+        for subcommand in subcommands { write(subcommand, &writer) }
+    }
+
+    fileprivate func listCommands(_ command: ParsedCommand) {
+        guard var specs = filteredCommands(command) else { return }
+        // kvctl 0.4 relies on XINFO if it is listed, but before format version 7 a leader may lack it.
+        if router.knowsLevel, router.level < .keyIntrospection {
+            specs.removeAll { $0.name.hasPrefix("xinfo") }
+        }
+        reply { writer in
+            writer.array(count: specs.count)
+            for spec in specs { writer.bulk(spec.name) }
+        }
+    }
+
+    /// Those that COMMAND LIST asks for; nil after an error reply.
+    private func filteredCommands(_ command: ParsedCommand) -> [CommandSpec]? {
+        if command.count == 2 { return CommandTable.specs }
+        guard command.count == 5, command.argument(2, is: "FILTERBY") else {
+            refuseSyntax()
+            return nil
+        }
+        if command.argument(3, is: "MODULE") { return [] }
+        let wanted = Bytes(command.text(4).lowercased().utf8)
+        if command.argument(3, is: "ACLCAT") {
+            return CommandTable.specs.filter { spec in
+                spec.categories.contains { Bytes($0.utf8) == wanted }
+            }
+        }
+        guard command.argument(3, is: "PATTERN") else {
+            refuseSyntax()
+            return nil
+        }
+        guard let pattern = readPattern(wanted) else { return nil }
+        return CommandTable.specs.filter { pattern.matches(Bytes($0.name.utf8)) }
+    }
+
+    /// Redis's words for what is done with a name.
+    private static let flags: [(right: TablePermissions, name: String)] = [
+        (.read, "access"), (.write, "update"), (.create, "insert"), (.drop, "delete"),
+    ]
+
+    fileprivate func findKeys(_ command: ParsedCommand, hasFlags: Bool) {
+        func refuse(_ message: String) { reply(DatabaseError(.invalidRequest, message)) }
+        guard let spec = CommandTable.find(command, from: 2)?.spec else {
+            return refuse("Invalid command specified")
+        }
+        guard spec.accepts(command.count - 2) else {
+            return refuse("Invalid number of arguments specified for command")
+        }
+        let inner = command.dropFirst(2)
+        let places = spec.keyPositions(of: inner)
+        guard !places.isEmpty || spec.findKeys != nil else {
+            return refuse("The command has no key arguments")
+        }
+        reply { writer in
+            writer.array(count: places.count)
+            for (number, place) in places.enumerated() {
+                if hasFlags { writer.array(count: 2) }
+                writer.bulk(command[2 + place])
+                guard hasFlags else { continue }
+                let rights = spec.rights(onName: number, of: inner)
+                let flags = Self.flags.filter { rights.contains($0.right) }
+                writer.set(count: 1 + flags.count)
+                writer.simple(rights == .read ? "RO" : "RW")
+                for flag in flags { writer.simple(flag.name) }
+            }
+        }
+    }
+
+    // MARK: For people
+
+    fileprivate func documentCommands(_ command: ParsedCommand) {
+        guard checkNames(command) else { return }
+        let specs =
+            command.count == 2
+            ? CommandTable.commands
+            : (2..<command.count).compactMap { CommandTable.find(command[$0])?.spec }
+        reply { Self.write(docsOf: specs, &$0) }
+    }
+
+    /// Arguments are told where there are none, too: redis-cli prints `(null)` for what is missing.
+    private static func write(docsOf specs: [CommandSpec], _ writer: inout RESPWriter) {
+        writer.map(pairs: specs.count)
+        for spec in specs {
+            let subcommands = CommandTable.subcommands(of: spec)
+            writer.bulk(spec.name)
+            writer.map(pairs: subcommands.isEmpty ? 3 : 4)
+            writer.bulk("summary")
+            writer.bulk(spec.summary)
+            writer.bulk("group")
+            writer.bulk(spec.group.rawValue)
+            writer.bulk("arguments")
+            writer.arguments(CommandArgument.parse(spec.form))
+            if subcommands.isEmpty { continue }
+            writer.bulk("subcommands")
+            write(docsOf: subcommands, &writer)
+        }
+    }
+
+    /// CLIENT HELP and the like.
+    func listSubcommands(_ command: ParsedCommand) {
+        let spec = CommandTable.find(command[0])!.spec
+        replyLines(
+            ["\(spec.name.uppercased()) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
+                + CommandTable.subcommands(of: spec).flatMap { [$0.usage, "    \($0.summary)"] })
+    }
+
+    func refuseSubcommand(_ command: ParsedCommand) {
+        let name = command.text(0).uppercased().prefix(32)
+        reply(
+            DatabaseError(
+                .invalidRequest,
+                "unknown subcommand '\(command.text(1).prefix(32))'. Try \(name) HELP."))
+    }
+
+    fileprivate func replyLines(_ lines: [String]) {
+        reply { writer in
+            writer.array(count: lines.count)
+            for line in lines { writer.simple(line) }
+        }
+    }
+}

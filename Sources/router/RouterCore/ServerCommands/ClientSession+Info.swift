@@ -1,0 +1,246 @@
+// INFO: this router's figures under the names by which exporters and libraries look for them.
+
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+import ShardCore
+
+extension CommandTable {
+    static let infoCommands: [CommandDefinition] = [
+        .init(
+            name: "info", arity: -1, group: .server, access: .allNames,
+            form: "[section [section ...]]",
+            summary: "return statistics of this router"
+        ) { $0.tellInfo($1) },
+        .init(
+            name: "time", arity: 1, group: .server, access: .nothing,
+            summary: "return the server time as Unix seconds and microseconds"
+        ) { session, _ in
+            let time = session.router.host.wallClock / 1_000
+            session.reply { writer in
+                writer.array(count: 2)
+                writer.bulk(String(time / 1_000_000))
+                writer.bulk(String(time % 1_000_000))
+            }
+        },
+    ]
+}
+
+/// One part of INFO.
+private struct InfoSection: Sendable {
+    var name: String
+    /// Told when no section is asked for.
+    var isDefault = true
+    var countsKeys = false
+    var lines: @Sendable (ClientSession) -> [(String, String)]
+
+    static let all = [
+        InfoSection(name: "Server", lines: \.router.serverInfo),
+        InfoSection(name: "Clients", lines: \.router.clientsInfo),
+        InfoSection(name: "Memory", lines: \.router.memoryInfo),
+        InfoSection(name: "Persistence") { _ in
+            // What is written is on disks before it is answered.
+            [
+                ("loading", "0"), ("rdb_changes_since_last_save", "0"),
+                ("rdb_bgsave_in_progress", "0"), ("rdb_last_bgsave_status", "ok"),
+                ("aof_enabled", "1"), ("aof_rewrite_in_progress", "0"),
+                ("aof_last_bgrewrite_status", "ok"), ("aof_last_write_status", "ok"),
+            ]
+        },
+        InfoSection(name: "Stats", lines: \.router.statsInfo),
+        InfoSection(name: "Replication") { _ in [("role", "master"), ("connected_slaves", "0")] },
+        InfoSection(name: "CPU") { session in
+            let usage = session.router.host.processUsage
+            return [
+                ("used_cpu_sys", decimal(usage.systemTime)),
+                ("used_cpu_user", decimal(usage.userTime)),
+            ]
+        },
+        InfoSection(name: "Commandstats", isDefault: false, lines: \.router.commandInfo),
+        InfoSection(name: "Errorstats", lines: \.router.errorInfo),
+        InfoSection(name: "Cluster") { _ in [("cluster_enabled", "0")] },
+        InfoSection(name: "Keyspace", countsKeys: true, lines: \.keyspaceInfo),
+    ]
+
+    private static func decimal(_ time: Nanoseconds) -> String {
+        fixed(time.count / 1_000, digits: 6)
+    }
+}
+
+/// A number with so many digits behind the point.
+private func fixed(_ value: UInt64, digits: Int) -> String {
+    var text = String(value)
+    text = String(repeating: "0", count: max(0, digits + 1 - text.count)) + text
+    text.insert(".", at: text.index(text.endIndex, offsetBy: -digits))
+    return text
+}
+
+/// In the format of Redis: `512B`, `1.50M`.
+private func humanSize(_ byteCount: Int) -> String {
+    for (shift, unit) in [(40, "T"), (30, "G"), (20, "M"), (10, "K")] where byteCount >> shift > 0 {
+        return fixed(UInt64((byteCount * 100 + 1 << (shift - 1)) >> shift), digits: 2) + unit
+    }
+    return "\(byteCount)B"
+}
+
+extension ClientSession {
+    /// A count would reveal keys that the user may not read. Operators see the same in `kvctl database list`.
+    private var maySeeKeyCounts: Bool { hasEverywhere(.read) || has(.viewer) }
+
+    /// Of the keys and tables that its user may read.
+    fileprivate var keyspaceInfo: [(String, String)] {
+        let tables = readableTables
+        var lines = [("tables", String(tables.count))]
+        for database in DatabaseID.all {
+            let counted = maySeeKeyCounts ? router.keyCounter.keyCount(of: database) : nil
+            // Each table is a key, and those are known without a count.
+            let count = max(counted ?? 0, database.hasTables ? UInt64(tables.count) : 0)
+            if count > 0 { lines.append(("db\(database)", "keys=\(count),expires=0,avg_ttl=0")) }
+        }
+        for database in DatabaseID.all.dropFirst() {
+            guard let named = router.core.map.table(of: database) else { continue }
+            let sharded = named.table.partitioning.usesSlots ? 1 : 0
+            lines.append(("database_\(database)", "sharded=\(sharded),shards=\(named.index.count)"))
+        }
+        for named in tables.prefix(100) {
+            lines.append(
+                (
+                    "table_\(Self.infoName(named.table.name))",
+                    "id=\(named.table.id),partition=\(named.table.partitioning),"
+                        + "engine=\(named.table.engine),shards=\(named.index.count)"
+                ))
+        }
+        return lines
+    }
+
+    /// A table's name without the characters that part lines of INFO, which stand as `%3A`.
+    private static func infoName(_ name: String) -> String {
+        var text = ""
+        for character in name {
+            if ":,=%".contains(character) {
+                text += "%" + hex(UInt64(character.asciiValue!), count: 2).uppercased()
+            } else {
+                text.append(character)
+            }
+        }
+        return text
+    }
+
+    fileprivate func tellInfo(_ command: ParsedCommand) {
+        let wanted = (1..<command.count).map { command.text($0).lowercased() }
+        let isAll = wanted.contains("all") || wanted.contains("everything")
+        let isDefault = wanted.isEmpty || wanted.contains("default")
+        let sections = InfoSection.all.filter {
+            isAll || $0.isDefault && isDefault || wanted.contains($0.name.lowercased())
+        }
+        let needsCounts = maySeeKeyCounts && sections.contains(where: \.countsKeys)
+        if needsCounts { router.keyCounter.refresh() }
+        guard needsCounts, router.keyCounter.isWorthAwaiting, !transaction.isPlanning else {
+            let text = infoText(sections)
+            return reply { $0.bulk(text) }
+        }
+        let destination = Destination(client, openSlot(CommandTable.find(command)!), 0)
+        waitForEarlier()
+        router.keyCounter.notify { [weak self] in
+            guard let self, isWaiting(for: destination) else { return }
+            let text = infoText(sections)
+            finish(destination.slot) { $0.bulk(text) }
+        }
+    }
+
+    private func infoText(_ sections: [InfoSection]) -> String {
+        var text = ""
+        for section in sections {
+            text += (text.isEmpty ? "" : "\r\n") + "# \(section.name)\r\n"
+            for (key, value) in section.lines(self) { text += "\(key):\(value)\r\n" }
+        }
+        return text
+    }
+}
+
+extension Router {
+    fileprivate var serverInfo: [(String, String)] {
+        let process = host.processIdentity
+        let uptime = (now - startTime).count / 1_000_000_000
+        return [
+            ("redis_version", ClientSession.compatibleVersion), ("redis_mode", "standalone"),
+            ("server_name", "rangekeeper"), ("rangekeeper_version", process.version),
+            ("router_name", settings.name), ("os", "Linux"), ("arch_bits", "64"),
+            ("process_id", String(process.processID)), ("run_id", process.runID),
+            ("tcp_port", String(host.localAddress.port)), ("uptime_in_seconds", String(uptime)),
+            ("uptime_in_days", String(uptime / 86_400)),
+        ]
+    }
+
+    fileprivate var clientsInfo: [(String, String)] {
+        [
+            ("connected_clients", String(clients.count)),
+            ("maxclients", String(settings.clientsMax)),
+            ("blocked_clients", "\(clients.all.count { $0.programs.isWaitingForWrite })"),
+            ("tracking_clients", "0"),
+        ]
+    }
+
+    fileprivate var memoryInfo: [(String, String)] {
+        let usage = host.processUsage
+        let memory = String(usage.residentBytes)
+        return [
+            ("used_memory", memory), ("used_memory_human", humanSize(usage.residentBytes)),
+            ("used_memory_rss", memory), ("used_memory_peak", String(usage.peakBytes)),
+            ("used_memory_peak_human", humanSize(usage.peakBytes)),
+            ("maxmemory", "0"), ("maxmemory_policy", "noeviction"),
+        ]
+    }
+
+    fileprivate var statsInfo: [(String, String)] {
+        let counters = core.counters
+        let errors = errorStatistics.totals.reduce(0) { $0 + $1.count }
+        return [
+            ("total_connections_received", String(statistics.acceptedClients)),
+            ("rejected_connections", String(statistics.refusedClients)),
+            ("total_commands_processed", String(statistics.commandCount)),
+            ("total_net_input_bytes", String(statistics.receivedBytes)),
+            ("total_net_output_bytes", String(statistics.sentBytes)),
+            ("total_error_replies", String(errors)), ("evicted_keys", "0"),
+            ("operations_submitted", String(counters.submitted)),
+            ("operations_sent", String(counters.sent)), ("frames_sent", String(counters.frames)),
+            ("operations_pending", String(core.pendingOperations)),
+            ("map_revision", core.map.revision.ofMap),
+        ]
+    }
+
+    /// By command, and then by kind of operation, as in earlier releases. GET takes the place of its kind.
+    fileprivate var commandInfo: [(String, String)] {
+        let kinds = OperationClass.allCases.map { (name: $0.name, totals: totals(of: $0)) }
+            .filter { $0.totals.calls > 0 }
+        let commands = CommandTable.ids
+            .map { (name: $0.definition.spec.name, totals: commandStatistics[$0]) }
+            .filter { name, totals in
+                totals.calls + totals.rejected > 0 || kinds.contains { $0.name == name }
+            }
+        let lines = commands + kinds.filter { CommandTable.find($0.name) == nil }
+        return lines.map { name, totals in
+            let took = totals.time.count / 1_000
+            let average = fixed(took * 100 / max(1, totals.calls), digits: 2)
+            return (
+                "cmdstat_\(name)",
+                "calls=\(totals.calls),usec=\(took),usec_per_call=\(average),"
+                    + "rejected_calls=\(totals.rejected),failed_calls=\(totals.failed)"
+            )
+        }
+    }
+
+    /// As the router's metrics have them.
+    private func totals(of operation: OperationClass) -> CommandStatistics.Totals {
+        let calls = CommandResult.allCases.reduce(0) { $0 + statistics[operation, $1] }
+        let refused = statistics[operation, .invalid] + statistics[operation, .overloaded]
+        return CommandStatistics.Totals(
+            calls: calls, time: latencies(of: operation).sum, rejected: refused,
+            failed: calls - refused - statistics[operation, .ok])
+    }
+
+    fileprivate var errorInfo: [(String, String)] {
+        errorStatistics.totals.map { ("errorstat_\($0.word)", "count=\($0.count)") }
+    }
+}

@@ -1,0 +1,385 @@
+// Commands about tables.
+
+import KVBase
+import QuorumCore
+import RESP
+import RedisCommands
+import SecurityCore
+import ShardCore
+
+extension CommandTable {
+    static let tableCommands: [CommandDefinition] = [
+        .init(
+            name: "kv.create", arity: -2, group: .rangekeeper,
+            access: .names(.create),
+            keyPosition: 1, isBarrier: true,
+            form:
+                "table [PARTITION RANGE|HASH] [ENGINE LSM|BTREE] [REPLICAS n] [VRANGES n] "
+                + "[ACKS LEADER|MAJORITY|ALL] [CONSISTENCY LEADER|QUORUM] [WRITE w] [READ r] "
+                + "[CONFLICTS LAST|KEEP] [SLOPPY] [WEAK] [SPLIT key [key ...]] [IFMISSING]",
+            summary: "create a table", traits: CommandTraits(operationClass: .table)
+        ) { $0.create($1) },
+        .init(
+            name: "kv.drop", arity: 2, group: .rangekeeper, access: .names(.drop),
+            keyPosition: 1, isBarrier: true, form: "table",
+            summary: "drop a table with all its records",
+            traits: CommandTraits(operationClass: .table)
+        ) { $0.dropOne($1) },
+        .init(
+            name: "kv.describe", arity: 2, group: .rangekeeper,
+            access: .names(.read), keyPosition: 1,
+            form: "table",
+            summary: "describe a table: partitioning, engine, replicas, shards, groups"
+        ) { $0.describe($1) },
+        .init(
+            name: "kv.tables", arity: 1, group: .rangekeeper, access: .allNames,
+            summary: "list the names of all tables"
+        ) { $0.listTables($1) },
+    ]
+}
+
+extension CommandID {
+    fileprivate static let kvCreate = CommandTable.find("kv.create")!
+    fileprivate static let kvDrop = CommandTable.find("kv.drop")!
+    static let kvDescribe = CommandTable.find("kv.describe")!
+}
+
+extension ClientSession {
+    var readableTables: [ClusterMap.NamedTable] {
+        router.core.map.clientTables.filter { mayRead($0.name) }
+    }
+
+    fileprivate func listTables(_ command: ParsedCommand) {
+        guard isMapConfirmed else { return confirmMap(command) }
+        let tables = database.hasTables ? readableTables : []
+        reply { writer in
+            writer.array(count: tables.count)
+            for table in tables { writer.bulk(table.name) }
+        }
+    }
+
+    // MARK: Creating
+
+    fileprivate func create(_ command: ParsedCommand) {
+        guard database.hasTables else { return reply(.needsDatabaseZero) }
+        guard Limits.isValidTableName(command[1]) else { return reply(.invalidTableName) }
+        var partition: String?
+        var ranges: UInt16?
+        var isLed = true
+        var quorum = QuorumTableOptions()
+        var engine = EngineKind.lsm
+        var replicas: UInt8?
+        var acks = WriteAcks.majority
+        var hasAcks = false
+        var splits: [Bytes] = []
+        var ifMissing = false
+        var place = 2
+        func refuse(_ message: String) { reply(DatabaseError(.invalidRequest, message)) }
+        while place < command.count {
+            if command.argument(place, is: "IFMISSING") {
+                ifMissing = true
+                place += 1
+                continue
+            }
+            do throws(DatabaseError) {
+                let taken = try quorum.read(command, at: place)
+                place += taken
+                if taken > 0 { continue }
+            } catch {
+                return reply(error)
+            }
+            guard place + 1 < command.count else { return refuse("syntax error; see KV.HELP") }
+            let value = place + 1
+            if command.argument(place, is: "PARTITION") {
+                partition = command.text(value).uppercased()
+                guard partition == "HASH" || partition == "RANGE" else {
+                    return refuse("PARTITION must be RANGE or HASH")
+                }
+            } else if command.argument(place, is: "CONSISTENCY") {
+                isLed = command.argument(value, is: "LEADER")
+                guard isLed || command.argument(value, is: "QUORUM") else {
+                    return refuse("CONSISTENCY must be LEADER or QUORUM")
+                }
+            } else if command.argument(place, is: "ENGINE") {
+                engine = command.argument(value, is: "BTREE") ? .btree : .lsm
+                guard engine == .btree || command.argument(value, is: "LSM") else {
+                    return refuse("ENGINE must be LSM or BTREE")
+                }
+            } else if command.argument(place, is: "REPLICAS") {
+                guard let count = command.integer(value), [1, 3, 5].contains(count) else {
+                    return refuse("REPLICAS must be 1, 3 or 5")
+                }
+                replicas = UInt8(count)
+            } else if command.argument(place, is: "ACKS") {
+                guard let given = WriteAcks(name: command.text(value)) else {
+                    return refuse("ACKS must be LEADER, MAJORITY or ALL")
+                }
+                acks = given
+                hasAcks = true
+            } else if command.argument(place, is: "VRANGES") {
+                let bounds = Partitioning.virtualRangeBounds
+                guard let count = command.integer(value).flatMap({ UInt16(exactly: $0) }),
+                    bounds.contains(count)
+                else {
+                    return refuse(
+                        "VRANGES must be from \(bounds.lowerBound) to \(bounds.upperBound)")
+                }
+                ranges = count
+            } else if command.argument(place, is: "SPLIT") {
+                // All that follows is split keys, except a last word IFMISSING.
+                place += 1
+                while place < command.count {
+                    if place == command.count - 1, command.argument(place, is: "IFMISSING") {
+                        ifMissing = true
+                    } else {
+                        splits.append(command.bytes(place))
+                    }
+                    place += 1
+                }
+                continue
+            } else {
+                return refuse("unknown option '\(command.text(place).prefix(64))'; see KV.HELP")
+            }
+            place += 2
+        }
+        let isHash = partition.map { $0 == "HASH" } ?? !isLed
+        guard isLed || isHash else {
+            return refuse("CONSISTENCY QUORUM requires PARTITION HASH")
+        }
+        guard isLed || !hasAcks else {
+            return refuse(
+                "ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE"
+            )
+        }
+        guard !isLed || quorum == QuorumTableOptions() else {
+            return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK require CONSISTENCY QUORUM")
+        }
+        guard isHash || ranges == nil else { return refuse("VRANGES requires PARTITION HASH") }
+        guard !isHash || splits.isEmpty else { return refuse("SPLIT requires PARTITION RANGE") }
+        if !isLed, let replicas {
+            do throws(DatabaseError) {
+                _ = try quorum.terms(copies: Int(replicas))
+            } catch {
+                return reply(error)
+            }
+        }
+        splits.sort { compareBytes($0, $1) < 0 }
+        guard splits.first?.isEmpty != true,
+            zip(splits, splits.dropFirst()).allSatisfy({ $0 != $1 })
+        else { return refuse("split keys must be distinct and not empty") }
+        func refuseSize(_ message: String) { reply(DatabaseError(.tooLarge, message)) }
+        guard splits.count < Limits.initialShardsMax else {
+            return refuseSize(
+                "too many split keys: \(splits.count) given, but a table starts with at most"
+                    + " \(Limits.initialShardsMax) shards"
+            )
+        }
+        guard splits.allSatisfy({ $0.count <= Limits.keyBytesMax }) else {
+            return refuseSize("key too large: at most \(Limits.keyBytesMax) bytes are allowed")
+        }
+        let splitBytes = splits.reduce(0) { $0 + $1.count }
+        guard splitBytes <= Limits.splitBytesMax else {
+            return refuseSize(
+                "the split keys total \(splitBytes) bytes; at most \(Limits.splitBytesMax) are allowed"
+            )
+        }
+        // A controller that does not know the form would end the connection over it.
+        guard acks == .majority || router.knowsRequestLevels else {
+            return reply(.needsFormatVersion4)
+        }
+        guard isLed || router.knowsQuorumTables else { return reply(Self.quorumTablesAreNotThere) }
+        let partitioning: Partitioning =
+            isHash ? .hash(virtualRanges: ranges ?? Partitioning.virtualRangesDefault) : .range
+        let name = command.bytes(1)
+        ask(
+            command, .kvCreate,
+            .create(
+                name: command.text(1), partitioning: partitioning, engine: engine,
+                replicas: replicas, splitPoints: splits, ifMissing: ifMissing, acks: acks,
+                quorum: isLed ? nil : quorum)
+        ) { session, slot, error in
+            guard let error, error.code == .tableExists, ifMissing else {
+                return session.end(slot, error.map(session.failure(ofCreation:)))
+            }
+            session.pagedHashTables.find(name, slot: slot, otherwise: error) { $0.end(slot, $1) }
+        }
+    }
+
+    private static let noSuchTable = DatabaseError(.tableNotFound, "no such table")
+
+    private static let quorumTablesAreNotThere = DatabaseError(
+        .unavailable, "this feature requires cluster format version 5: see kvctl upgrade status")
+
+    // MARK: Dropping
+
+    fileprivate func dropOne(_ command: ParsedCommand) {
+        guard database.hasTables else { return reply(.needsDatabaseZero) }
+        guard !ClusterMap.isOfSystem(command[1]) else { return reply(Self.noSuchTable) }
+        let name = command.bytes(1)
+        ask(command, .kvDrop, .drop(name: command.text(1))) { session, slot, error in
+            guard let error, error.code == .tableNotFound else {
+                return session.end(slot, error.map(session.failure(ofRequest:)))
+            }
+            session.pagedHashTables.drop(name, slot: slot, otherwise: error) { $0.end(slot, $1) }
+        }
+    }
+
+    /// One request to the controller, with nothing else on this connection until `completion` has ended the slot.
+    private func ask(
+        _ command: ParsedCommand, _ id: CommandID, _ request: TableRequest,
+        _ completion: @escaping (ClientSession, _ slot: UInt32, DatabaseError?) -> Void
+    ) {
+        if let late = lateForControllers { return reply(late) }
+        postpone(command, .working)
+        let slot = openSlot(id)
+        controllerRequests.send(
+            request, needing: id.spec.rights(onName: 0), for: Destination(client, slot, 0)
+        ) { completion($0, slot, $1) }
+    }
+
+    /// What a controller refuses while an operation works on the table it takes later.
+    static func refusal(_ error: DatabaseError) -> DatabaseError {
+        error.code == .refused ? DatabaseError(.overloaded, error.message) : error
+    }
+
+    private func end(_ slot: UInt32, _ error: DatabaseError?) {
+        count(.table, error?.code, slot: slot)
+        finish(slot) { writer in
+            if let error { writer.error(error) } else { writer.ok() }
+        }
+    }
+
+    // MARK: Looking
+
+    fileprivate func describe(_ command: ParsedCommand) {
+        if let named = clientTable(named: command[1]) { return reply { $0.describe(named) } }
+        // kvctl 0.4 takes whatever this command describes for a table.
+        let mayBeHash =
+            router.level >= .keyIntrospection && !profile.tableProbe.isProbing
+            && pagedHashTables.mayExist(command[1])
+        if mayBeHash, !replies.ring.isEmpty { return postpone(command, .waitingForEarlier) }
+        guard isMapConfirmed else { return confirmMap(command) }
+        guard mayBeHash, let keys = router.core.map.table(of: .zero) else {
+            return reply(Self.noSuchTable)
+        }
+        postpone(command, .working)
+        let (name, slot) = (command.text(1), openSlot(.kvDescribe))
+        pagedHashTables.find(command.bytes(1), slot: slot, otherwise: Self.noSuchTable) {
+            session, error in
+            session.count(.other, error?.code, slot: slot)
+            session.finish(slot) { writer in
+                if let error { writer.error(error) } else { writer.describe(keys, forHash: name) }
+            }
+        }
+    }
+}
+
+extension RESPWriter {
+    /// The reply to KV.DESCRIBE. A paged `hash` has the properties of the table that stores it.
+    fileprivate mutating func describe(_ named: ClusterMap.NamedTable, forHash hash: String? = nil)
+    {
+        var groups: [GroupID] = []
+        named.index.forEachLocation { groups.append($0.group) }
+        groups.sort()
+        var distinct: [GroupID] = []
+        for group in groups where distinct.last != group { distinct.append(group) }
+        let table = named.table
+        let wasSwapped = table.renamedAt != 0
+        map(
+            pairs: (wasSwapped ? 9 : 8) + (hash == nil ? 0 : 1)
+                + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
+        bulk("name")
+        bulk(hash ?? table.name)
+        bulk("id")
+        integer(Int64(table.id.rawValue))
+        bulk("partition")
+        bulk(table.partitioning.description)
+        bulk("vranges")
+        if case .hash(let count, _) = table.partitioning {
+            integer(Int64(count))
+        } else {
+            null()
+        }
+        bulk("engine")
+        bulk(table.engine.description)
+        bulk("replicas")
+        integer(Int64(table.replicas))
+        bulk("shards")
+        integer(Int64(named.index.count))
+        bulk("groups")
+        array(count: distinct.count)
+        for group in distinct { integer(Int64(group.rawValue)) }
+        if let quorum = table.quorum {
+            pairs(of: quorum)
+        } else {
+            bulk("acks")
+            bulk(table.acks.description)
+        }
+        if wasSwapped {
+            bulk("swapped-at")
+            integer(Int64(clamping: table.renamedAt))
+        }
+        if hash != nil {
+            bulk("stored-in")
+            bulk(table.name)
+        }
+    }
+}
+
+extension QuorumTableOptions {
+    /// Reads the option of KV.CREATE at `place` if it is one of these: how many arguments it has.
+    fileprivate mutating func read(_ command: ParsedCommand, at place: Int) throws(DatabaseError)
+        -> Int
+    {
+        if command.argument(place, is: "SLOPPY") {
+            isSloppy = true
+            return 1
+        }
+        if command.argument(place, is: "WEAK") {
+            isWeak = true
+            return 1
+        }
+        guard place + 1 < command.count else { return 0 }
+        func count(_ name: String) throws(DatabaseError) -> Int {
+            guard let count = command.integer(place + 1), count > 0 else {
+                throw DatabaseError(.invalidRequest, "\(name) must be a number of replicas")
+            }
+            return Int(clamping: count)
+        }
+        if command.argument(place, is: "WRITE") {
+            writes = try count("WRITE")
+        } else if command.argument(place, is: "READ") {
+            reads = try count("READ")
+        } else if command.argument(place, is: "CONFLICTS") {
+            conflicts = command.argument(place + 1, is: "KEEP") ? .keep : .last
+            guard conflicts == .keep || command.argument(place + 1, is: "LAST") else {
+                throw DatabaseError(.invalidRequest, "CONFLICTS must be LAST or KEEP")
+            }
+        } else {
+            return 0
+        }
+        return 2
+    }
+}
+
+extension QuorumPolicy {
+    fileprivate static let pairCount = 6
+}
+
+extension RESPWriter {
+    /// What KV.DESCRIBE tells of a quorum table: `QuorumPolicy.pairCount` pairs.
+    fileprivate mutating func pairs(of terms: QuorumPolicy) {
+        bulk("consistency")
+        bulk("QUORUM")
+        bulk("write")
+        integer(Int64(terms.writes))
+        bulk("read")
+        integer(Int64(terms.reads))
+        bulk("conflicts")
+        bulk(terms.conflicts == .keep ? "KEEP" : "LAST")
+        bulk("sloppy")
+        integer(terms.isSloppy ? 1 : 0)
+        bulk("weak")
+        integer(terms.isWeak ? 1 : 0)
+    }
+}

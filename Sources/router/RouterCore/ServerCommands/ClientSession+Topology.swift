@@ -1,0 +1,91 @@
+// What clients ask to find out whether they talk to a replica, a cluster or a single server: a router is
+// like the last, whatever is behind it.
+
+import KVBase
+import QuorumCore
+import RESP
+import RedisCommands
+import ShardCore
+
+extension CommandTable {
+    static let topologyCommands: [CommandDefinition] =
+        [
+            CommandDefinition(
+                name: "role", arity: 1, group: .server, access: .nothing,
+                summary: "return the Redis replication role: always master, with no replicas listed"
+            ) { session, _ in
+                session.reply { writer in
+                    writer.array(count: 3)
+                    writer.bulk("master")
+                    writer.integer(0)
+                    writer.array(count: 0)
+                }
+            },
+            CommandDefinition(
+                name: "wait", arity: 3, group: .generic, access: .nothing, isBarrier: true,
+                form: "replicas milliseconds",
+                summary: "return the minimum number of other replicas that have all earlier writes"
+            ) { session, command in
+                guard session.checkWait(command) else { return }
+                let count = session.replicasBeyondOne
+                session.reply { $0.integer(count) }
+            },
+            CommandDefinition(
+                name: "waitaof", arity: 4, group: .generic, access: .nothing, isBarrier: true,
+                form: "local replicas milliseconds",
+                summary:
+                    "like WAIT, but for durable writes; returns the number of local and of replica copies on disk"
+            ) { session, command in
+                guard session.checkWait(command) else { return }
+                let count = session.replicasBeyondOne
+                session.reply { writer in
+                    writer.array(count: 2)
+                    writer.integer(1)
+                    writer.integer(count)
+                }
+            },
+        ]
+        + [
+            ("cluster", -2, "subcommand"), ("readonly", 1, ""), ("readwrite", 1, ""),
+            ("asking", 1, ""),
+        ].map { name, arity, form in
+            CommandDefinition(
+                name: name, arity: arity, group: .cluster, access: .nothing, form: form,
+                summary:
+                    "not supported: this is not a Redis Cluster; connect as to a standalone server"
+            ) { session, _ in
+                session.reply(
+                    DatabaseError(
+                        .invalidRequest, "This instance has cluster support disabled"))
+            }
+        }
+        + container("module", .server, "extensions") + [
+            CommandDefinition(
+                name: "module|list", arity: 2, group: .server, access: .nothing, summary: "none"
+            ) {
+                session, _ in
+                session.reply { $0.array(count: 0) }
+            }
+        ]
+}
+
+extension ClientSession {
+    /// A write is answered when a majority has it on disk, or as many as its table says. Of the table with the fewest, so
+    /// that the answer holds for every write.
+    fileprivate var replicasBeyondOne: Int64 {
+        guard !hasUnconfirmedWrite else { return 0 }
+        let counts = router.core.map.activeTables.lazy.map(\.table).map { table in
+            table.quorum.map { $0.writes - 1 } ?? Int(table.replicas) / 2
+        }
+        return Int64(counts.min() ?? 0)
+    }
+
+    /// False after an error reply.
+    fileprivate func checkWait(_ command: ParsedCommand) -> Bool {
+        let isNumber = (1..<command.count).allSatisfy { (command.integer($0) ?? -1) >= 0 }
+        if !isNumber {
+            reply(DatabaseError(.invalidRequest, "value is not an integer or out of range"))
+        }
+        return isNumber
+    }
+}

@@ -1,0 +1,164 @@
+// ACL: who there is and what they may do, in the forms of Redis 7. Users belong to the cluster: `kvctl user` makes them.
+
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+
+extension CommandTable {
+    static let userCommands: [CommandDefinition] =
+        container("acl", .server, "inspect users and their permissions") + [
+            CommandDefinition(
+                name: "acl|whoami", arity: 2, group: .server, access: .nothing,
+                summary: "return the user of this connection"
+            ) { session, _ in
+                let name = session.userName
+                session.reply { $0.bulk(name) }
+            },
+            CommandDefinition(
+                name: "acl|users", arity: 2, group: .server, access: .clients(.viewer),
+                summary: "list all user names"
+            ) { session, _ in
+                let users = session.knownUsers
+                session.reply { writer in
+                    writer.array(count: users.count)
+                    for user in users { writer.bulk(user.name) }
+                }
+            },
+            CommandDefinition(
+                name: "acl|list", arity: 2, group: .server, access: .clients(.viewer),
+                summary: "list users with their permissions, without passwords"
+            ) { session, _ in
+                let users = session.knownUsers
+                session.reply { writer in
+                    writer.array(count: users.count)
+                    for user in users { writer.bulk(user.line) }
+                }
+            },
+            CommandDefinition(
+                name: "acl|getuser", arity: 3, group: .server, access: .clients(.viewer),
+                form: "user", summary: "return a user's permissions, or nil"
+            ) { $0.describeUser($1) },
+            CommandDefinition(
+                name: "acl|cat", arity: -2, group: .server, access: .nothing, form: "[category]",
+                summary: "list the command categories, or the commands in one category"
+            ) { $0.listCategories($1) },
+        ]
+        + [("setuser", "user [rule [rule ...]]"), ("deluser", "user [user ...]")].map {
+            CommandDefinition(
+                name: "acl|\($0.0)", arity: -3, group: .server, access: .nothing, form: $0.1,
+                summary: "not supported: manage users with kvctl user"
+            ) { session, _ in
+                session.reply(
+                    DatabaseError(
+                        .invalidRequest,
+                        "users belong to the cluster, not to one router: create, change and"
+                            + " drop them with 'kvctl user', which takes effect at all routers within"
+                            + " a second"))
+            }
+        }
+}
+
+/// A user as ACL shows it.
+private struct ShownUser {
+    var name: String
+    var isEnabled: Bool
+    var passwordCount: Int
+    /// Needs none.
+    var isOpen: Bool
+    var rules: [AccessRule]
+
+    var flags: [String] { [isEnabled ? "on" : "off"] + (isOpen ? ["nopass"] : []) }
+
+    /// `~` stands for everything, `%R~`, `%W~` and `%RW~` for reading and writing as in Redis; creating and dropping
+    /// tables are `C` and `D` there.
+    var keys: String {
+        rules.map { rule in
+            let pattern = String(decoding: rule.pattern.bytes, as: UTF8.self)
+            guard rule.rights != .all else { return "~\(pattern)" }
+            let letters: [(TablePermissions, String)] = [
+                (.read, "R"), (.write, "W"), (.create, "C"), (.drop, "D"),
+            ]
+            let own = letters.filter { rule.rights.contains($0.0) }.map(\.1).joined()
+            return "%\(own)~\(pattern)"
+        }.joined(separator: " ")
+    }
+
+    /// Names decide, not commands.
+    static let commands = "+@all"
+    /// In the place of a password, or of its hash.
+    static let hidden = "(hidden)"
+
+    var line: String {
+        let passwords = Array(repeating: "#\(Self.hidden)", count: passwordCount)
+        return (["user", name] + flags + passwords + [keys, "resetchannels", Self.commands])
+            .filter { !$0.isEmpty }.joined(separator: " ")
+    }
+}
+
+extension ClientSession {
+    /// In order of name; without a role it knows itself alone.
+    fileprivate var knownUsers: [ShownUser] {
+        let access = router.access
+        var users = access.state.users.map {
+            ShownUser(
+                name: $0.name, isEnabled: $0.isEnabled, passwordCount: $0.passwords.count,
+                isOpen: $0.name == User.defaultName && $0.passwords.isEmpty
+                    && access.state.mode != .require, rules: $0.rules)
+        }
+        if access.state.user(named: User.defaultName) == nil {
+            let isOpen = access.stranger != nil
+            users.append(
+                ShownUser(
+                    name: User.defaultName, isEnabled: isOpen || router.settings.password != nil,
+                    passwordCount: isOpen ? 0 : 1, isOpen: isOpen,
+                    rules: [AccessRule(GlobPattern(Bytes("*".utf8)), .all)]))
+        }
+        let isAllowed = has(.viewer)
+        return users.filter { isAllowed || $0.name == userName }.sorted { $0.name < $1.name }
+    }
+
+    fileprivate func describeUser(_ command: ParsedCommand) {
+        let name = command.text(2)
+        guard has(.viewer) || name == userName else { return refuseCommand("acl|getuser") }
+        guard let user = knownUsers.first(where: { $0.name == name }) else {
+            return reply { $0.null() }
+        }
+        reply { writer in
+            writer.map(pairs: 6)
+            writer.bulk("flags")
+            writer.set(count: user.flags.count)
+            for flag in user.flags { writer.bulk(flag) }
+            writer.bulk("passwords")
+            writer.array(count: user.passwordCount)
+            for _ in 0..<user.passwordCount { writer.bulk(ShownUser.hidden) }
+            writer.bulk("commands")
+            writer.bulk(ShownUser.commands)
+            writer.bulk("keys")
+            writer.bulk(user.keys)
+            writer.bulk("channels")
+            writer.bulk("")
+            writer.bulk("selectors")
+            writer.array(count: 0)
+        }
+    }
+
+    fileprivate func listCategories(_ command: ParsedCommand) {
+        guard command.count <= 3 else { return refuseArity("acl|cat") }
+        let names: [String]
+        if command.count == 2 {
+            names = Set(CommandTable.specs.flatMap(\.categories)).sorted()
+        } else {
+            let wanted = command.text(2).lowercased()
+            names = CommandTable.specs.filter { $0.categories.contains(wanted) }.map(\.name)
+            guard !names.isEmpty else {
+                return reply(
+                    DatabaseError(.invalidRequest, "Unknown category '\(wanted.prefix(32))'"))
+            }
+        }
+        reply { writer in
+            writer.array(count: names.count)
+            for name in names { writer.bulk(name) }
+        }
+    }
+}

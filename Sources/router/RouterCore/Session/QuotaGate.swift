@@ -1,0 +1,64 @@
+// Presents the commands of one connection to the router's quotas.
+
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+import ShardCore
+
+/// A command is admitted once, before it has any effect, so it is never refused halfway.
+struct QuotaGate {
+    private var isDelaying = false
+
+    /// A transaction is admitted or refused as a whole, at EXEC. After `.delay` the caller defers the command.
+    mutating func admit(
+        _ command: ParsedCommand, in transaction: TransactionState, of account: Account?,
+        database: DatabaseID,
+        hasPendingReplies: Bool, router: Router
+    ) -> QuotaLimiter.Admission {
+        guard let account else { return .run }
+        var scope = QuotaScope(user: account.name, database: database)
+        func add(_ command: ParsedCommand) {
+            guard let keys = Self.recordKeys(of: command, account) else { return }
+            scope.add(keys: keys, in: router.core.map)
+            if keys.count == 2,
+                case .store(.copy(let parse)) = CommandTable.find(command)?.definition.body,
+                let destination = try? parse(command).database
+            {
+                scope.add(destination: destination)
+            }
+        }
+        if transaction.isOpen {
+            guard command.count == 1, command.argument(0, is: "EXEC") else { return .run }
+            CommandReader.read(transaction.commands, add)
+        } else {
+            add(command)
+        }
+        let admission = router.quotas.admit(
+            scope, hasPendingReplies: hasPendingReplies, now: router.now)
+        isDelaying = admission == .delay
+        return admission
+    }
+
+    /// Call when the deferred command runs again. Returns whether it was admitted before it was deferred.
+    mutating func resumeDeferred() -> Bool {
+        defer { isDelaying = false }
+        return !isDelaying
+    }
+
+    /// Nil for a command that uses no records. That includes a malformed or forbidden one, which gets its own error.
+    private static func recordKeys(of command: ParsedCommand, _ account: Account)
+        -> [UnsafeRawBufferPointer]?
+    {
+        guard let id = CommandTable.find(command), id.traits.usesRecords,
+            id.spec.accepts(command.count)
+        else { return nil }
+        let keys = id.definition.spec.keyPositions(of: command).map { command[$0] }
+        let isPermitted =
+            account.isFree
+            || keys.enumerated().allSatisfy {
+                account.rights.cover(id.spec.rights(onName: $0), on: $1)
+            }
+        return isPermitted ? keys : nil
+    }
+}

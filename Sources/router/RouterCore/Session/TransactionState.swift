@@ -1,0 +1,214 @@
+// The WATCH, MULTI and EXEC state of one connection.
+
+import KVBase
+import RESP
+import ShardCore
+
+/// Commands are queued, then planned, then sent as one request. EXEC may plan and send several times.
+struct TransactionState {
+    /// After MULTI, until EXEC has its result.
+    private(set) var isOpen = false
+    /// The queued commands, encoded.
+    private(set) var commands: Bytes = []
+    private(set) var count = 0
+    /// A command was refused, so EXEC is too.
+    private(set) var isRefused = false
+    /// Why the leader could not evaluate it, if it can be planned instead.
+    private(set) var evaluationFailure: EvaluationFailure?
+    /// Collects the operations while EXEC runs the queued commands.
+    private var draft: TransactionPlan?
+    /// The operations of the last plan, which say where their responses belong.
+    private(set) var steps: [TransactionPlan.Step] = []
+    private var tables = TableRequests()
+    private var charges = TransactionCharges()
+    private(set) var watched: [WatchedKey] = []
+    private var failedWatches = FailedWatches()
+
+    /// What counts against the router's input budget.
+    var bufferedBytes: Int {
+        watched.reduce(commands.count) { $0 + $1.name.count + MemoryLayout<WatchedKey>.stride }
+    }
+
+    /// Ends the transaction and all watches.
+    mutating func reset() {
+        invariant(!isPlanning)
+        self = TransactionState()
+    }
+
+    // MARK: Queueing
+
+    mutating func begin() {
+        invariant(!isOpen && count == 0)
+        isOpen = true
+    }
+
+    /// False if the transaction would be too large. A refused one discards its commands.
+    mutating func append(_ command: ParsedCommand) -> Bool {
+        invariant(isOpen && !isPlanning)
+        if isRefused { return true }
+        guard count < Limits.atomicOperationsMax,
+            commands.count + command.byteCount <= Limits.atomicBytesMax
+        else { return false }
+        count += 1
+        command.encode(into: &commands)
+        return true
+    }
+
+    /// Has no effect outside a transaction.
+    mutating func refuse() {
+        isRefused = isOpen
+        commands = []
+    }
+
+    // MARK: Watching
+
+    var hasFailedWatch: Bool { failedWatches.abortsTransaction }
+
+    /// Call for each command before any check.
+    mutating func observe(_ command: ParsedCommand) {
+        failedWatches.observe(command, isQueued: isOpen)
+    }
+
+    /// False if EXEC would refuse that many keys.
+    func canWatch(_ command: ParsedCommand) -> Bool {
+        watched.count + command.names.count <= Limits.atomicOperationsMax
+            && watched.reduce(command.byteCount) { $0 + $1.name.count } <= Limits.atomicBytesMax
+    }
+
+    /// Returns the index of the command's first key.
+    mutating func beginWatch(_ command: ParsedCommand, in database: DatabaseID) -> Int {
+        invariant(!isOpen)
+        defer {
+            watched += command.names.map { WatchedKey(name: command.bytes($0), database: database) }
+        }
+        return watched.count
+    }
+
+    mutating func recordWatch(_ index: Int, _ sequencer: Sequencer) {
+        watched[index].sequencer = sequencer
+    }
+
+    /// After an error, all keys of the WATCH are left to `failedWatches`.
+    mutating func endWatch(from index: Int, succeeded: Bool) {
+        guard succeeded else { return watched.removeSubrange(index...) }
+        for key in watched[index...] { failedWatches.confirm(key.name) }
+    }
+
+    // MARK: Planning
+
+    var isPlanning: Bool { if case .some = draft { true } else { false } }
+
+    /// A plan that checks the watched keys; nil if the map has no route for them.
+    func watchPlan(in map: ClusterMap) -> TransactionPlan? {
+        var plan = TransactionPlan()
+        for key in watched {
+            guard let route = key.name.withUnsafeBytes({ map.route(ofName: $0, in: key.database) })
+            else {
+                return nil
+            }
+            key.name.withUnsafeBytes { plan.watch($0, at: route, key.sequencer) }
+        }
+        return plan
+    }
+
+    /// `foundHash`: the result of the table request that interrupted the previous plan.
+    mutating func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
+        invariant(isOpen && !isRefused && !isPlanning)
+        tables.endRequest(foundHash: foundHash)
+        charges.beginPlan()
+        draft = plan
+    }
+
+    /// `isCharged`: the cluster has quotas.
+    mutating func plan(
+        _ code: OperationCode, flags: OperationFlags, expected: Sequencer?,
+        route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
+        for destination: Destination, isCharged: Bool
+    ) {
+        if isCharged { charges.add(bytes: key.count + value.count, table: route.table) }
+        draft!.add(
+            code, flags: flags, expected: expected, route: route, key: key, value: value,
+            for: destination)
+    }
+
+    /// The size of the planned updates to a key.
+    func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
+
+    mutating func setEvaluationFailure(_ failure: EvaluationFailure?) {
+        evaluationFailure = failure
+    }
+
+    mutating func cancelPlan() { draft = nil }
+
+    /// Nil if the plan was cancelled.
+    mutating func endPlan() -> TransactionPlan? {
+        steps = draft?.steps ?? []
+        return draft.take()
+    }
+
+    mutating func takeRequestCharges() -> [TransactionCharges.Item] { charges.takeRequests() }
+
+    func responseCharges(sizes: some Sequence<Int>) -> [TransactionCharges.Item] {
+        charges.responses(sizes: sizes)
+    }
+
+    // MARK: Tables
+
+    func isHash(_ name: Bytes) -> Bool { tables.isHash(name) }
+    /// False after too many requests for that name.
+    mutating func beginTableRequest(for name: Bytes) -> Bool { tables.beginRequest(for: name) }
+    mutating func resetTableRequests(for name: Bytes) { tables.resetAttempts(for: name) }
+    mutating func cancelTableRequest() { tables.cancelRequest() }
+    mutating func tryConversion(of name: Bytes) -> Bool { tables.tryConversion(of: name) }
+}
+
+struct EvaluationFailure {
+    let error: DatabaseError
+    /// Evaluating again would not help, so it is the reply if a plan cannot do the work either.
+    let isFinal: Bool
+}
+
+/// What EXEC has asked controllers about its names. It plans all commands again after each answer, so an answer must
+/// apply to its own name only, and outlast the next request.
+private struct TableRequests {
+    private static let attemptsMax = 4
+
+    private var attempts: [Bytes: Int] = [:]
+    private var hashes: Set<Bytes> = []
+    private var conversions: Set<Bytes> = []
+    private var pending: Bytes?
+
+    func isHash(_ name: Bytes) -> Bool { hashes.contains(name) }
+
+    /// False after too many requests for that name.
+    mutating func beginRequest(for name: Bytes) -> Bool {
+        pending = name
+        attempts[name, default: 0] += 1
+        return attempts[name]! <= Self.attemptsMax
+    }
+
+    mutating func cancelRequest() {
+        if let name = pending.take() { attempts[name]! -= 1 }
+    }
+
+    mutating func resetAttempts(for name: Bytes) { attempts[name]? = 0 }
+
+    mutating func endRequest(foundHash: Bool) {
+        guard let name = pending.take() else { return }
+        if foundHash { hashes.insert(name) } else { hashes.remove(name) }
+    }
+
+    /// True once per name, for a conversion that is allowed to fail.
+    mutating func tryConversion(of name: Bytes) -> Bool { conversions.insert(name).inserted }
+}
+
+/// A key that WATCH named.
+struct WatchedKey {
+    /// No record has this sequencer.
+    static let neverMatches = Sequencer(time: .max, counter: 0, node: .none)
+
+    var name: Bytes
+    var database: DatabaseID
+    /// What the node answered: for a missing key `.zero` or a token.
+    var sequencer = Sequencer.zero
+}

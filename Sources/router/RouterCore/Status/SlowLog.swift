@@ -1,0 +1,70 @@
+// The last commands that took longer than `slow.request`, for SLOWLOG and `kvctl load slow`.
+
+import KVBase
+
+public struct SlowLog {
+    public struct Entry: Equatable, Sendable {
+        /// A node had it, or it waited for one: then `node` is empty.
+        public struct Stay: Equatable, Sendable {
+            public var node: String
+            public var took: Nanoseconds
+            public var reason: RetryReason?
+        }
+
+        /// From 0 on, never reused.
+        public var number: UInt64 = 0
+        /// Milliseconds since 1970, when it ended.
+        public var endedAt: UInt64
+        public var took: Nanoseconds
+        public var command: String
+        public var operation = OperationClass.other
+        public var result = CommandResult.ok
+        /// Empty for plain keys, and where there is none.
+        public var table = ""
+        /// The beginning of a long one; of a command with several that of the last, or the first if a leader evaluates
+        /// the command. Empty for scans.
+        public var key: Bytes = []
+        /// The SHA-1 digest of a script in hexadecimal, as in `kvctl load who`. Empty for other commands.
+        public var script = ""
+        /// That nodes have answered.
+        public var bytes = 0
+        public var address: String
+        public var clientName: Bytes
+        public var user = ""
+        /// From reading the command to taking its last operation over, and from there to the answer; nil when the router
+        /// answered by itself.
+        public var queued: Nanoseconds?
+        public var upstream: Nanoseconds?
+        /// The CPU time of its scripts, collection commands and scan pages on nodes, at most `took`. Plain reads and
+        /// writes take microseconds, which count as zero. Nil if the nodes do not measure it.
+        public var executed: Nanoseconds?
+        /// Who answered; empty likewise.
+        public var node = ""
+        /// Where the last operation was, in order; empty when that alone was not slow.
+        public var stays: [Stay] = []
+
+        /// The rest of `took`: for other requests, disks, replication and the network.
+        public var waited: Nanoseconds? { executed.map { Nanoseconds(took.count - $0.count) } }
+    }
+
+    /// What only the sender of a program knows about one of its commands, since the operation has no key.
+    struct Subject {
+        var key: Bytes?
+        var scriptDigest: Bytes?
+    }
+
+    static let entriesMax = 128
+
+    /// The newest last.
+    public private(set) var entries: [Entry] = []
+    private var added: UInt64 = 0
+
+    mutating func add(_ entry: Entry) {
+        if entries.count == Self.entriesMax { entries.removeFirst() }
+        entries.append(entry)
+        entries[entries.count - 1].number = added
+        added += 1
+    }
+
+    mutating func clear() { entries = [] }
+}
