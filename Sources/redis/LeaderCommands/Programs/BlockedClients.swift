@@ -1,7 +1,6 @@
 // The blocked commands that wait at a leader for a write to their keys.
 
 import KVBase
-import LeaderCommands
 import ValueCore
 
 /// Waking is only a hint: the router then sends the command again. A lost hint costs time, never an element.

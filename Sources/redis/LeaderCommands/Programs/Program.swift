@@ -1,7 +1,6 @@
 // Redis commands that a router sends to the leader of a shard for evaluation. Format version 6.
 
 import KVBase
-import LeaderCommands
 import RESP
 import SecurityCore
 

@@ -1,7 +1,6 @@
 // Evaluates a program on a host's records. Changes nothing: the host logs the effects.
 
 import KVBase
-import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore

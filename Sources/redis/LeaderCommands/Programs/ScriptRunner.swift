@@ -1,7 +1,6 @@
 // Runs the scripts of one program, and checks each command that they call.
 
 import KVBase
-import LeaderCommands
 import RESP
 import RedisCommands
 import SecurityCore
