@@ -1,6 +1,7 @@
 """Clusters in which programs of a released version run beside today's."""
 
 import os
+import time
 from collections import defaultdict
 from pathlib import Path
 from typing import Any
@@ -34,6 +35,13 @@ class MixedCluster(Cluster):
         self.binaries = released
         #: The router that clients use: never the one that is exchanged.
         self.router = 0
+        #: By port, the seconds of the monotonic clock at which the test started a daemon again.
+        self.restarts: dict[str, list[int]] = defaultdict(list)
+
+    def start(self, name: str) -> None:
+        if address := self.daemons[name].get("rpc"):
+            self.restarts[address.rpartition(":")[2]].append(int(time.monotonic()))
+        super().start(name)
 
     def redis(self, timeout: int = 10, port: int | None = None, **options: Any) -> Any:
         if port is None:
@@ -71,5 +79,9 @@ class MixedCluster(Cluster):
                 moments[program, pid, port].append(int(second))
         assert moments, "no connection was counted"
         for link, seconds in moments.items():
-            often = [one for one, tenth in zip(seconds, seconds[10:]) if tenth - one < 60]
-            assert not often, f"{link} was dialled more than ten times in a minute: {seconds}"
+            restarts = self.restarts[link[2]]
+            for first in seconds:
+                # Each restart of the daemon forces one new connection.
+                minute = range(first, first + 60)
+                unforced = sum(one in minute for one in seconds) - sum(one in minute for one in restarts)
+                assert unforced <= 10, f"{link} was dialled more than ten times in a minute: {seconds}, {restarts}"

@@ -33,6 +33,9 @@ def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
     kvctl(cluster, "wait")
     upgraded = {setting["name"]: setting for setting in cluster.json("config", "list")["settings"]}
     for setting in settings:
+        if setting["name"] == "merge.quiet":
+            # The only default that has changed, as the changelog says.
+            setting |= {"default": "10m", "value": "10m"}
         # Both fields are prose, which release 0.4 reworded.
         prose = {"description": "", "allowed": ""}
         assert upgraded[setting["name"]] | prose == setting | prose
