@@ -1,6 +1,6 @@
 """Tables without a leader for tests of kvrouter alone: `fake_cluster.py` with owners that keep records in memory.
 
-Written after docs/internals/quorum-tables.md, as another program would be: it shares nothing with the cores.
+Written after the layouts in QuorumMessages.swift, as another program would be: it shares nothing with the cores.
 """
 
 import bisect

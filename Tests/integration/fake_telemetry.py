@@ -1,4 +1,4 @@
-"""Encodes telemetry frames, as docs/internals/telemetry.md describes them. Times are seconds."""
+"""Encodes telemetry frames, as TelemetryMessage.swift lays them out. Times are seconds."""
 
 import struct
 

@@ -17,7 +17,7 @@ SECTOR = 512
 
 
 class Log:
-    """The newest segment of a log, as docs/internals/log.md has it."""
+    """The newest segment of a log, as LogFormat.swift has it."""
 
     def __init__(self, directory):
         self.path = max(directory.glob("*.log"))
