@@ -183,6 +183,11 @@ def needs_backup(name: str) -> bool:
     return "_backup_" in name
 
 
+#: Phrases of help texts that the introduction or a row's labels already state.
+REDUNDANT_HELP = re.compile(r", in seconds since 1970|, in (?:seconds|bytes)(?=\.$)|, by (?:reason|source|outcome)(?=\.$)"
+                            r"|, for the \d+ busiest (?:tables|users)")
+
+
 def metric_row(name: str, family: Family, standby: Families) -> list[str]:
     labels = "; ".join(code(label) if label in VARIABLE_LABELS else f"`{label}`={','.join(values)}"
                        for label, values in family.labels.items())
@@ -190,7 +195,7 @@ def metric_row(name: str, family: Family, standby: Families) -> list[str]:
         mark = "**backup**: "
     else:
         mark = "**acting**: " if name in standby and not standby[name].has_series else ""
-    meaning = f"{mark}{plain(family.help)} {METRIC_NOTES.get(name, '')}".rstrip()
+    meaning = f"{mark}{plain(REDUNDANT_HELP.sub('', family.help))} {METRIC_NOTES.get(name, '')}".rstrip()
     return [code(name), family.kind, DECLARED_LABELS.get(name, labels), meaning]
 
 
@@ -215,6 +220,8 @@ def metrics_page(daemons: Daemons) -> str:
 
 
 Schema = dict[str, Any]
+
+JOB_FIELDS = {"code", "done", "job", "message", "result", "state", "total", "verb"}
 
 
 def object_names(schema: Schema) -> list[str]:
@@ -257,12 +264,20 @@ def results_page(openapi: dict[str, Any]) -> str:
     def describe(*names: str) -> str:
         return " or ".join(f"*{title(name)}*" if uses[name] > 1 else fields(name) for name in names)
 
+    def result(*names: str) -> str:
+        """All jobs have the same fields around their result, which the introduction lists."""
+        properties = types[names[0]]["properties"] if len(names) == 1 else {}
+        if properties.keys() == JOB_FIELDS:
+            return f"a job: {describe(*object_names(properties['result'])) or 'any JSON'}"
+        return describe(*names) or "any JSON"
+
     return page(
         "API results", "the controller's OpenAPI document",
         "These are the fields of the [HTTP API](http-api.md)'s results. Most commands of kvctl print them unchanged, and "
         "[kvctl JSON output](kvctl-json.md) explains their values. `name[]` is an array, `name{}` is a map, and `name?` may "
-        "be absent. Parentheses hold the fields of an object, or the name of a [shared type](#shared-types).",
-        table(["call", "result"], [[code(*verbs), describe(*names) or "any JSON"] for names, verbs in calls.items()]),
+        "be absent. Parentheses hold the fields of an object, or the name of a [shared type](#shared-types). "
+        "A job has `code?`, `done`, `job`, `message?`, `state`, `total`, `verb`, and the listed fields in `result?`.",
+        table(["call", "result"], [[code(*verbs), result(*names)] for names, verbs in calls.items()]),
         "## Shared types",
         table(["type", "fields"], [[f"*{title(name)}*", fields(name)] for name in sorted(uses) if uses[name] > 1]))
 
