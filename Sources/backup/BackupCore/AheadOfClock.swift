@@ -3,19 +3,19 @@
 import KVBase
 
 extension Archive {
-    /// Changes of a table that a time does not tell of: written since `since`, dated up to `last`.
+    /// A table's changes that were written since `since`, but are dated ahead, up to `last`.
     public struct Ahead: Hashable, Sendable {
         public var since: Sequencer
         public var last: Sequencer
     }
 
-    /// What a state of `moment` lacks, perhaps, though it was written before: sequencers of a group stand still ahead of the
-    /// clock until that has come to them. `clock`: nanoseconds since 1970. Nil: nothing.
+    /// Returns earlier writes that a restore to `moment` may lack because their group's sequencers
+    /// are ahead of the clock, or nil. `clock` is in nanoseconds since 1970.
     public func ahead(
         of clock: UInt64, _ table: TableID, _ range: KeyRange, at moment: Sequencer
     ) -> Ahead? {
         var found: Ahead?
-        /// Of the groups that are ahead: their last marks before they were.
+        /// For each group that is ahead, its last watermark from before that.
         var marks: [GroupID: Sequencer]?
         for set in sets {
             let late = set.parts.filter {

@@ -7,7 +7,7 @@ import ShardCore
 public struct TableEntry: Hashable, Sendable {
     public var table: Table
     public var since: Sequencer
-    /// From here on it was dropped, or had another name. Nil: neither.
+    /// When the table was dropped or renamed, or nil if it still has the name.
     public var until: Sequencer?
 
     public init(table: Table, since: Sequencer, until: Sequencer? = nil) {
@@ -20,7 +20,7 @@ public struct TableEntry: Hashable, Sendable {
 /// A recovery point that is exempt from retention.
 public struct PinnedRecoveryPoint: Hashable, Sendable {
     public var moment: Sequencer
-    /// Why, in words of the operator.
+    /// The operator's reason for keeping it.
     public var note: String
 
     public init(moment: Sequencer, note: String) {
@@ -34,7 +34,7 @@ public struct Archive: Hashable, Sendable {
     public var sets: [ChangeSet] = []
     public var tables: [TableEntry] = []
     public var kept: [PinnedRecoveryPoint] = []
-    /// Name of the newest catalogue that this takes in. Not stored.
+    /// The name of the newest catalogue that this archive includes. It is not stored.
     public var catalogue = ""
     /// Names of objects that are known and cannot be used: missing, or damaged.
     public var unusable: Set<String> = []

@@ -4,19 +4,19 @@ import KVBase
 import ShardCore
 
 extension Archive {
-    /// The newest moment that anything in it is of.
+    /// The newest time that any data in the backup covers.
     public var newest: Sequencer {
         max(
             sets.reduce(.zero) { max($0, $1.last) },
             pages.reduce(.zero) { max($0, $1.header.floor) })
     }
 
-    /// No table can be had before it: each begins with pages, or with its creation. Nil: nothing is stored yet.
+    /// No table can be restored to an earlier time than this. Nil if nothing is stored yet.
     public var oldest: Sequencer? {
         (pages.map(\.header.floor) + sets.flatMap(\.runs).flatMap(\.events).map(\.sequencer)).min()
     }
 
-    /// Pages and parts of changes, each object once.
+    /// The sizes of all pages and change parts, with each object counted once.
     private var objects: [String: UInt64] {
         var objects: [String: UInt64] = [:]
         for page in pages { objects[page.name] = page.bytes }
@@ -33,8 +33,8 @@ extension Archive {
         return (objects.count, objects.values.reduce(0, +))
     }
 
-    /// A group of which less is here than `stored`, its last entry by the word of those who store it. Nil where there is none,
-    /// or where what is missing may be in an object that cannot be read.
+    /// Returns a group whose log here ends before the entry that its uploader reported in `stored`.
+    /// Nil if there is none, or if an unreadable object may hold the rest.
     public func groupBehind(_ stored: [GroupID: LogIndex]) -> GroupID? {
         guard strangers.isEmpty else { return nil }
         var ends: [GroupID: LogIndex] = [:]
@@ -46,17 +46,17 @@ extension Archive {
 }
 
 extension Coverage {
-    /// Keys of which the way ends.
+    /// A key range whose chain of changes ends.
     public struct End: Hashable, Sendable {
         public var range: KeyRange
-        /// The newest moment that can be had; zero for none.
+        /// The newest restorable time, or zero if there is none.
         public var known: Sequencer
-        /// What is missing will not come any more: later changes are stored, or nothing at all was known of the keys. Otherwise
-        /// it may be on its way.
+        /// Whether the missing changes are lost: later ones are stored, or nothing is known of the
+        /// keys. Otherwise they may still arrive.
         public var isCut: Bool
     }
 
-    /// Ranges of a table of which the way ends before `moment`, or at a hole, in order.
+    /// Returns the ranges of a table whose chain ends before `moment` or at a hole, in order.
     public func ends(
         of table: TableID, in range: KeyRange = .all, before moment: Sequencer
     ) -> [End] {

@@ -1,4 +1,4 @@
-// Tells a break in a chain of changes from its end.
+// Distinguishes a break in a chain of changes from its end.
 
 import KVBase
 import QuorumCore
@@ -37,7 +37,7 @@ struct BreakEvidence {
     private let pages: [GroupID: [StoredPage]]
     private let unusablePages: [TableID: [StoredPage]]
     private let parts: [TableID: [ChangePart]]
-    /// By the group that gave the keys up.
+    /// Shard activations, by the group that gave up the keys.
     private var activations: [GroupID: [RangeEvent]] = [:]
     private let lastMarks: [GroupID: Sequencer]
 

@@ -1,19 +1,18 @@
-// Changes on their way into an object: one flat buffer, since a second may bring a hundred thousand.
+// Changes that wait for upload, in one flat buffer, since a second may bring a hundred thousand.
 
 import KVBase
 
-/// Changes in the order in which they came.
+/// A packed list of record changes, in order of arrival.
 ///
-/// Layout of one: table (4 bytes), length of the key (4), length of the record or all ones where there is none (4), sequencer
-/// (16), key, record; host order, for the buffer never leaves the process.
+/// Each change is: table (4 bytes), key length (4), record length or all ones for none (4),
+/// sequencer (16), key, record. It uses host byte order, as the buffer never leaves the process.
 public struct ChangeList: Sendable {
-    /// A change where it lies, valid as long as the call that hands it out.
+    /// A view of one change, valid only during the call that provides it.
     public struct Change {
         public var table: TableID
-        /// Routed.
+        /// The routed key.
         public var key: UnsafeRawBufferPointer
         public var sequencer: Sequencer
-        /// As `RecordChange.record`.
         public var record: UnsafeRawBufferPointer?
 
         public init(
@@ -75,8 +74,8 @@ public struct ChangeList: Sendable {
         }
     }
 
-    /// Each version once, as parts of an object have them: in order of table, key and sequencer. Of what one step of a log
-    /// did to a key only the last is one.
+    /// Visits each version once, sorted by table, key and sequencer as in stored parts. If one log
+    /// step changed a key several times, only the last change counts.
     public func forEachVersion<Failure: Error>(
         _ body: (Change) throws(Failure) -> Void
     ) throws(Failure) {
@@ -105,11 +104,11 @@ public struct ChangeList: Sendable {
 
     // MARK: Order
 
-    /// Most changes are told apart by the table and the beginning of the key, without a look at the buffer.
+    /// A sort key that distinguishes most changes by table and key prefix, without the buffer.
     private struct Place {
         struct Start: Hashable {
             var table: UInt32
-            /// The first 8 bytes of the key, with zeros behind a shorter one.
+            /// The first 8 bytes of the key, padded with zeros.
             var key: UInt64
         }
 

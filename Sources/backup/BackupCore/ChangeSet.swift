@@ -2,19 +2,18 @@
 
 import KVBase
 
-/// All changes of its runs, in parts. A key that no part of its table has in its range did not change.
+/// All changes of its runs, in parts. A key outside the ranges of its table's parts did not change.
 ///
-/// A set is there once the object that says so is: parts of a fold whose set was not stored mean nothing.
+/// A set exists only once its description is stored. Parts without one are ignored.
 public struct ChangeSet: Hashable, Sendable {
-    /// Of the object that holds this description.
+    /// The name of the object that holds this description.
     public var name: String
-    /// 0 as nodes store them, one more with each folding.
+    /// 0 for a set that a node uploaded, and one more with each compaction.
     public var level: UInt8
     public var runs: [GroupRun]
-    /// In order of table and range. A fold names parts that could not be read any more as they were: of their keys it says
-    /// nothing.
+    /// The parts, sorted by table and range. A compacted set keeps the names of parts that had
+    /// become unreadable, and says nothing about their keys.
     public var parts: [ChangePart]
-    /// Names of the sets that this one takes the place of.
     public var replaced: [String]
 
     public init(
@@ -28,25 +27,25 @@ public struct ChangeSet: Hashable, Sendable {
         self.replaced = replaced
     }
 
-    /// Changes of it have no higher sequencer.
+    /// No change in the set has a higher sequencer.
     var last: Sequencer { runs.reduce(.zero) { max($0, $1.mark) } }
 }
 
 /// Changes of one table, in order of key, then sequencer.
 public struct ChangePart: Hashable, Sendable {
-    /// In the place of a name: the object was deleted, because nobody needs these changes.
+    /// Stands in for the name of an object that was deleted because its changes had expired.
     static let gone = ""
 
-    /// Of the object that they are in; a node's object has those of all tables.
+    /// The object that holds the changes. A node's object contains those of all tables.
     public var name: String
     public var table: TableID
-    /// From the first key to behind the last.
+    /// The smallest range that contains all keys of the part.
     public var range: KeyRange
     /// The lowest and the highest sequencer.
     public var first: Sequencer
     public var last: Sequencer
     public var changes: UInt64
-    /// As they are stored.
+    /// The stored size of the changes.
     public var bytes: UInt64
 
     public init(
@@ -62,7 +61,7 @@ public struct ChangePart: Hashable, Sendable {
         self.bytes = bytes
     }
 
-    /// What `changes`, of one table and in order, are described by. Precondition: there is one.
+    /// Describes `changes`, which must be sorted, of one table, and not empty.
     public init(name: String, of changes: some BidirectionalCollection<RecordChange>, bytes: UInt64)
     {
         guard let lowest = changes.first, let highest = changes.last else {
@@ -78,7 +77,7 @@ public struct ChangePart: Hashable, Sendable {
 }
 
 extension RecordChange {
-    /// As parts have them: in order of table, key and sequencer, and one for each version.
+    /// Sorts changes by table, key and sequencer, and keeps one for each version.
     public static func ordered(_ changes: [RecordChange]) -> [RecordChange] {
         // Sorting is stable, so the last of a step stays the last.
         let sorted = changes.sorted { $0.precedes($1) }

@@ -1,40 +1,41 @@
-// What a node keeps of the changes that its replicas applied, until they are in the backup: by this node for the groups whose
-// duty it has, by another one for the rest.
+// Holds the changes that a node's replicas applied until they are in the backup, whether this node
+// or another one uploads them.
 
 import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Takes changes in, says which are to be stored or put on disk now, and lets go of what is stored. Calls nobody.
+/// Buffers a node's applied changes for the data backup. It decides what to upload or spool to
+/// disk, and releases what is uploaded. It performs no I/O.
 ///
-/// A group whose changes cannot be held any longer starts over: what is held behind a hole leads to
-/// no moment before there are new pages.
+/// If a group's changes can no longer be held, it starts over. Changes after the hole restore
+/// nothing until new pages have been copied.
 public struct ChangeTap: Sendable {
     public struct Bounds: Sendable {
-        /// In memory, of one group and of all together. What is more goes to disk.
+        /// The memory limits for one group and for all together. Any excess is spooled to disk.
         public var groupBytes = 64 << 20
         public var nodeBytes: Int
-        /// On disk, waiting to be stored; 0: none do.
+        /// The limit on spooled bytes that wait for upload. 0 turns spooling off.
         public var spoolBytes: UInt64
-        /// Of one object, before it is compressed, but for a single larger piece.
+        /// The uncompressed size limit of an object, which only a single larger piece exceeds.
         public var objectBytes = 16 << 20
-        /// With so much no object waits for its time.
+        /// With this many bytes pending, an upload starts without waiting for the interval.
         public var eagerBytes = 4 << 20
-        /// Between the beginnings of two objects, unless the controller sets a longer interval.
+        /// The time between the starts of two uploads, unless the controller sets a longer one.
         public var interval = Nanoseconds.seconds(1)
-        /// What is older goes to disk: as long as it is in memory alone the log is kept.
+        /// Older changes are spooled, because the log must be kept while they are only in memory.
         public var memoryTime = Nanoseconds.seconds(60)
 
         private static let nodeBytesMax: UInt64 = 1 << 30
 
-        /// `memoryBytes`: that the process may have; an eighth of them at most is for changes.
+        /// `memoryBytes` is the process's memory limit, of which changes use at most an eighth.
         public init(spoolBytes: UInt64, memoryBytes: UInt64) {
             self.spoolBytes = spoolBytes
             nodeBytes = Int(min(Self.nodeBytesMax, memoryBytes / 8))
         }
     }
 
-    /// What becomes one object.
+    /// The changes that become one backup object.
     public struct Shipment: Sendable {
         public struct Part: Sendable {
             public var run: GroupRun
@@ -42,7 +43,7 @@ public struct ChangeTap: Sendable {
         }
 
         public var parts: [Part] = []
-        /// The object on disk that it is already; then there are no changes in `parts`.
+        /// The number of the spooled object, if it is already on disk. `parts` then has no changes.
         public var spooled: UInt64?
 
         public var byteCount: Int { parts.reduce(0) { $0 + $1.changes.byteCount } }
@@ -50,7 +51,7 @@ public struct ChangeTap: Sendable {
 
     /// An object on disk that waits until it is stored.
     public struct SpooledObject: Sendable {
-        /// Rises from object to object.
+        /// Increases from one object to the next.
         public var number: UInt64
         public var bytes: UInt64
         public var runs: [GroupRun]
@@ -65,18 +66,17 @@ public struct ChangeTap: Sendable {
     private static let pieceBytes = 1 << 20
     private static let retryMax = Nanoseconds.seconds(30)
     private static let spoolRetry = Nanoseconds.seconds(10)
-    /// For so long a node that lacks changes sends nothing: by then the duty has gone to another one that has them.
+    /// A node that lacks changes uploads nothing for this long, so that another can take over.
     private static let lackPatience = Nanoseconds.seconds(5)
 
     public let bounds: Bounds
     private var groups = SortedRecords<GroupID, HeldChanges>()
-    /// All of this node, those too whose group has applied nothing here yet.
+    /// All assignments of this node, including groups that have applied nothing here yet.
     private var duties: [GroupID: BackupDuty] = [:]
-    /// By number.
     private var spool: [UInt64: SpooledObject] = [:]
     private var longerInterval: Nanoseconds?
     private var isSending = false
-    /// The last shipment came from memory: what waits on disk is next, or under load it would wait for ever.
+    /// Alternates between memory and spool, so that spooled objects do not starve under load.
     private var isSpoolsTurn = false
     private var lastSent = Instant.origin
     private var sendNotBefore = Instant.origin
@@ -87,14 +87,14 @@ public struct ChangeTap: Sendable {
 
     // MARK: Groups
 
-    /// What is held of a group of which nothing came yet.
+    /// Returns the initial state for a group that has delivered no changes yet.
     private func beginning(of group: GroupID, from position: LogPosition) -> HeldChanges {
         var held = HeldChanges(group, from: position)
         held.follow(duties[group])
         return held
     }
 
-    /// A replica is here that has applied everything up to `position`.
+    /// Registers a replica that has applied everything up to `position`.
     public mutating func begin(_ group: GroupID, at position: LogPosition) {
         var held = groups[group] ?? beginning(of: group, from: position)
         // What the last process left on disk may lead further than its engine.
@@ -111,8 +111,7 @@ public struct ChangeTap: Sendable {
     /// The last entry of the group whose changes are held or known to be stored; nil when nothing is known of it.
     public func end(of group: GroupID) -> LogPosition? { groups[group]?.end }
 
-    /// The replica is here no more. With the last one of a group goes its log: what this node has to store of it is stored
-    /// nevertheless.
+    /// Forgets a removed replica. The changes that this node must upload for it are still uploaded.
     public mutating func forget(_ group: GroupID) {
         guard let held = groups[group] else { return }
         if held.duty != nil, held.isJoined, !held.pieces.isEmpty {
@@ -122,12 +121,12 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// No replica is here but those of these groups.
+    /// Forgets all replicas except those of these groups.
     public mutating func forget(allBut known: Set<GroupID>) {
         for group in groups.elements.map(\.group) where !known.contains(group) { forget(group) }
     }
 
-    /// `all` duties of the node, and the time between uploads if it is not `Bounds.interval`.
+    /// Sets all of the node's assignments, and the upload interval if it is not `Bounds.interval`.
     public mutating func follow(_ all: [BackupDuty], interval: Nanoseconds? = nil) {
         longerInterval = interval
         duties = [:]
@@ -140,7 +139,7 @@ public struct ChangeTap: Sendable {
 
     // MARK: Coming
 
-    /// Takes in what a replica applied. `write` adds the changes, unless they are known.
+    /// Holds what a replica applied. `write` adds the changes, unless they are already known.
     public mutating func hold(
         _ run: GroupRun, at now: Instant, _ write: (inout ChangeList) -> Void
     ) {
@@ -154,7 +153,7 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Takes in what an earlier process left on disk. What of it is stored goes with `takeNeedless`.
+    /// Adopts the objects that an earlier process spooled. `takeNeedless` returns uploaded ones.
     public mutating func recover(_ objects: [SpooledObject], at now: Instant) {
         for object in objects { spool[object.number] = object }
         let runs = objects.flatMap { object in object.runs.map { (run: $0, object: object.number) }
@@ -168,14 +167,14 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Changes of the group are stored, as another node tells, or a record of this one.
+    /// Records that a group's changes are uploaded, as reported by another node or a local record.
     public mutating func didStore(_ group: GroupID, through position: LogPosition) {
         groups.update(group) { $0.didStore(position) }
     }
 
     // MARK: Storing
 
-    /// What is to be stored now. Its end is told by `didSend` before the next one comes.
+    /// Returns the next upload. Call `didSend` for it before asking for another.
     public mutating func nextToSend(at now: Instant) -> Shipment? {
         guard !isSending, now >= sendNotBefore else { return nil }
         for held in groups.elements where held.lacks || held.lacksSince != nil {
@@ -196,7 +195,7 @@ public struct ChangeTap: Sendable {
         return !held.lacks || held.lacksSince.map { now - $0 >= lackPatience } == true
     }
 
-    /// From memory, of the groups that have nothing older on disk.
+    /// Builds an upload from memory, for the groups that have nothing older on disk.
     private mutating func newest(of due: [HeldChanges], at now: Instant) -> Shipment? {
         let ready = due.filter { $0.pieces[0].spooled == nil }
         let bytes = ready.reduce(0) { $0 + $1.byteCount }
@@ -220,7 +219,7 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// The pieces that lie in memory in front of those on disk, as many as an object takes.
+    /// Collects the pieces in memory that precede the spooled ones, up to the size of an object.
     private mutating func load(_ chosen: [GroupID]) -> Shipment {
         var shipment = Shipment()
         var bytes = 0
@@ -242,7 +241,7 @@ public struct ChangeTap: Sendable {
         return shipment
     }
 
-    /// The shipment is stored, or could not be. After a failure it takes longer each time until there is another one.
+    /// Records the result of an upload. After each failure, the next attempt waits longer.
     public mutating func didSend(_ shipment: Shipment, isStored: Bool, at now: Instant) {
         isSending = false
         guard isStored else {
@@ -266,10 +265,10 @@ public struct ChangeTap: Sendable {
 
     // MARK: Disk
 
-    /// What is to be put on disk now, so that memory and log stay within their bounds; call until there is nothing. `stored` is
-    /// to be durable before it is on disk: it goes on from there.
-    /// `isEnding`: the process ends, and with it what is in memory. `urgent`: the changes of these groups up to these
-    /// entries are due regardless of their age.
+    /// Returns what to spool now to keep memory and log within their bounds; call it until it
+    /// returns nil. `stored` must be durable first, since the spool continues from there.
+    /// `isEnding` means that the process is exiting. `urgent` lists changes that are due whatever
+    /// their age.
     public mutating func nextToSpool(
         at now: Instant, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
     ) -> Shipment? {
@@ -279,7 +278,7 @@ public struct ChangeTap: Sendable {
             if held.isGone, held.pieces.isEmpty {
                 groups.remove(held.group)
             } else if !held.isJoined {
-                // No moment is lost with these: they are held only for as long as it takes to begin.
+                // No recovery point is lost: these are held only until the backup can begin.
                 groups.update(held.group) { $0.letGo(before: old) }
             }
         }
@@ -313,7 +312,7 @@ public struct ChangeTap: Sendable {
         return load(chosen.filter { ($0.duty == nil) == (first.duty == nil) }.map(\.group))
     }
 
-    /// The shipment is on disk, as the object `number`, which is higher than all before.
+    /// Records that the shipment is on disk as object `number`, which exceeds all earlier numbers.
     public mutating func didSpool(_ shipment: Shipment, as number: UInt64, bytes: UInt64) {
         spool[number] = SpooledObject(
             number: number, bytes: bytes, runs: shipment.parts.map(\.run))
@@ -322,17 +321,17 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// The object on disk cannot be read: what follows on it is of no use.
+    /// Records that a spooled object is unreadable, which makes the changes after it useless.
     public mutating func didLose(_ object: UInt64) {
         guard spool.removeValue(forKey: object) != nil else { return }
         for group in groups.elements.map(\.group) { groups.update(group) { $0.lose(object) } }
     }
 
-    /// The disk does not take it: for a while nothing goes there.
+    /// Pauses spooling for a while after the disk refused a write.
     public mutating func couldNotSpool(at now: Instant) { spoolNotBefore = now + Self.spoolRetry }
 
-    /// Objects on disk that nobody needs any more, to be deleted once `stored` is durable: a start would otherwise find a
-    /// hole.
+    /// Returns the spooled objects that are no longer needed. Delete them only once `stored` is
+    /// durable, or a restart would find a hole.
     public mutating func takeNeedless() -> [UInt64] {
         guard !spool.isEmpty else { return [] }
         let needed = Set(groups.elements.flatMap { $0.pieces.compactMap(\.spooled) })
@@ -354,19 +353,19 @@ public struct ChangeTap: Sendable {
     public var spooledBytes: UInt64 { spool.values.reduce(0) { $0 + $1.bytes } }
     public var heldBytes: Int { groups.elements.reduce(0) { $0 + $1.byteCount } }
 
-    /// How far the groups are stored of which that is known.
+    /// The uploaded position of each group for which it is known.
     public var stored: [(group: GroupID, position: LogPosition)] {
         groups.elements.filter { $0.stored != LogPosition() }.map { ($0.group, $0.stored) }
     }
 
-    /// The same of those whose duty this node has.
+    /// The uploaded position of each group that is assigned to this node.
     public var progress: [(group: GroupID, position: LogPosition)] {
         groups.elements.filter { $0.duty != nil && $0.stored != LogPosition() }
             .map { ($0.group, $0.stored) }
     }
 
-    /// Entries behind these positions are the only trace of changes, should the process end now. What lies before them may go
-    /// once `stored` is durable.
+    /// Log entries after these positions are the only durable copy of their changes. Earlier ones
+    /// may be truncated once `stored` is durable.
     public func neededLog(at now: Instant) -> [GroupID: LogPosition] {
         var needed: [GroupID: LogPosition] = [:]
         for held in groups.elements {
@@ -380,7 +379,7 @@ public struct ChangeTap: Sendable {
         return needed
     }
 
-    /// `problem`: why the last attempt to store failed. Without a duty none follows that would show it to be over.
+    /// `problem` is why the last upload failed. Without an assignment, no upload would clear it.
     public func report(_ problem: String, at now: Instant) -> BackupReport {
         BackupReport(
             duties: groups.elements.compactMap { held in

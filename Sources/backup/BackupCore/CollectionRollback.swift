@@ -27,7 +27,7 @@ public struct IncompleteCollection: Hashable, Sendable {
         case missing
     }
 
-    /// Without the routing prefix.
+    /// The Redis key, without the routing prefix.
     public let key: Bytes
     public let state: State
 }

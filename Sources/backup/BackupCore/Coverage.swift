@@ -4,13 +4,13 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Answers for one look at the backup. Everything is found before a record is read.
+/// Finds which states of a table an `Archive` can restore, without reading any record.
 public struct Coverage {
     /// A state of a range from which changes can be followed.
     struct Base {
         var range: KeyRange
         var start: WalkStart
-        /// Nil: the table was created.
+        /// The page with the state, or nil if the state is the table's creation.
         var page: StoredPage?
         var partitioning: Partitioning
         var isUsable: Bool
@@ -18,9 +18,9 @@ public struct Coverage {
 
     public let archive: Archive
     let logs: LogIndexes
-    /// In order of where they start.
+    /// The bases of each table, sorted by their start keys.
     private let bases: [TableID: [Base]]
-    /// Where keys may begin to go another way.
+    /// The keys at which the history of a table's ranges may diverge.
     private let cuts: [TableID: [Bytes]]
     let ownerships: Ownerships
     let drops: [TableID: [RangeEvent]]
@@ -93,8 +93,8 @@ public struct Coverage {
         return strict
     }
 
-    /// The state of a range of a table's routed keys at `moment`; nil: the newest that each part of it has,
-    /// up to the end of its chain or to a break. `RestoreAssessment` tells which.
+    /// Plans the restore of a range of routed keys to `moment`. Nil selects the newest state of
+    /// each part, up to the end of its chain or a break; `RestoreAssessment` tells which.
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at moment: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
@@ -106,7 +106,7 @@ public struct Coverage {
         return plan
     }
 
-    /// The last moment before `moment` at which all of the range can be had, and the first one behind it.
+    /// Returns the nearest times before and after `moment` at which the whole range is restorable.
     public func nearest(
         to moment: Sequencer, _ table: TableID, _ range: KeyRange = .all
     ) -> (before: Sequencer?, after: Sequencer?) {
@@ -134,8 +134,9 @@ public struct Coverage {
         )
     }
 
-    /// From when on, and up to when, all of a table can be had without a break; nil when nothing of it can. `moment`: nothing later
-    /// is looked at. `awaitsLog`: a new page that the stored log has not reached yet is left out, instead of starting a span.
+    /// Returns the unbroken period in which all of a table can be restored, or nil. Nothing after
+    /// `moment` is considered. With `awaitsLog`, a new page that the stored log has not reached is
+    /// left out, instead of starting a period.
     public func span(
         of table: TableID, in range: KeyRange = .all, until moment: Sequencer = .highest,
         awaitsLog: Bool = false
@@ -165,12 +166,12 @@ public struct Coverage {
         return oldest <= newest && newest < .highest ? oldest...newest : nil
     }
 
-    /// Each gap leads to the next place to look at: a backup with more of them in a row is hardly one.
+    /// Bounds the search across consecutive gaps. A backup with more of them is hardly usable.
     static let triesMax = 64
 
     // MARK: Helpers
 
-    /// Every gap of the range, or the plan.
+    /// Returns the restore plan, or else every gap in the range.
     func survey(
         _ table: TableID, _ range: KeyRange, at moment: Sequencer?
     ) -> (plan: RestorePlan?, gaps: [CoverageGap]) {
@@ -223,7 +224,7 @@ public struct Coverage {
         }.map(\.sequencer).max()
     }
 
-    /// Each interval whose keys go the same way, with the states that it can begin with, newest first.
+    /// Returns each interval of keys with a common history, and its possible bases, newest first.
     func basesByInterval(
         of table: TableID, in range: KeyRange = .all
     ) -> [(interval: KeyRange, bases: [Base])] {
@@ -239,7 +240,7 @@ public struct Coverage {
         }
     }
 
-    /// The range, cut where its keys may go different ways.
+    /// Divides the range wherever the history of its keys may diverge.
     private func intervals(of table: TableID, in range: KeyRange) -> [KeyRange] {
         var bounds = [range.start]
         for cut in cuts[table] ?? [] where cut != range.start && range.contains(cut) {
@@ -251,8 +252,8 @@ public struct Coverage {
         }
     }
 
-    /// `bases`: the newest first. The newest one that can be used leads as far as any: an older one would have to pass where
-    /// it stands, over the same log.
+    /// `bases` is sorted newest first. The newest usable one reaches as far as any, because an
+    /// older one would have to pass through the same log.
     func state(
         of interval: KeyRange, _ table: TableID, _ bases: [Base], at moment: Sequencer?
     ) -> Result<(base: Base, walk: Walk), CoverageGap> {

@@ -1,33 +1,33 @@
-// Why a moment cannot be had.
+// Why a recovery point cannot be restored.
 
 import KVBase
 import ReplicationCore
 import ShardCore
 
-/// A range of keys whose state at a moment is not known whole. It is said before a byte is written.
+/// A key range that cannot be fully restored to some time. It is found before anything is written.
 public struct CoverageGap: Error, Hashable, Sendable {
     public enum Reason: Hashable, Sendable {
-        /// There is no page of that time or before, and no word of the table's creation.
+        /// There is no page from that time or before, and no record of the table's creation.
         case noPage
         /// The table was dropped then.
         case dropped(Sequencer)
-        /// Nothing is stored of the group's log behind the entry, so far at least.
+        /// The group's stored log ends at this entry, at least so far.
         case ends(GroupID, LogIndex)
-        /// The keys went to this group, and what it did with them first is not stored, so far at least.
+        /// The keys moved to this group, whose first changes to them are not stored so far.
         case handover(GroupID)
         /// Entries of the group between these two were never stored.
         case hole(GroupID, LogIndex, LogIndex)
-        /// A group went on without its majority, and so this one with other records than its stored log leads to.
+        /// A quorum recovery left this group with other records than its stored log leads to.
         case revived(GroupID)
-        /// Of the time up to that moment only the end is known: all replicas were down.
+        /// All replicas were down, so only the end state of the period up to then is known.
         case span(GroupID, until: Sequencer)
-        /// Changes of that time were deleted, because nobody was to need them any more.
+        /// The changes of that period were deleted by retention.
         case expired
         /// These objects are missing or damaged.
         case unusable([String])
         /// The group's stored log stops, although other objects show that it went on.
         case stopsEarly(GroupID)
-        /// In a quorum table.
+        /// Too few replicas of a quorum table are in the backup.
         case tooFewReplicas
         /// A restore or drill was still filling the table.
         case unfinished
@@ -41,12 +41,12 @@ public struct CoverageGap: Error, Hashable, Sendable {
     }
 
     public var table: TableID
-    /// Of routed keys.
+    /// The affected range of routed keys.
     public var range: KeyRange
     public var reason: Reason
-    /// The last moment before the one that was asked for to which the way leads.
+    /// The last restorable time before the requested one.
     public var known: Sequencer?
-    /// The first one behind it from which something is known again.
+    /// The first time after the requested one from which something is known again.
     public var next: Sequencer?
 
     public init(
@@ -69,7 +69,7 @@ public struct CoverageGap: Error, Hashable, Sendable {
         group.isStream ? "replica \(ReplicaID(stream: TableID(stream: group)))" : "group \(group)"
     }
 
-    /// What is missing, in words. Keys are not named: only whoever knows the table can show them.
+    /// Describes what is missing. It names no keys, because formatting them requires the table.
     public var message: String {
         switch reason {
         case .noPage: "the backup does not go back that far"
@@ -100,10 +100,10 @@ public struct CoverageGap: Error, Hashable, Sendable {
 }
 
 extension Sequencer {
-    /// Above every one that is issued.
+    /// Higher than every issued sequencer.
     public static let highest = Sequencer(time: .max, counter: .max, node: NodeID(UInt32.max))
 
-    /// The moment `time`, in nanoseconds since 1970, with all that happened in it.
+    /// The recovery point that includes everything up to `time`, in nanoseconds since 1970.
     public init(endOf time: UInt64) {
         self.init(time: time, counter: .max, node: NodeID(UInt32.max))
     }
@@ -136,7 +136,7 @@ extension Sequencer {
         return isEnd || start == 0 ? self : Sequencer(endOf: start - 1)
     }
 
-    /// The moment just before. `.zero` has none and stays.
+    /// The preceding sequencer. `.zero` has none, and returns itself.
     public var previous: Sequencer {
         if node != .none {
             return Sequencer(time: time, counter: counter, node: NodeID(node.rawValue - 1))

@@ -18,7 +18,7 @@ public struct Deletion: Hashable, Sendable {
     private static let flushSpreadMax: UInt64 = 60_000_000_000
 
     public let kind: Kind
-    /// With the last name that it had.
+    /// The table, with the last name that it had.
     public let table: Table
     /// In descending order of sequencers. Their ranges do not overlap.
     private var events: [RangeEvent]
@@ -68,7 +68,7 @@ public struct Deletion: Hashable, Sendable {
         return deletions
     }
 
-    /// A drop waits for groups that are down, for any time.
+    /// A drop may take any time, because it waits for groups that are down.
     private func mayContinue(at earlier: Sequencer) -> Bool {
         !uncovered.isEmpty
             && (kind == .drop || events[0].sequencer.time - earlier.time <= Self.flushSpreadMax)
@@ -107,8 +107,8 @@ public struct DeletionQuery: Hashable, Sendable {
 }
 
 extension Coverage {
-    /// Those of the tables in the catalog, the latest first. Quorum tables have none: each replica logs a drop
-    /// whenever it gives up a shard.
+    /// The deletions of the catalog's tables, latest first. Quorum tables have none, because each
+    /// replica logs a drop whenever it gives up a shard.
     public var deletions: [Deletion] {
         latestNames.flatMap { table in Deletion.Kind.allCases.flatMap { deletions($0, of: table) } }
             .sorted { ($0.sequencer, $0.table.id) > ($1.sequencer, $1.table.id) }
@@ -201,7 +201,7 @@ extension Coverage {
         }
         var behind = committed.filter { groups.contains($0.key) }
         for run in archive.sets.lazy.flatMap(\.runs) {
-            // A revived group has other entries at indexes that were stored before.
+            // A recovered group has other entries at indexes that were stored before.
             if let wanted = behind[run.group],
                 (run.end.term, run.through) >= (wanted.term, wanted.index)
             {

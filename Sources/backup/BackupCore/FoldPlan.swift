@@ -3,11 +3,11 @@
 import KVBase
 
 extension Archive {
-    /// Sets that are folded into one, oldest first; none when there is nothing to do.
+    /// Returns the sets to compact into one, oldest first, or none if nothing is due.
     ///
-    /// Sets of one level make one of the next, so that a change is written again once for each level, and there are
-    /// few: 64 sets of 64 are an hour of a node. All versions stay. `horizon`: newer sets are left alone, which restores
-    /// are likely to want next.
+    /// Sets of one level make one of the next, so a change is rewritten once per level, and levels
+    /// are few: 64 times 64 sets cover an hour of a node. All versions are kept. Sets newer than
+    /// `horizon` are left alone, since restores are likely to want them.
     public func foldable(before horizon: Sequencer) -> [ChangeSet] {
         folds(before: horizon).first ?? []
     }
@@ -32,13 +32,13 @@ extension Archive {
         }
     }
 
-    /// A fold has a block of each in memory.
+    /// A compaction keeps one block of each set in memory.
     static let foldedSetsMax = 64
     static let foldedSetsMin = 32
-    /// A larger set gains nothing.
+    /// A compaction gains nothing from producing a larger set than this.
     private static let foldedBytesMax: UInt64 = 1 << 30
 
-    /// Names of sets that others have taken the place of, which hold all that they held.
+    /// The names of the sets that have been replaced by others with all their contents.
     public var superseded: Set<String> {
         var names: Set<String> = []
         for set in sets where !set.replaced.isEmpty && !unusable.contains(set.name) {
@@ -55,7 +55,7 @@ extension Archive {
 }
 
 extension ChangeSet {
-    /// The set that takes the place of `sets`. `parts`: their changes again.
+    /// Creates the set that replaces `sets`. `parts` holds their rewritten changes.
     public init(name: String, folding sets: [ChangeSet], parts: [ChangePart]) {
         self.init(
             name: name, level: (sets.map(\.level).max() ?? 0) + 1,

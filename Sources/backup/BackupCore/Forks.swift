@@ -3,17 +3,18 @@
 import KVBase
 import ReplicationCore
 
-/// The stored runs of such a group are of two logs, which have other entries at the same indexes. Changes tell only their
-/// sequencer, not their log: so a state of the later log can begin only above all that is stored of the former one.
+/// Finds where a group's stored log forks into two with different entries at the same indexes.
+/// Changes record only their sequencer, not their log, so a state of the later log can begin only
+/// above everything stored of the earlier one.
 struct Forks {
     /// The entries of one term that are known.
     private struct Stretch {
         var term: Term
         var first: LogIndex
         var last: LogIndex
-        /// The highest of the runs that end in it.
+        /// The highest watermark of the runs that end in this term.
         var mark = Sequencer.zero
-        /// Of the entry in front of it, where a run has both.
+        /// The term of the preceding entry, if a run contains both.
         var previous: Term?
 
         /// Whether an entry of an earlier term cannot be in the same log.
@@ -25,7 +26,7 @@ struct Forks {
     /// The first term of each later log, with the highest mark of the logs before it. In order of terms.
     private var forks: [(stretch: Stretch, lostMark: Sequencer)] = []
 
-    /// `runs`: of one group.
+    /// All `runs` must belong to one group.
     init(_ runs: [GroupRun]) {
         var stretches: [Term: Stretch] = [:]
         for run in runs {
@@ -58,23 +59,23 @@ struct Forks {
         }
     }
 
-    /// What a state has to know at least, to go on with entries of this term.
+    /// The lowest watermark that a state needs in order to continue with entries of this term.
     func lostMark(before term: Term) -> Sequencer {
         forks.reduce(.zero) { $1.stretch.term <= term ? max($0, $1.lostMark) : $0 }
     }
 
-    /// Whether the group went on without this entry.
+    /// Whether the group continued without this entry.
     func isLost(_ position: LogPosition) -> Bool {
         forks.contains { $0.stretch.excludes(position) }
     }
 
-    /// The parts of a run in front of each fork that it reaches over: these entries may be of a former log too.
+    /// Returns the parts of a run that precede each fork in it, as an earlier log may share them.
     func beginnings(of run: GroupRun) -> [GroupRun] {
         guard !run.isSpan else { return [] }
         return forks.map(\.stretch).filter {
             $0.term <= run.end.term && run.before.index.next() < $0.first && $0.first <= run.through
         }.map(\.first).map { fork in
-            // Nobody knows the mark in the midst of a run.
+            // The watermark in the middle of a run is unknown.
             GroupRun(
                 group: run.group, before: run.before,
                 terms: run.terms.filter { $0.index < fork }, through: fork.previous(),

@@ -1,15 +1,16 @@
-// Pieces of a group's log whose changes are stored, and what in them says where keys went.
+// Pieces of a group's log whose changes are stored, with the events that show where keys moved.
 
 import KVBase
 import ReplicationCore
 import ShardCore
 
-/// The entries behind `before` up to `through`: every change that applying them made is stored.
+/// A range of log entries, after `before` and up to `through`, whose changes are all stored.
 ///
-/// Runs of a group join where the one goes on at the position that the other holds, index and term. They may overlap.
+/// Runs of a group join if one continues from a position, index and term, that the other contains.
+/// They may overlap.
 public struct GroupRun: Hashable, Sendable {
     public var group: GroupID
-    /// The entry that it goes on from.
+    /// The entry just before the run.
     public var before: LogPosition
     /// The first entry of each term that begins within the run, in order. Most runs have none.
     public var terms: [LogPosition]
@@ -17,9 +18,9 @@ public struct GroupRun: Hashable, Sendable {
     /// The highest sequencer that entries up to `through` were logged with (`CommandBatch.last`): all later ones have a
     /// higher one. **Not the group's floor**, which an activation raises above entries that are under way.
     public var mark: Sequencer
-    /// Only what its keys were at `through` is known, not what they were in between. Such a run has no events.
+    /// Whether only the state at `through` is known, not those before it. Such a run has no events.
     public var isSpan: Bool
-    /// In the order of the log.
+    /// The range events, in log order.
     public var events: [RangeEvent]
 
     public init(
@@ -35,21 +36,21 @@ public struct GroupRun: Hashable, Sendable {
         self.events = events
     }
 
-    /// Where its last entry stands: the next run goes on from there.
+    /// The position of the last entry, from which the next run continues.
     public var end: LogPosition { LogPosition(index: through, term: term(at: through)) }
 
-    /// Of the entry at `index`, which lies between `before` and `through`.
+    /// Returns the term of the entry at `index`, which must lie between `before` and `through`.
     func term(at index: LogIndex) -> Term {
         terms.last { $0.index <= index }?.term ?? before.term
     }
 
-    /// Whether it holds the log behind `position`, or a part of it.
+    /// Whether the run contains log entries that follow `position`.
     func goesOn(from position: LogPosition) -> Bool {
         before.index <= position.index && position.index < through
             && term(at: position.index) == position.term
     }
 
-    /// Both as one; nil when they do not join, or a moment would be lost by it.
+    /// Joins two runs, or returns nil if they are not contiguous or a recovery point would be lost.
     public func joined(with next: GroupRun) -> GroupRun? {
         guard group == next.group, !isSpan, !next.isSpan, before.index <= next.before.index else {
             return nil
@@ -61,12 +62,12 @@ public struct GroupRun: Hashable, Sendable {
         whole.terms += next.terms.filter { $0.index > through }
         whole.events += next.events.filter { $0.index > through }
         whole.through = next.through
-        // Of entries that were not logged with a sequencer there is none.
+        // Entries that were logged without a sequencer have no watermark.
         whole.mark = max(mark, next.mark)
         return whole
     }
 
-    /// As few as lead to the same moments, in order of group and index.
+    /// Joins runs as far as no recovery point is lost. The result is sorted by group and index.
     public static func joined(_ runs: [GroupRun]) -> [GroupRun] {
         let sorted = runs.sorted {
             ($0.group, $0.before.index, $1.through) < ($1.group, $1.before.index, $0.through)
@@ -83,29 +84,29 @@ public struct GroupRun: Hashable, Sendable {
     }
 }
 
-/// Something that happened to the keys of a range in one group. Only what took effect is an event: a command that was
-/// refused or repeated is none. Splits and merges are none either: they move no key.
+/// Something that happened to a key range in one group. Refused or repeated commands are not
+/// events, and neither are splits and merges, which move no key.
 public struct RangeEvent: Hashable, Sendable {
     public enum Kind: Hashable, Sendable {
-        /// The group has the keys from here on, and there is no record. The table is new.
+        /// The table was created: the group owns the keys from here on, and they have no records.
         case created(Partitioning)
-        /// Nothing changes here any more; `to` goes on above `floor`.
+        /// The keys no longer change in this group. `to` continues with sequencers above `floor`.
         case fenced(to: GroupID, floor: Sequencer)
-        /// The group goes on with the keys above `floor`, those that `from` fenced with it. `from` is `.none` when the
-        /// group takes back what it had fenced itself; then the floor means nothing.
+        /// The group continues above `floor` with the keys that `from` fenced at that floor. If it
+        /// takes back keys that it fenced itself, `from` is `.none` and the floor is meaningless.
         case activated(from: GroupID, floor: Sequencer)
-        /// The table was dropped. A former copy of keys that are elsewhere goes without a word.
+        /// The table was dropped. Deleting a former copy of moved keys is not an event.
         case dropped
-        /// In a stream: who holds the keys from here on.
+        /// In a stream, sets the replicas that own the keys from here on.
         case placed(Ownership)
-        /// After a revival the group goes on with whatever it has of the keys: no earlier state leads there.
+        /// The group continues with what it has after a quorum recovery. No earlier state applies.
         case adopted
         /// All records were deleted. Changes with the event's own sequencer come after that.
         case flushed
     }
 
     public var index: LogIndex
-    /// Of the step that did it.
+    /// The sequencer of the log step that caused the event.
     public var sequencer: Sequencer
     public var table: TableID
     public var range: KeyRange

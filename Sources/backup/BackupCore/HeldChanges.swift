@@ -6,17 +6,18 @@ import ShardCore
 
 /// The changes of a group that are not known to be stored, in pieces.
 ///
-/// Invariant: the first piece goes on from `base`, each other one from the one before it, and the last one ends at `end`.
+/// Invariant: the first piece continues from `base`, each other piece from its predecessor, and the
+/// last one ends at `end`.
 struct HeldChanges: Sendable {
     struct Piece: Sendable {
         var run: GroupRun
-        /// Empty when they are on disk.
+        /// Empty if the changes are spooled to disk.
         var changes = ChangeList()
-        /// When the first of it was applied.
+        /// When the piece's first entry was applied.
         var since: Instant
-        /// The number of the object on disk that has them.
+        /// The number of the spooled object that holds the changes.
         var spooled: UInt64?
-        /// It is on its way into an object: nothing is added to it.
+        /// Whether the piece is being written to an object, so that nothing more is added.
         var isClosed = false
     }
 
@@ -24,57 +25,58 @@ struct HeldChanges: Sendable {
     private(set) var base: LogPosition
     private(set) var pieces: [Piece] = []
     private(set) var end: LogPosition
-    /// Known to be stored, by whomever; the first position for nothing.
+    /// The position that any node is known to have uploaded, or the initial position.
     private(set) var stored = LogPosition()
-    /// The highest mark of runs that are stored, of those that were applied here.
+    /// The highest watermark among the uploaded runs that were applied here.
     private(set) var mark = Sequencer.zero
-    /// The last place at which stored changes do not join.
+    /// The last log index at which the uploaded changes have a gap.
     private var lastGap = LogIndex.none
-    /// The number of the duty, when this node has it.
+    /// The number of the upload assignment, if this node has it.
     private(set) var duty: UInt64?
-    /// The replica was removed: what is left is stored, and then nothing more is known of the group.
+    /// Whether the replica was removed. The group is forgotten once the rest is uploaded.
     var isGone = false
     /// `base` is where the cluster's format version first allowed backups, so no other node has earlier changes.
     var isFirstCapture = false
-    /// `lacks` since then; nil while it does not.
+    /// Since when `lacks` has been true, or nil.
     private(set) var lacksSince: Instant?
-    /// `isJoined` has become true by news of what is stored, and that news is not durable yet.
+    /// Whether news of an upload made `isJoined` true, and that news is not durable yet.
     var hasJoinedLately = false
 
     init(_ group: GroupID, from base: LogPosition) {
         (self.group, self.base, end) = (group, base, base)
     }
 
-    /// Nothing is missing between what is stored and what is held: to let a piece go would cost moments. A group that began
-    /// here is complete with its first entry.
+    /// Whether the held changes follow the uploaded ones without a gap, so that dropping a piece
+    /// would lose recovery points. A group that began here is complete from its first entry.
     var isJoined: Bool { base.index <= stored.index }
 
-    /// This node is to store the changes and has not all that are missing: another one may have them, and would let go of them
-    /// once later ones are stored. That holds also if nothing is known to be stored: a new replica learns that from the
-    /// controller, and a new controller only from a node with a duty.
+    /// Whether this node must upload but lacks some changes. Another node may have them, and would
+    /// drop them once later ones are uploaded. This also applies if no upload is known: a new
+    /// replica learns of uploads from the controller, and a new controller only from an assigned
+    /// node.
     var lacks: Bool { duty != nil && !isJoined && !(isFirstCapture && stored == LogPosition()) }
 
     mutating func noteLack(at now: Instant) { lacksSince = lacks ? lacksSince ?? now : nil }
 
-    /// Changes up to there are neither stored nor held. Where nobody knows of anything that is stored, that goes for all in front
-    /// of what is held: there was no backup for a while, or never one.
+    /// Changes up to this index are neither uploaded nor held. If no upload is known, that covers
+    /// everything before the held changes, since the backup was off or never ran.
     var gap: LogIndex { isJoined ? lastGap : base.index }
 
-    /// In memory.
+    /// The size of the changes that are in memory.
     var byteCount: Int { pieces.reduce(0) { $0 + $1.changes.byteCount } }
 
     // MARK: Coming
 
     /// What becomes of a run that was applied here.
     enum Intake: Sendable {
-        /// Its changes go to the end of the last piece.
+        /// The run's changes are appended to the last piece.
         case taken
-        /// They are stored or held already.
+        /// The run's changes are already uploaded or held.
         case known
     }
 
-    /// Makes room for the changes of `run`. When it does not join, what was held has no use: the
-    /// chain starts over.
+    /// Prepares to hold the changes of `run`. If it does not follow the held ones, they are
+    /// dropped.
     mutating func take(_ run: GroupRun, at now: Instant, pieceBytes: Int) -> Intake {
         if covers(stored, run) {
             mark = max(mark, run.mark)
@@ -100,7 +102,7 @@ struct HeldChanges: Sendable {
         write(&pieces[pieces.count - 1].changes)
     }
 
-    /// A run that an object on disk has, from before the node was started.
+    /// Adopts a run from an object that was spooled before the node started.
     mutating func take(_ run: GroupRun, spooled object: UInt64, at now: Instant) -> Intake {
         guard take(run, at: now, pieceBytes: 0) == .taken else { return .known }
         pieces[pieces.count - 1].spooled = object
@@ -110,7 +112,7 @@ struct HeldChanges: Sendable {
 
     // MARK: Duty
 
-    /// Nil: another node has it, or nobody.
+    /// Sets the upload assignment. Nil means that this node does not have it.
     mutating func follow(_ duty: BackupDuty?) {
         self.duty = duty?.number
         guard let duty else { return }
@@ -119,7 +121,7 @@ struct HeldChanges: Sendable {
 
     // MARK: Going
 
-    /// Drops everything: what comes next goes on from `position`.
+    /// Drops everything, and continues from `position`.
     mutating func begin(at position: LogPosition) {
         pieces.removeAll()
         (base, end, isFirstCapture) = (position, position, false)
@@ -130,7 +132,7 @@ struct HeldChanges: Sendable {
         while let first = pieces.first, first.since < time { removeFirst() }
     }
 
-    /// Changes up to `position` are stored. `run`: by this node, which sent them.
+    /// Records that changes up to `position` are uploaded. `run` is set if this node uploaded them.
     mutating func didStore(_ position: LogPosition, by run: GroupRun? = nil) {
         if let run {
             if !run.goesOn(from: stored), !covers(stored, run) { lastGap = run.before.index }
@@ -142,11 +144,11 @@ struct HeldChanges: Sendable {
             letGo(through: position)
             if isJoined, !wasJoined { hasJoinedLately = true }
         }
-        // Of a log that the group has left, it would be sent for ever.
+        // A piece of an abandoned log would otherwise be uploaded forever.
         if let run, pieces.first?.run == run { removeFirst() }
     }
 
-    /// The object on disk is gone, and with it the way from what is stored to what came later.
+    /// Handles the loss of a spooled object, which cuts later changes off from the uploaded ones.
     mutating func lose(_ object: UInt64) {
         guard let last = pieces.lastIndex(where: { $0.spooled == object }) else { return }
         for _ in 0...last { removeFirst() }
@@ -168,7 +170,7 @@ struct HeldChanges: Sendable {
         for place in places { pieces[place].isClosed = true }
     }
 
-    /// The piece with this run is in an object on disk now, if it is still here.
+    /// Records that the piece with this run, if it is still held, has been spooled.
     mutating func didSpool(_ run: GroupRun, in object: UInt64) {
         guard let place = pieces.firstIndex(where: { $0.run == run && $0.spooled == nil }) else {
             return
@@ -177,8 +179,8 @@ struct HeldChanges: Sendable {
         pieces[place].spooled = object
     }
 
-    /// Whether `position` is at the end of the run or behind it, in the same log. Terms of a log never fall: one that a
-    /// group without its majority went on with has a higher one at an entry that the former log had too.
+    /// Whether `position` is at or after the end of the run, in the same log. After a quorum
+    /// recovery, the new log has a higher term at an index that the old one also had.
     private func covers(_ position: LogPosition, _ run: GroupRun) -> Bool {
         position.index == run.through
             ? position.term == run.end.term
@@ -187,7 +189,7 @@ struct HeldChanges: Sendable {
 }
 
 extension LogPosition {
-    /// Later in a log, or in a later log of the group.
+    /// Whether this position is later in the same log, or in a later log of the group.
     func isBehind(_ other: LogPosition) -> Bool {
         (term, index) > (other.term, other.index)
     }

@@ -1,54 +1,54 @@
-// Follows one key through the stored logs, from a state that is known to a moment.
+// Follows one key through the stored logs, from a known state to a recovery point.
 
 import KVBase
 import ReplicationCore
 
-/// From where a key's changes are looked for.
+/// The starting point for following a key's changes through the stored logs.
 struct WalkStart: Hashable {
     var group: GroupID
     var position: LogPosition
     /// Changes up to here are known.
     var floor: Sequencer
-    /// The place in `Archive.sets` that tells of it; nil: a page does.
+    /// The index in `Archive.sets` of the set that describes the start, or nil for a page.
     var set: Int?
 }
 
-/// How far the way led.
+/// The result of following a key's changes through the stored logs.
 struct Walk {
     /// All changes of the key up to here are in `sets`, or were known at the start.
     var known: Sequencer
     /// The group that owned the key at `known`. Unreliable along a `Trail`.
     var owner: GroupID
-    /// Places in `Archive.sets`.
+    /// Indices into `Archive.sets`.
     var sets: [Int] = []
-    /// Nil: the moment was reached.
+    /// What stopped the walk, or nil if it reached the recovery point.
     var obstacle: CoverageGap.Reason?
-    /// Behind the obstacle, where that is known.
+    /// The first known time after the obstacle, if there is one.
     var next: Sequencer?
     /// The last flush of the key on the way. Unreliable along a `Trail`.
     var flush: Sequencer?
 }
 
-/// Where walks of one key towards one moment came by. Those that come to the same place end alike: the way on from there is
-/// looked for once.
+/// Memoizes walks of one key to one recovery point. Walks that reach the same log position end
+/// alike, so the rest is searched only once.
 struct Trail {
     fileprivate struct Place: Hashable {
         var group: GroupID
         var position: LogPosition
     }
 
-    /// Without their sets.
+    /// The result from each visited position, without its sets.
     fileprivate var ends: [Place: Walk] = [:]
 }
 
-/// The stored runs of all groups, to be looked up by position; and the activations, by the floor that they were given.
+/// Indexes the stored runs of all groups by position, and activations by their floor.
 struct LogIndexes {
     private struct Stored {
         var set: Int
         var run: GroupRun
-        /// The furthest that this run or one before it in the list leads.
+        /// The highest log index that this run or an earlier one in the list reaches.
         var reach: LogIndex
-        /// Those of the run: a folded one may tell of thousands of tables.
+        /// The run's events by table, since a compacted run may cover thousands of tables.
         var events: [TableID: [RangeEvent]]
 
         init(set: Int, run: GroupRun) {
@@ -64,14 +64,14 @@ struct LogIndexes {
         var event: RangeEvent
     }
 
-    /// Objects that cannot be used, and that nothing is known of.
+    /// The unusable objects whose contents are unknown.
     private let strangers: [String]
     /// Parts of sets that cannot be used. Most sets have none.
     private var lost: [Int: [TableID: [ChangePart]]] = [:]
-    /// In order of `before`.
+    /// The runs of each group, sorted by `before`.
     private var runs: [GroupID: [Stored]] = [:]
     private var forks: [GroupID: Forks] = [:]
-    /// No two fences of a key answer the same floor.
+    /// The activations by floor. No two fences of a key have the same floor.
     private var activations: [Sequencer: [Activation]] = [:]
     /// By group, the watermark of the run that follows its last missing entries.
     private var holeEnds: [GroupID: Sequencer] = [:]
@@ -119,13 +119,14 @@ struct LogIndexes {
         holeEnds[group] ?? .zero > moment
     }
 
-    /// Else changes that its group has lost would be taken for later ones, and moments that had them for its own.
+    /// Whether the start is above all changes that its group lost. Otherwise those would be
+    /// mistaken for later changes of the same log.
     func isAboveLostChanges(_ start: WalkStart) -> Bool {
         start.floor >= forks[start.group]?.lostMark(before: start.position.term) ?? .zero
     }
 
-    /// An object of the set that the key needs and that cannot be used. What was known before, and what came later than
-    /// the moment, is not needed.
+    /// Returns an unusable object of the set that the key needs. Changes up to `known`, and after
+    /// the recovery point, are not needed.
     private func missing(
         _ key: Bytes, of table: TableID, in set: Int, behind known: Sequencer,
         until moment: Sequencer
@@ -146,7 +147,7 @@ struct LogIndexes {
         behind known: Sequencer, until moment: Sequencer
     ) -> Step {
         let stored = runs[group] ?? []
-        // The first that begins behind the position.
+        // Find the first run that begins after the position.
         var (low, high) = (0, stored.count)
         while low < high {
             let middle = (low + high) / 2
@@ -197,7 +198,7 @@ struct LogIndexes {
         return .obstacle(.ends(group, position.index), next: nil)
     }
 
-    /// Leaves out the sets that an earlier walk of the trail was told of.
+    /// Omits the sets that an earlier walk on the same trail returned.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until moment: Sequencer,
         along trail: inout Trail
@@ -216,15 +217,16 @@ struct LogIndexes {
         return walk
     }
 
-    /// `moment`: not below the floor of the start. `known`: how the way ends from an entry on, should that be known.
+    /// `moment` must not be below the start's floor. `known` returns the result of a walk from a
+    /// given entry, if that is already known.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until moment: Sequencer,
         known: (GroupID, LogPosition) -> Walk? = { _, _ in nil }
     ) -> Walk {
-        // Without the word of its creation nobody knows that a table had no record before.
+        // Only the creation event proves that a table had no earlier records.
         var walk = Walk(known: start.floor, owner: start.group, sets: start.set.map { [$0] } ?? [])
         var (group, position) = (start.group, start.position)
-        /// To whom the keys were fenced, while nobody is known yet who goes on with them.
+        /// The group to which the keys were fenced, until their activation has been found.
         var heir: GroupID?
         following: while heir != nil || walk.known < moment {
             if heir == nil, let end = known(group, position) {
@@ -264,7 +266,8 @@ struct LogIndexes {
                     walk.obstacle = .dropped(event.sequencer)
                     return walk
                 case .fenced(let target, let floor):
-                    // Floors rise from group to group: what says otherwise must not lead in circles.
+                    // Floors increase from group to group. Data that says otherwise must not cause
+                    // a loop.
                     guard floor > walk.known else {
                         walk.obstacle = .hole(group, position.index, event.index)
                         return walk
@@ -300,7 +303,8 @@ struct LogIndexes {
 }
 
 extension GroupRun {
-    /// One without a mark leads to no later moment, and perhaps beyond a fork: it serves only to reach the next one.
+    /// A run without a watermark adds no recovery point and may cross a fork, so it serves only to
+    /// reach the next run.
     fileprivate func isBetter(than other: GroupRun) -> Bool {
         if other.mark == .zero { return mark != .zero || through < other.through }
         return mark != .zero && through > other.through

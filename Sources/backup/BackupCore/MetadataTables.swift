@@ -5,7 +5,7 @@ import ShardCore
 
 /// The tables in a cluster's metadata.
 public struct MetadataTables: Hashable, Sendable {
-    /// In any state.
+    /// All tables, whatever their state.
     public var tables: [Table]
     /// Tables from this ID on were created later.
     public var nextID: TableID

@@ -2,19 +2,19 @@
 
 import KVBase
 
-/// Takes in changes in any order. When they become too many, the upper half of the keys is let go: `range` then ends
-/// earlier, and what lies behind it takes another pass over the same changes.
+/// Collects the newest change of each key, from changes in any order. If they exceed the memory
+/// limit, the upper half of the keys is dropped from `range` and needs another pass.
 public struct NewestChanges {
-    /// Of which all changes that were taken in count.
+    /// The keys for which no change has been dropped.
     public private(set) var range: KeyRange
     private let table: TableID
     private let pieces: [RestorePlan.Piece]
     private let bytesMax: Int
-    /// Look-up, and sorted at the end; never walked in its own order.
+    /// Used for look-up, and sorted at the end. It is never iterated in its own order.
     private var changes: [Bytes: RecordChange] = [:]
     private var bytes = 0
 
-    /// `start`: the pass begins there; nil: with the first key.
+    /// The pass begins at `start`, or at the first key if that is nil.
     public init(for plan: RestorePlan, from start: Bytes? = nil, bytesMax: Int) {
         table = plan.table
         pieces = plan.pieces
@@ -34,12 +34,11 @@ public struct NewestChanges {
         if bytes > bytesMax, changes.count > 1 { narrow() }
     }
 
-    /// In order of keys.
     public func ordered() -> [RecordChange] {
         changes.values.sorted { compareBytes($0.key, $1.key) < 0 }
     }
 
-    /// Whether it is newer than the page below it, and no newer than the state.
+    /// Whether the change is newer than the key's page, and not newer than the recovery point.
     private func counts(_ change: RecordChange) -> Bool {
         guard let index = pieces.lastIndex(startingUpTo: change.key),
             pieces[index].range.contains(change.key)
@@ -62,7 +61,7 @@ public struct NewestChanges {
 }
 
 extension RecordChange {
-    /// About what it takes in memory.
+    /// The approximate size in memory.
     public var byteCount: Int { key.count + (record?.count ?? 0) + Self.overheadBytes }
 
     fileprivate static let overheadBytes = 96

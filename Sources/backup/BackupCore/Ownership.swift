@@ -1,10 +1,11 @@
-// Who held a virtual range of a quorum table, as one of its replicas knew it.
+// The owners of a quorum table's virtual range, as one of its replicas knew them.
 
 import KVBase
 import QuorumCore
 import ShardCore
 
-/// Objects say it of themselves, so that it is known which streams give a moment before a record is read.
+/// A quorum shard's owners as recorded in backup objects, so that the streams needed for a recovery
+/// point are known before any record is read.
 public struct Ownership: Hashable, Sendable {
     public var placement: QuorumPlacement
     public var terms: QuorumPolicy
@@ -14,13 +15,13 @@ public struct Ownership: Hashable, Sendable {
         self.terms = terms
     }
 
-    /// It is an owner, and not one that is still being filled.
+    /// Whether the replica is an owner that is not still receiving its data.
     func isFilled(_ replica: ReplicaID) -> Bool {
         placement.owners.contains(replica) && placement.newcomer != replica
     }
 
-    /// Whether a read could be made of these owners. The former ones will not do once reads ask the newcomer: the next
-    /// placement, of which they may not have heard, writes without them.
+    /// Whether these owners form a read quorum. The former owners do not suffice once reads include
+    /// the joining one, since the next placement writes without them and they may not know it.
     func canBeRead(from filled: [ReplicaID]) -> Bool {
         let readers = placement.readers
         return readers.count(where: filled.contains) >= terms.among(readers.count).reads
@@ -38,7 +39,7 @@ public struct Ownership: Hashable, Sendable {
 }
 
 extension RangeEvent {
-    /// As the stream of the replica has it.
+    /// Converts the event to its form in the replica's stream.
     public func inStream(of replica: ReplicaID) -> RangeEvent {
         RangeEvent(
             index: index, sequencer: sequencer, table: TableID(streamOf: replica),
@@ -46,10 +47,10 @@ extension RangeEvent {
     }
 }
 
-/// What the streams of a backup tell of owners.
+/// The history of owners that the streams of a backup record.
 struct Ownerships {
     struct Known {
-        /// From here on, if not before.
+        /// The ownership applies from this time at the latest.
         var since: Sequencer
         var ownership: Ownership
     }
@@ -75,7 +76,7 @@ struct Ownerships {
         }
     }
 
-    /// Those that have something of the virtual range with this key of a stream, in order.
+    /// Returns the streams that have data of the virtual range with this stream key, in order.
     func streams(of key: Bytes) -> [(stream: TableID, known: [Known])] {
         (known[StreamKey.ofFloor(key)] ?? [:]).map { (stream: $0.key, known: $0.value) }
             .sorted { $0.stream < $1.stream }

@@ -4,22 +4,23 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// What a page says of itself. It is taken of an `owned` shard only: what is still being copied lacks records.
+/// The description of a page, which is a full copy of a key range. Pages are taken only of `owned`
+/// shards, since a shard being copied lacks records.
 public struct PageHeader: Hashable, Sendable {
     public var table: TableID
     public var partitioning: Partitioning
-    /// Of routed keys. Every record in it is in the page, those that are over too, tombstones are not.
+    /// The routed keys covered. The page has all their records, even expired ones, but no deletes.
     public var range: KeyRange
     public var group: GroupID
-    /// The last entry that the view holds.
+    /// The last log entry that the page includes.
     public var position: LogPosition
     /// The highest sequencer that entries up to there were logged with, as `GroupRun.mark`. Changes of the range up to
     /// it are in the page, deletes too.
     public var floor: Sequencer
     public var records: UInt64
-    /// `RecordDigest.value` over the records.
+    /// The `RecordDigest.value` of the records.
     public var digest: UInt64
-    /// Every page of a stream has it, and no other one.
+    /// Set exactly for the pages of streams.
     public var ownership: Ownership?
 
     public init(
@@ -41,9 +42,9 @@ public struct PageHeader: Hashable, Sendable {
 
 /// A page as a listing of the backup has it.
 public struct StoredPage: Hashable, Sendable {
-    /// Of its object.
+    /// The name of the page's object.
     public var name: String
-    /// Of its object.
+    /// The size of the page's object.
     public var bytes: UInt64
     public var header: PageHeader
 

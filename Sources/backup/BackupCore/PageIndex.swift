@@ -8,33 +8,33 @@ import ShardCore
 /// A page is copied again once its changes exceed its object's size. A backup therefore stores at
 /// most about two bytes per byte written, and a restore reads at most about twice the data.
 public struct PageIndex: Sendable {
-    /// Fewer changes are read in no time: a small shard is not copied for each of its writes.
+    /// Fewer changed bytes are quick to read, so a small shard is not copied after every write.
     public static let changedBytesMin: UInt64 = 4 << 20
 
-    /// Keys that one page has, or what newer pages have left of them.
+    /// The keys that one page covers, less those that newer pages cover.
     private struct Piece {
         var range: KeyRange
-        /// Of the page's object.
+        /// The size of the page's object.
         var bytes: UInt64
         var changed: UInt64 = 0
     }
 
-    /// In order of their keys. They do not overlap.
+    /// The pieces of each table, in key order and without overlaps.
     private var pieces: [TableID: [Piece]] = [:]
 
     public init() {}
 
-    /// A page was stored.
+    /// Records a page that was uploaded.
     public mutating func add(_ page: StoredPage) {
         insert(Piece(range: page.header.range, bytes: page.bytes), page.header.table)
     }
 
-    /// All records that the keys ever had are in the log.
+    /// Records a new range, which needs no page because the log has its whole history.
     public mutating func create(_ range: KeyRange, of table: TableID) {
         insert(Piece(range: range, bytes: 0), table)
     }
 
-    /// No page that there is leads to the present.
+    /// Marks a range as due, because none of its pages leads to the present.
     public mutating func renew(_ range: KeyRange, of table: TableID) {
         insert(Piece(range: range, bytes: 0, changed: .max), table)
     }
@@ -47,7 +47,7 @@ public struct PageIndex: Sendable {
         pieces[table, default: []].insert(piece, at: place ?? pieces[table]?.count ?? 0)
     }
 
-    /// The keys are not the group's any more, or nothing is known of their pages.
+    /// Forgets a range that has left the group, or whose pages are unknown.
     public mutating func forget(_ range: KeyRange, of table: TableID) {
         pieces[table] = pieces[table]?.flatMap { piece in
             piece.range.without(range).map {
@@ -66,7 +66,7 @@ public struct PageIndex: Sendable {
         }
     }
 
-    /// A change of so many bytes was stored.
+    /// Counts an uploaded change of `bytes` against the key's page.
     public mutating func count(_ key: UnsafeRawBufferPointer, of table: TableID, bytes: UInt64) {
         guard let place = place(of: key, in: table) else { return }
         let changed = pieces[table]?[place].changed ?? 0
@@ -80,7 +80,7 @@ public struct PageIndex: Sendable {
         return place < list.count && list[place].range.contains(key) ? place : nil
     }
 
-    /// Of the first piece that does not end in front of the key.
+    /// Returns the index of the first piece that does not end before the key.
     private static func firstPlace(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
         var (low, high) = (0, list.count)
         while low < high {
@@ -106,12 +106,12 @@ public struct PageIndex: Sendable {
         }
     }
 
-    /// The first keys of the range that are to be copied, up to the next ones that are not.
+    /// Returns the first contiguous part of the range that must be copied.
     public func due(
         in range: KeyRange, of table: TableID, changedBytesMin: UInt64 = PageIndex.changedBytesMin
     ) -> KeyRange? {
         var start: Bytes?
-        /// Up to here everything was looked at.
+        /// The keys below this one have been examined.
         var reached = range.start
         for piece in pieces(of: table, in: range) {
             let isDue = piece.changed > max(piece.bytes, changedBytesMin)
@@ -130,14 +130,14 @@ public struct PageIndex: Sendable {
 }
 
 extension KeyRange {
-    /// The keys that are in both.
+    /// The intersection of the two ranges.
     func common(with other: KeyRange) -> KeyRange {
         KeyRange(
             start: compareBytes(start, other.start) < 0 ? other.start : start,
             end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
     }
 
-    /// What is left of it, in order.
+    /// Returns the parts of this range that `other` does not cover, in order.
     func without(_ other: KeyRange) -> [KeyRange] {
         guard overlaps(other) else { return [self] }
         var rest = [KeyRange(start: start, end: other.start)]

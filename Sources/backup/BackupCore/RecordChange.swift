@@ -2,16 +2,16 @@
 
 import KVBase
 
-/// One version of a key, or its end.
+/// One version of a key, or its deletion.
 ///
-/// Versions of a key have rising sequencers, over splits, moves and merges too. One step of a log may change a key
-/// several times with the same sequencer (a transaction): only the last of them is a version.
+/// A key's versions have increasing sequencers, even across splits, moves and merges. If a
+/// transaction changes a key several times under one sequencer, only the last change counts.
 public struct RecordChange: Hashable, Sendable {
     public var table: TableID
-    /// Routed (`Partitioning.routedKey`).
+    /// The routed key; see `Partitioning.routedKey`.
     public var key: Bytes
     public var sequencer: Sequencer
-    /// The flags byte and what lies behind it, as `StoredRecord.body` has it. Nil: deleted; a tombstone is nil too.
+    /// The flags byte and what follows it, as in `StoredRecord.body`. Nil for any delete.
     public var record: Bytes?
 
     public init(table: TableID, key: Bytes, sequencer: Sequencer, record: Bytes?) {

@@ -4,14 +4,14 @@ import KVBase
 import ShardCore
 
 public struct RestorePlan: Hashable, Sendable {
-    /// A range of keys with one page below it.
+    /// A key range that is restored from one page and later changes.
     public struct Piece: Hashable, Sendable {
         public var range: KeyRange
-        /// Nil: the range began without a record.
+        /// Nil if the range began without records.
         public var page: StoredPage?
         /// Changes up to here are in the page, and are left out.
         public var floor: Sequencer
-        /// The state is the one of this moment.
+        /// The recovery point of this piece.
         public var moment: Sequencer
         /// The group that owned the keys then, or last before a gap that is skipped; `.none` if that is unknown.
         public var owner: GroupID
@@ -26,14 +26,14 @@ public struct RestorePlan: Hashable, Sendable {
 
     public var table: TableID
     public var partitioning: Partitioning
-    /// In order of keys, one next to the other.
+    /// Adjacent pieces, in key order.
     public var pieces: [Piece]
-    /// Those with changes for some piece. Others of its keys may be in them too.
+    /// The parts that have changes for some piece. They may also contain other keys.
     public var changes: [ChangePart]
 
     var objects: Set<String> { Set(pieces.compactMap(\.page?.name) + changes.map(\.name)) }
 
-    /// Of the objects that are read.
+    /// The size of the objects that are read.
     public var bytes: UInt64 {
         let pages = Dictionary(
             pieces.compactMap { piece in piece.page.map { ($0.name, $0.bytes) } },
@@ -41,7 +41,6 @@ public struct RestorePlan: Hashable, Sendable {
         return changes.reduce(pages.values.reduce(0, +)) { $0 + $1.bytes }
     }
 
-    /// The plan for the keys from `start` on.
     public func suffix(from start: Bytes) -> RestorePlan {
         let rest = KeyRange(start: start, end: nil)
         var plan = self
@@ -57,7 +56,7 @@ public struct RestorePlan: Hashable, Sendable {
         }
     }
 
-    /// The lowest moment of all pieces, and the highest: they differ unless one point was asked for.
+    /// The earliest and latest recovery points of the pieces. They are equal if one was requested.
     public var moments: ClosedRange<Sequencer> {
         let moments = pieces.map(\.moment)
         return (moments.min() ?? .zero)...(moments.max() ?? .zero)

@@ -3,14 +3,14 @@
 import KVBase
 import ShardCore
 
-/// Clocks that say how late it is. One that jumped must not age a backup.
+/// The clocks that retention consults, so that one which jumped cannot age a backup.
 public struct RetentionClocks: Hashable, Sendable {
-    /// All in nanoseconds since 1970.
+    /// The controller's clock. All these times are in nanoseconds since 1970.
     public var controller: UInt64
     public var nodes: [UInt64]
-    /// Of the store's answers; nil for a directory.
+    /// The clock in the object store's responses, or nil for a directory.
     public var store: UInt64?
-    /// When the newest object was written: a backup that stands still does not age.
+    /// When the newest object was written, so that a stalled backup does not age.
     public var newestObject: UInt64
 
     public init(controller: UInt64, nodes: [UInt64], store: UInt64?, newestObject: UInt64) {
@@ -20,7 +20,7 @@ public struct RetentionClocks: Hashable, Sendable {
         self.newestObject = newestObject
     }
 
-    /// The lowest of them. Nil when clocks differ by more than a minute: then nothing is deleted.
+    /// The lowest of the times. Nil if clocks differ by over a minute, which stops all deletion.
     public var now: UInt64? {
         let sorted = nodes.sorted()
         let clocks = [controller, store, sorted.isEmpty ? nil : sorted[sorted.count / 2]]
@@ -37,7 +37,7 @@ public struct RetentionClocks: Hashable, Sendable {
 /// A retained state of some keys, with all subsequent changes.
 private struct RetainedChain {
     var floor: Sequencer
-    /// Nil: all changes behind it.
+    /// Nil retains all later changes.
     var until: Sequencer?
 
     func needs(_ part: ChangePart) -> Bool {
@@ -46,15 +46,15 @@ private struct RetainedChain {
 }
 
 extension Coverage {
-    /// Names of objects that no moment from `horizon` on and none that is kept needs. Of each range two ways stay that
-    /// lead to the horizon; where there are not two, all stay. What cannot be used stays too: a key may be missing, and
-    /// come back.
+    /// Returns the objects that neither a pinned recovery point nor any from `horizon` on needs.
+    /// Each range keeps two chains to the horizon, or everything if it has fewer. Unusable objects
+    /// are kept too, since a missing encryption key may return.
     public func surplus(before horizon: Sequencer) -> [String] {
         var needs = Needs()
         var outlived: [KeyRange: Bool] = [:]
         let ended = streams(endedBefore: horizon)
         let unnamed = tables(unnamedSince: horizon)
-        // Behind a gap no way leads to the drop, and no new page comes.
+        // After a gap, no chain leads to the drop, and no new page will come.
         let gone = unnamed.filter { drops[$0]?.contains { $0.sequencer <= horizon } == true }
         for table in tables {
             for (interval, bases) in basesByInterval(of: table) {
@@ -65,7 +65,8 @@ extension Coverage {
                         unnamed.contains(StreamKey.table(of: interval.start))
                             || isOutlived(interval.start, $0.partitioning, at: horizon, &outlived)
                     } == true
-                // A moment within a span cannot be had, one behind it can: the way has to lead over it.
+                // A point within a span is lost, but later ones are not, so the chain must cross
+                // it.
                 if !isOver, !gone.contains(table) {
                     keep(interval.start, of: table, bases, at: horizon, until: nil, &ways, &needs)
                 }
@@ -80,7 +81,7 @@ extension Coverage {
         return (surplus + surplusSets(needs, before: horizon)).filter(archive.isUsable)
     }
 
-    /// Those that the catalogue calls dropped by then.
+    /// Returns the tables that the catalogue shows as dropped by `horizon`.
     private func tables(unnamedSince horizon: Sequencer) -> Set<TableID> {
         let later = archive.tables.filter { $0.until ?? .highest > horizon }
         return Set(archive.tables.map(\.table.id)).subtracting(later.map(\.table.id))
@@ -88,12 +89,13 @@ extension Coverage {
 
     private struct Needs {
         var pages: Set<String> = []
-        /// Places in `Archive.sets` that ways lead over. Marks alone do not tell them: the clocks of groups differ.
+        /// The indices in `Archive.sets` that retained chains use. Watermarks alone cannot identify
+        /// them, because the groups' clocks differ.
         var sets: Set<Int> = []
-        /// The intervals of each table lie next to each other, in order.
+        /// The retained chains of each table, by adjacent intervals in key order.
         var ways: [TableID: [(range: KeyRange, ways: [RetainedChain])]] = [:]
 
-        /// Those of the keys that the part has.
+        /// Returns the intervals that overlap the part's keys.
         func ways(over part: ChangePart) -> ArraySlice<(range: KeyRange, ways: [RetainedChain])> {
             let all = ways[part.table] ?? []
             func first(_ isBehind: (KeyRange) -> Bool) -> Int {
@@ -112,8 +114,8 @@ extension Coverage {
         }
     }
 
-    /// Keeps the bases above the moment, and those below it until two of them lead there. `bases`: of the keys from
-    /// `key` on, newest first.
+    /// Keeps the bases after the recovery point, and earlier ones until two lead to it. `bases` is
+    /// for the keys from `key` on, newest first.
     private func keep(
         _ key: Bytes, of table: TableID, _ bases: [Base], at moment: Sequencer,
         until end: Sequencer?,
@@ -138,10 +140,10 @@ extension Coverage {
         ways.append(RetainedChain(floor: lowest, until: end.map { Sequencer(endOf: $0.time) }))
     }
 
-    /// One more than is needed, for the day on which an object is damaged.
+    /// One more chain than needed is kept, in case an object is damaged.
     static let waysMin = 2
 
-    /// Whatever is known of its table, no change behind the horizon goes: its first page may be on its way.
+    /// No change after the horizon is deleted, since its table's first page may still arrive.
     private func surplusSets(_ needs: Needs, before horizon: Sequencer) -> [String] {
         let floors = needs.ways.values.joined().flatMap(\.ways).map(\.floor)
         let lowest = min(floors.min() ?? .highest, horizon)
@@ -149,7 +151,7 @@ extension Coverage {
         var needed: Set<String> = []
         for (place, set) in archive.sets.enumerated()
         where !superseded.contains(set.name) && (set.last > lowest || needs.sets.contains(place)) {
-            // It says that nothing is missing between what stays.
+            // The set's description proves that nothing is missing between the retained parts.
             needed.insert(set.name)
             for part in set.parts where !needed.contains(part.name) {
                 let isNeeded =

@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// Gives the records of a state in order of keys.
+/// Merges changes with the records of pages, in key order.
 public struct StateMerge {
     private let changes: [RecordChange]
     private var next = 0
 
-    /// `changes`: those that count, in order of keys, one for each (`NewestChanges`).
+    /// `changes` has the newest change of each key, in key order; see `NewestChanges`.
     public init(_ changes: [RecordChange]) { self.changes = changes }
 
     /// Emits the changes up to the key of a page's next record. Returns whether that record is unchanged, and so follows them.
@@ -24,7 +24,7 @@ public struct StateMerge {
         return true
     }
 
-    /// No page has another record.
+    /// Emits the remaining changes once the pages are exhausted.
     public mutating func finish(_ emit: (RecordChange) -> Void) {
         for change in changes[next...] where change.record != nil { emit(change) }
         next = changes.count

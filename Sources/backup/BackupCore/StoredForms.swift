@@ -191,7 +191,7 @@ extension PageHeader {
 }
 
 extension Archive {
-    /// Without what cannot be used: whoever reads it looks for himself.
+    /// Omits the list of unusable objects, which each reader determines for itself.
     public func encode(into writer: inout ByteWriter) {
         writer.write(list: pages) { writer, page in
             writer.write(page.name)

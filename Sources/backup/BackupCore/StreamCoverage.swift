@@ -5,47 +5,48 @@ import KVBase
 import QuorumCore
 import ShardCore
 
-/// What the members of a virtual range held at one moment, as far as that is stored.
+/// The stored copies of a virtual range's replicas at one recovery point.
 public struct StoredCopies: Sendable {
     public struct Copy: Sendable {
-        /// Of all of the virtual range in the replica's stream.
+        /// The plan for the whole virtual range in the replica's stream.
         public var plan: RestorePlan
-        /// As the replica knew it then.
+        /// The ownership as the replica knew it at that time.
         var ownership: Ownership
-        /// Else it is older: what the replica held last before it was away. That may be a write which no other one has, and
-        /// what was deleted since is below the floors of the others, or has its tombstone there.
+        /// If false, this is the replica's last state before it became unavailable. It may have a
+        /// write that no other has; later deletes are covered by the others' floors or tombstones.
         public var isOfMoment: Bool
 
         var replica: ReplicaID { ReplicaID(stream: plan.table) }
     }
 
-    /// Of those that the newest placement names.
+    /// The copies of the replicas in the newest placement.
     public private(set) var copies: [Copy]
-    /// The newest that any of them knew; nil without one.
+    /// The newest ownership that any of them knew, or nil.
     public let ownership: Ownership?
-    /// Something of a member was not stored yet, as far as can be told.
+    /// Whether some member's data appears not to have been uploaded yet.
     public let mayGrow: Bool
 
-    /// `ending`: replicas of which nothing is stored behind some earlier moment.
+    /// `ending` lists the replicas whose streams end at an earlier time.
     init(_ all: [Copy], ending: [ReplicaID]) {
         ownership = all.map(\.ownership).max { $0.placement.epoch < $1.placement.epoch }
         let members = ownership?.placement.members ?? []
         copies = all.filter { members.contains($0.replica) }
-        // Of a new one nothing at all may have come yet.
+        // A new member may not have uploaded anything yet.
         mayGrow = members.contains { member in
             ending.contains(member) || !all.contains { $0.replica == member }
         }
     }
 
-    /// Owners as they were at the moment, without one that was being filled.
+    /// The owners at the recovery point, except any that was still receiving its data.
     var filled: [ReplicaID] {
         copies.filter { $0.isOfMoment && $0.ownership.isFilled($0.replica) }.map(\.replica)
     }
 
-    /// They have all that a read would have found.
+    /// Whether the copies have everything that a quorum read would have found.
     public var isEnough: Bool { ownership?.canBeRead(from: filled) ?? false }
 
-    /// They have every acknowledged write. In a sloppy or weak table that takes more than a read does.
+    /// Whether they have every acknowledged write. In a sloppy or weak table that takes more than a
+    /// read does.
     public var hasEveryWrite: Bool {
         guard let ownership, isEnough else { return false }
         let (placement, terms) = (ownership.placement, ownership.terms)
@@ -55,7 +56,7 @@ public struct StoredCopies: Sendable {
         return takers.count { !there.contains($0) } < terms.among(placement.sets[0].count).writes
     }
 
-    /// What these streams have is read, and nothing is counted on.
+    /// Marks streams as doubtful: they are still read, but not relied on.
     public mutating func distrust(_ isDoubtful: (TableID) -> Bool) {
         for place in copies.indices where isDoubtful(copies[place].plan.table) {
             copies[place].isOfMoment = false
@@ -64,7 +65,7 @@ public struct StoredCopies: Sendable {
 }
 
 extension Coverage {
-    /// `range`: all routed keys of a virtual range.
+    /// `range` must be all routed keys of one virtual range.
     public func copies(of table: TableID, _ range: KeyRange, at moment: Sequencer) -> StoredCopies {
         copies(StreamKey.range(table, range), at: moment)
     }
@@ -79,7 +80,7 @@ extension Coverage {
         return newest(keys, before: limit ?? .highest)
     }
 
-    /// As `span(of:in:)`, of all of any table.
+    /// Like `span(of:in:)`, for the whole of a Raft or quorum table.
     public func span(of table: Table) -> ClosedRange<Sequencer>? {
         guard table.quorum != nil else { return span(of: table.id, awaitsLog: true) }
         let ranges = table.partitioning.virtualRanges.map { StreamKey.range(table.id, $0) }
@@ -96,7 +97,7 @@ extension Coverage {
         var all: [StoredCopies.Copy] = []
         var ending: [ReplicaID] = []
         var newest: QuorumPlacement?
-        // Those first that may know the newest placement. Of the rest only its members count, and most are long gone.
+        // Start with the streams that may know the newest placement, then only its members count.
         let streams = ownerships.streams(of: keys.start).map { stream, known in
             let epochs = known.lazy.filter { $0.since <= moment }.map(\.ownership.placement.epoch)
             return (stream: stream, known: known, epoch: epochs.max() ?? .none)
@@ -137,7 +138,7 @@ extension Coverage {
         return nil
     }
 
-    /// From when on all moments up to `end` can be had, by one replica after the other.
+    /// Returns the start of the period up to `end` that successive replicas cover without a break.
     private func oldest(_ keys: KeyRange, leadingTo end: Sequencer) -> Sequencer? {
         var oldest: Sequencer?
         for _ in 0..<Self.triesMax {
@@ -167,8 +168,8 @@ extension Coverage {
 
     // MARK: Retention
 
-    /// Streams of which nothing came since the horizon. Of a group with a leader somebody always goes on; of a replica that is
-    /// lost or replaced nobody says so.
+    /// Returns the streams without data since the horizon. A Raft group's log always continues, but
+    /// nothing marks the end of a lost or replaced replica's stream.
     func streams(endedBefore horizon: Sequencer) -> Set<TableID> {
         var newest: [GroupID: Sequencer] = [:]
         for run in archive.sets.lazy.flatMap(\.runs) where run.group.isStream {
@@ -181,8 +182,8 @@ extension Coverage {
         return Set(newest.filter { $0.value < horizon }.map { TableID(stream: $0.key) })
     }
 
-    /// Whether no moment from the horizon on needs what such a stream has from this key on: others lead there.
-    /// Otherwise it is part of the last way to the records. `answers`: by virtual range, since each takes a look at all its streams.
+    /// Whether other streams cover all recovery points from the horizon on, so that an ended stream
+    /// is not needed from this key on. `answers` caches the costly result by virtual range.
     func isOutlived(
         _ key: Bytes, _ partitioning: Partitioning, at horizon: Sequencer,
         _ answers: inout [KeyRange: Bool]
@@ -197,7 +198,7 @@ extension Coverage {
 }
 
 extension Partitioning {
-    /// Routed keys of each virtual range of a HASH table, in order; all of another one.
+    /// The routed keys of each virtual range of a HASH table, or all keys for a RANGE table.
     public var virtualRanges: [KeyRange] {
         guard case .hash(let count, _) = self else { return [.all] }
         return (0..<count).map { routedRange(ofVirtualRange: $0) }

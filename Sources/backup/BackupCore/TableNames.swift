@@ -1,4 +1,4 @@
-// Which tables there were when, for those who restore by name.
+// Records which tables existed when, for restores by name.
 
 import KVBase
 import QuorumCore
@@ -40,8 +40,7 @@ extension Archive {
         return isNew
     }
 
-    /// Tables have their first names from when they were made. Whoever noted them may have had other things to do until then, and
-    /// what tells of it may have come later still.
+    /// Dates each table's first name back to its creation, since the name may be recorded later.
     public mutating func noteCreations() {
         var creations = creations
         for place in tables.indices {
@@ -77,15 +76,16 @@ extension Archive {
         return creations
     }
 
-    /// Those of `present` that neither the catalogue names nor a log has created: a restore or a drill was filling them.
+    /// Returns the tables of `present` that neither the catalogue names nor a log created. A
+    /// restore or drill was still filling them.
     public func unfinished(among present: [Table]) -> Set<TableID> {
         guard !catalogue.isEmpty else { return [] }
         return Set(present.map(\.id)).subtracting(tables.map(\.table.id)).subtracting(
             creations.keys)
     }
 
-    /// The tables that there were at a moment; nil: that were not dropped, as far as is known. One that nobody named yet is
-    /// called `recovered-ID`.
+    /// Returns the tables that existed at `moment` or, for nil, are not known to be dropped. A
+    /// table without a known name is called `recovered-ID`.
     public func tables(at moment: Sequencer?) -> [Table] {
         let named = tables.filter { entry in
             guard let moment else { return entry.until == nil }
@@ -116,7 +116,7 @@ extension Archive {
             } + unnamedInStreams(besides: known, at: moment ?? .highest)
     }
 
-    /// Those without a leader, of which some replica has not dropped its shards.
+    /// Returns the unnamed quorum tables in which some replica has not dropped its shards.
     private func unnamedInStreams(besides known: Set<TableID>, at moment: Sequencer) -> [Table] {
         /// By table and stream.
         var partitionings: [[TableID]: Partitioning] = [:]
@@ -148,7 +148,7 @@ extension Archive {
         return tables.values.sorted { $0.id < $1.id }
     }
 
-    /// Times of tables that had this name, the newest last.
+    /// Returns the periods in which tables had this name, oldest first.
     public func entries(named name: String) -> [TableEntry] {
         tables.filter { $0.table.name == name }.sorted { $0.since < $1.since }
     }

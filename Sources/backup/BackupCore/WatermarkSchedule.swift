@@ -10,7 +10,8 @@ public struct WatermarkSchedule: Sendable {
 
     public init() {}
 
-    /// `last`: the end of the leader's log. `isFullMinute`: alike for all groups, whose marks then share an object.
+    /// `last` is the end of the leader's log. `isFullMinute` is the same for all groups, so that
+    /// their watermarks share an object.
     public mutating func isDue(last: LogIndex, isFullMinute: Bool) -> Bool {
         defer { self.last = last }
         guard last == marked ? isFullMinute : last == self.last else { return false }

@@ -72,7 +72,7 @@ public struct ArchiveKeys: Sendable {
         HexText.encode(SecureRandom.bytes(EncryptedBlock.keyByteCount))
     }
 
-    /// Of the key that encrypts; 0: none does.
+    /// The id of the key that encrypts, or 0 if there is none.
     var newest: UInt64 { masters.last?.id ?? 0 }
 
     /// The key of one object; nil when its master key is not here.
@@ -125,7 +125,7 @@ public struct ArchiveKeys: Sendable {
             .map(Decryption.plain) ?? .damaged
     }
 
-    /// Tells keys apart, and nothing about them.
+    /// Derives an id that distinguishes keys without revealing anything about them.
     private static func id(of secret: Bytes) -> UInt64 {
         let digest = SecureBytes.authenticationCode(of: Bytes("id".utf8), key: secret)
         return digest.prefix(8).reduce(0) { $0 << 8 | UInt64($1) } | 1

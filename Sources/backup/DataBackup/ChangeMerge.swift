@@ -3,20 +3,20 @@
 import BackupCore
 import KVBase
 
-/// Changes of parts that follow one another.
+/// Iterates over the changes of consecutive parts.
 struct PartCursor {
     private let opener: PartOpener
     private var names: ArraySlice<String>
     private var current = ""
     private var rows: RowCursor?
 
-    /// Precondition: each part comes behind the one before, as all of a node's object do.
+    /// Precondition: the parts are in order, as all parts of a node's object are.
     private init(_ opener: PartOpener, _ parts: [ChangePart]) {
         self.opener = opener
         names = parts.map(\.name)[...]
     }
 
-    /// As few as go through all parts in order: a fold may name old ones beside its own.
+    /// Returns the fewest cursors that cover all parts. A compacted set may also name old ones.
     static func all(
         _ opener: PartOpener, _ parts: [ChangePart]
     ) -> [PartCursor] {
@@ -75,7 +75,7 @@ struct ChangeMerge {
         for place in stride(from: heap.count / 2 - 1, through: 0, by: -1) { sink(place) }
     }
 
-    /// In order of table, key and sequencer. What several sets have comes once.
+    /// Returns the next change by table, key and sequencer. Duplicates are returned only once.
     mutating func next() throws(DatabaseError) -> RecordChange? {
         while let change = heap.first?.next {
             if let next = try heap[0].cursor.next() {

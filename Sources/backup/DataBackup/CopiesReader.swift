@@ -6,18 +6,18 @@ import NodeCore
 import QuorumCore
 import ShardCore
 
-/// Gives the records of one virtual range in order of keys.
+/// Merges the replicas' streams into the records of one virtual range, in key order.
 public struct CopiesReader {
-    /// Of changes, for all streams together.
+    /// The memory limit for changes, over all streams.
     private static let changesBytesMax = 64 << 20
-    /// Of records that one stream is asked for at a time.
+    /// The bytes of records that are requested from one stream at a time.
     private static let fetchBytes = 1 << 20
 
     private struct Copy {
-        /// Of ascending key ranges; finished ones are removed.
+        /// The readers of ascending key ranges. Finished ones are removed.
         var readers: [StateReader]
         var rows: ArraySlice<RecordChange> = []
-        /// Its key comes first; a replica that never agreed to one has none.
+        /// The replica's agreed floor, whose key comes first in the stream. Zero if it has none.
         var floor = Sequencer.zero
 
         mutating func fill() throws(DatabaseError) {
@@ -83,7 +83,6 @@ public struct CopiesReader {
         return plan
     }
 
-    /// As `StateReader.next`.
     public mutating func next(_ bytesMax: Int) throws(DatabaseError) -> [RecordChange] {
         var records: [RecordChange] = []
         var bytes = 0

@@ -6,10 +6,11 @@ import ObjectStore
 import Synchronization
 
 extension DataArchive {
-    /// Catalogues that are there at a time, in case that the newest is damaged.
+    /// The number of catalogues that are kept, in case the newest is damaged.
     private static let cataloguesMax = 3
 
-    /// Everything that is there, with what is missing or damaged. `progress`: objects that were looked at, of how many.
+    /// Loads the whole backup's description, noting missing and damaged objects. `progress` counts
+    /// the objects examined.
     public func load(
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> Archive {
@@ -49,7 +50,7 @@ extension DataArchive {
         return archive
     }
 
-    /// The pages of some tables, without a look at changes.
+    /// Returns the pages of some tables, without examining changes.
     public func pages(of tables: Set<TableID>) throws(DatabaseError) -> [StoredPage] {
         let (listed, archived) = try inventory()
         var (archive, _) = try newestCatalogue(in: listed)
@@ -67,8 +68,9 @@ extension DataArchive {
         return archive.pages.filter { tables.contains($0.header.table) && names.contains($0.name) }
     }
 
-    /// Stores what is known, so that the next look is quick. Refused when another one has stored a catalogue since `archive`
-    /// was loaded, or when the newest one could not be read: names and moments that are to be kept are nowhere else.
+    /// Stores a catalogue, so that the next load is quick. Refuses if another was stored since
+    /// `archive` was loaded, or if the newest is unreadable, because table names and pinned
+    /// recovery points exist nowhere else.
     public func store(catalogue archive: Archive) throws(DatabaseError) {
         let former = try listing(.catalogue)
         if let last = former.last?.name, last > archive.catalogue,
@@ -107,7 +109,7 @@ extension DataArchive {
         names.compactMap { ObjectID($0) }.sorted { ($0.time, $0.random) < ($1.time, $1.random) }
     }
 
-    /// Nothing where none can be read.
+    /// Returns the newest readable catalogue, if there is one.
     private func newestCatalogue(
         in listed: [ObjectID]
     ) throws(DatabaseError) -> (Archive, damaged: Set<String>) {
@@ -169,7 +171,7 @@ extension DataArchive {
         return .set(set)
     }
 
-    /// What a catalogue has need not be remembered, nor what is gone.
+    /// Drops cached descriptions of objects that a catalogue covers or that are gone.
     private func forget(allBut listed: Set<String>, _ known: Set<String>) {
         memory.withLock { memory in
             memory.pages = memory.pages.filter {

@@ -27,8 +27,8 @@ extension DataArchive {
         return !folds.isEmpty
     }
 
-    /// Puts together all that can be: many readers then look into few objects. Where nothing can be stored, or something
-    /// fails, the rest stays as it is and is read like that.
+    /// Compacts as much as possible, so that many readers need only few objects. After a failure,
+    /// the rest is read uncompacted.
     public func foldAll() {
         guard var known = try? load() else { return }
         var isNew = false
@@ -92,8 +92,8 @@ extension DataArchive {
     /// Consecutive refusals after which deletion stops: a bucket with object lock refuses all.
     private static let refusalsMax = 16
 
-    /// Deletes what no moment from `horizon` on needs and none that is kept. Returns how many objects the store did not let
-    /// go: they are tried again with the next call.
+    /// Deletes what neither a pinned recovery point nor any from `horizon` on needs. Returns how
+    /// many deletions the store refused; the next call retries them.
     public func deleteSurplus(
         _ archive: inout Archive, before horizon: Sequencer
     ) throws(DatabaseError) -> Int {
@@ -164,6 +164,6 @@ extension DataArchive {
         }.map(\.name)
     }
 
-    /// No fold takes so long: a day, in milliseconds.
+    /// A day in milliseconds, which is longer than any compaction takes.
     private static let foldTimeMax: UInt64 = 86_400_000
 }

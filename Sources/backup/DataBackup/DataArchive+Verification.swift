@@ -11,7 +11,7 @@ public struct DataVerification: Sendable {
     public var bytes: UInt64
     /// Objects that are missing or damaged. A restore may not need them.
     public var findings: [(name: String, problem: String)]
-    /// For a restore of the newest state.
+    /// The assessment of a restore of the newest state.
     public var assessment: RestoreAssessment
     /// Why that restore would be incomplete.
     public var problems: [(name: String, problem: String)]

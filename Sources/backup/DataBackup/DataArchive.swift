@@ -12,10 +12,10 @@ public final class DataBackupDestination: Sendable {
     public let store: any ObjectStore
     let keys: ArchiveKeys
     private let clock: @Sendable () -> UInt64
-    /// By cluster. One for all who ask: it remembers what it has looked at.
+    /// One shared archive per cluster, because it caches the descriptions that it has read.
     private let archives = Mutex<[UInt64: DataArchive]>([:])
 
-    /// As the settings have them; `keyFile`: nil for no encryption. `clock`: as an archive has it.
+    /// Takes the values of the settings. A nil `keyFile` disables encryption.
     public init(
         _ place: String, credentials: String?, keyFile: String?,
         clock: @escaping @Sendable () -> UInt64
@@ -45,19 +45,19 @@ public final class DataBackupDestination: Sendable {
         }
     }
 
-    /// The clusters of which something is there.
+    /// Returns the clusters that have objects at this destination.
     public func clusters() throws(DatabaseError) -> [UInt64] {
         Set(try store.list().compactMap { ObjectID($0)?.cluster }).sorted()
     }
 }
 
-/// Calls block: they belong on a thread of their own. May be used by several at once.
+/// One cluster's data backup in an object store. It is thread-safe, and its calls block.
 public final class DataArchive: Sendable {
-    /// What objects say of themselves never changes, so none is looked at twice.
+    /// Caches object descriptions, which never change.
     struct Memory {
-        /// Objects that turned out to be damaged behind a description that is right.
+        /// The objects that have a valid description but turned out to be damaged.
         var damaged: Set<String> = []
-        /// Those that no catalogue has yet.
+        /// The descriptions that no catalogue contains yet.
         var pages: [String: StoredPage] = [:]
         var sets: [String: ChangeSet] = [:]
         /// Name of the newest catalogue that was stored from here.
@@ -71,8 +71,7 @@ public final class DataArchive: Sendable {
     let memory = Mutex(Memory())
     var knownDamage: Set<String> { memory.withLock { $0.damaged } }
 
-    /// `cluster`: whose objects are read and written; others in the same place are left alone. `clock`: milliseconds since
-    /// 1970.
+    /// Only the objects of `cluster` are read and written. `clock` returns milliseconds since 1970.
     public init(
         _ store: any ObjectStore, keys: ArchiveKeys, cluster: UInt64,
         clock: @escaping @Sendable () -> UInt64
@@ -82,12 +81,12 @@ public final class DataArchive: Sendable {
         seal = ObjectEncryption(cluster: cluster, keys: keys)
     }
 
-    /// What was found damaged is tried again.
+    /// Forgets which objects were damaged, so that they are tried again.
     public func forgetDamage() { memory.withLock { $0.damaged = [] } }
 
     // MARK: Writing
 
-    /// The object with the changes of some runs, not stored yet, and what it is.
+    /// Encodes the changes of some runs as an object, and returns it with its description.
     public func encodeChanges(
         _ runs: [(run: GroupRun, changes: ChangeList)]
     ) throws(DatabaseError) -> (name: String, bytes: Bytes, set: ChangeSet) {
@@ -112,7 +111,7 @@ public final class DataArchive: Sendable {
         return writer.take()
     }
 
-    /// Stores an object and reads it back: what does not come back as it was is an error.
+    /// Stores an object and reads it back. Throws if the bytes differ.
     func storeSurely(_ name: String, _ bytes: Bytes) throws(DatabaseError) {
         try store.putUnconfirmed(name, bytes) { _ in }
         guard try store.get(name) == bytes else {
@@ -134,14 +133,14 @@ public final class DataArchive: Sendable {
         do throws(DatabaseError) {
             return try StoredObject(name, seal, from: source)
         } catch {
-            // It may have been damaged on its way only.
+            // It may have been damaged only in transit.
             guard error.fault == .damaged else { throw error }
             return try StoredObject(name, seal, from: source)
         }
     }
 
-    /// What an object of changes says of itself, with its size. The changes are left alone. `store`: where the object
-    /// waits, if it is not here yet.
+    /// Reads the description and size of a change object, without its changes. `store` is where the
+    /// object waits if it is not uploaded yet.
     public func changeSet(
         _ name: String, in store: any ObjectStore
     ) throws(DatabaseError) -> (set: ChangeSet, bytes: UInt64) {
@@ -166,7 +165,7 @@ public final class DataArchive: Sendable {
         try noting(name) { () throws(DatabaseError) in try body(try object(name, in: store)) }
     }
 
-    /// Remembers it when the object turns out to be damaged: the next look at the backup goes round it.
+    /// Runs `body`, and remembers if the object is damaged, so that the next plan avoids it.
     func noting<Result>(
         _ name: String, _ body: () throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {

@@ -3,7 +3,8 @@
 import BackupCore
 import KVBase
 
-/// Calls block. Every reader of a shard yields the same records, wherever it starts.
+/// Reads a shard across gaps in the backup. Calls block. Every reader of a shard yields the same
+/// records, wherever it starts.
 public struct GapSkippingReader {
     private static let recordsPerPoll = 4_096
 
@@ -32,7 +33,7 @@ public struct GapSkippingReader {
 
     public var incomplete: [IncompleteCollection] { rollback.incomplete }
 
-    /// Emits the next records, about so many bytes; none at the end.
+    /// Emits about `bytesMax` of the next records, or none at the end.
     public mutating func read(_ bytesMax: Int, into emit: (ChangeList.Change) -> Void)
         throws(DatabaseError)
     {

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// `_keys` and the table names can have different recovery points.
+/// Checks table names against `_keys`, since the two can have different recovery points.
 public struct NameCheck {
     public enum Verdict: Equatable {
         case consistent

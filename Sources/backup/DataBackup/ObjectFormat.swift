@@ -24,24 +24,23 @@ struct ObjectEncryption: Sendable {
 struct Trailer: Hashable {
     static let byteCount = 109
     static let saltByteCount = 32
-    /// The number of the contents among the blocks, for the cipher.
+    /// The block number that the cipher uses for the object's table of contents.
     static let contentsNumber = UInt32.max
 
     var id: ObjectID
     var version = ObjectVersion.tables
     var ownMagic: UInt64 { version.rawValue }
-    /// Of the master key; 0: it is not encrypted.
+    /// The id of the master key, or 0 if the object is not encrypted.
     var key: UInt64
     var salt: Bytes
-    /// Of the whole object.
     var objectBytes: UInt64
-    /// Of the contents, as they are stored.
+    /// The stored size of the table of contents.
     var contentsBytes: UInt64
-    /// Before they were compressed.
+    /// The size of the table of contents before compression.
     var contentsPlainBytes: UInt64
     var contentsChecksum: UInt32
 
-    /// What binds blocks to their object.
+    /// The authenticated data that binds blocks to their object.
     var bound: Bytes {
         var writer = ByteWriter()
         writer.write(id.cluster)
@@ -67,7 +66,7 @@ struct Trailer: Hashable {
         return writer.take()
     }
 
-    /// `tail`: the end of the object, this long at least where the object is.
+    /// `tail` is the end of the object, and must include the trailer if the object is long enough.
     init(_ tail: Bytes, named name: String) throws(DatabaseError) {
         func damaged(_ what: String) -> DatabaseError { StoredObject.damaged(name, what) }
         guard tail.count >= 16 else {
@@ -140,9 +139,9 @@ struct Trailer: Hashable {
 struct BlockLocation: Hashable, Sendable {
     var table: TableID
     var firstKey: Bytes
-    /// From the start of the object.
+    /// The offset from the start of the object.
     var offset: UInt64
-    /// As it is stored.
+    /// The stored size of the block.
     var bytes: UInt32
     var plainBytes: UInt32
     var checksum: UInt32
@@ -175,13 +174,13 @@ extension BlockLocation {
     }
 }
 
-/// Seals and opens what an object consists of.
+/// Compresses and, if there is a key, encrypts the blocks of an object, and reverses that.
 struct BlockCipher {
     /// Nil: nothing is encrypted.
     private let key: Bytes?
     private let bound: Bytes
 
-    /// Nil when the key that the object was encrypted with is not there.
+    /// Fails if the key with which the object was encrypted is not available.
     init?(_ trailer: Trailer, _ keys: ArchiveKeys) {
         bound = trailer.bound
         if trailer.key == 0 {

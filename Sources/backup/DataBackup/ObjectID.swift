@@ -3,16 +3,17 @@
 import KVBase
 import Threads
 
-/// `CLUSTER-KIND-TIME-RANDOM`, numbers in 16 hexadecimal digits: a listing tells what belongs together, in order of time.
+/// An object's name, `CLUSTER-KIND-TIME-RANDOM`. Numbers have 16 hexadecimal digits, so a listing
+/// groups related objects in time order.
 public struct ObjectID: Hashable, Sendable {
     public enum Kind: UInt8, CaseIterable, Sendable {
-        /// Changes as a node stores them, with what they are.
+        /// Changes as a node uploads them, with their description.
         case changes = 1
         /// All records of a range.
         case page = 2
-        /// What folded changes are. Without it their parts mean nothing.
+        /// The description of compacted changes, without which their parts are ignored.
         case fold = 3
-        /// Folded changes of one table.
+        /// The compacted changes of one table.
         case part = 4
         /// What the whole backup holds.
         case catalogue = 5
@@ -30,11 +31,11 @@ public struct ObjectID: Hashable, Sendable {
 
     public var cluster: UInt64
     public var kind: Kind
-    /// When it was made: milliseconds since 1970 by the clock of who made it.
+    /// The creation time by the writer's clock, in milliseconds since 1970.
     public var time: UInt64
     public var random: UInt64
 
-    /// Of a new object. `now`: milliseconds since 1970.
+    /// Names a new object. `now` is in milliseconds since 1970.
     init(_ kind: Kind, of cluster: UInt64, at now: UInt64) {
         self.cluster = cluster
         self.kind = kind

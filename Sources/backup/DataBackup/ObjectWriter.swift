@@ -7,13 +7,12 @@ import Cryptography
 import KVBase
 
 struct ObjectWriter {
-    /// Rows of a block, about: what a reader has in memory of each object.
+    /// The approximate size of a block's rows, which a reader holds in memory for each object.
     private static let blockBytes = 256 << 10
 
     let id: ObjectID
-    /// Of each table that has rows here, in order.
+    /// One part for each table that has rows here, in order.
     private(set) var parts: [ChangePart] = []
-    /// Rows that were added.
     private(set) var rows: UInt64 = 0
     private var trailer: Trailer
     private let cipher: BlockCipher
@@ -24,7 +23,7 @@ struct ObjectWriter {
     private var blockRows: UInt32 = 0
     private var lastKey: Bytes = []
 
-    /// `level`: of compression.
+    /// `level` is the compression level.
     init(
         _ id: ObjectID, _ seal: ObjectEncryption, version: ObjectVersion,
         level: Int32 = Zstd.levelDefault
@@ -41,7 +40,7 @@ struct ObjectWriter {
         output.write(trailer.ownMagic)
     }
 
-    /// About what it would be now.
+    /// The approximate size of the object so far.
     var byteCount: Int { output.count + block.count }
 
     /// Precondition: in order of table, key and sequencer.
@@ -80,7 +79,7 @@ struct ObjectWriter {
         try change.withUnsafeChange { (change) throws(DatabaseError) in try add(change) }
     }
 
-    /// No more rows come: their parts are whole now.
+    /// Ends the rows, which completes their parts.
     mutating func endRows() throws(DatabaseError) { try endPart() }
 
     /// The object. Precondition: the rows were ended.

@@ -12,8 +12,8 @@ public struct PageWriter {
     private var header: PageHeader
     private var digest = RecordDigest()
 
-    /// `header`: with the range from the first key on; its end, `records` and `digest` are filled in by `finish`. `now`:
-    /// milliseconds since 1970.
+    /// The range in `header` gives the first key; `finish` fills in its end, `records` and
+    /// `digest`. `now` is in milliseconds since 1970.
     public init(_ header: PageHeader, for archive: DataArchive, now: UInt64) {
         self.header = header
         object = ObjectWriter(
@@ -21,11 +21,11 @@ public struct PageWriter {
             version: ObjectVersion(header), level: Zstd.levelFast)
     }
 
-    /// About what it would be now, compressed.
+    /// The approximate compressed size of the page so far.
     public var byteCount: Int { object.byteCount }
     public var records: UInt64 { digest.records }
 
-    /// Precondition: in order of keys, no tombstone. `body`: the flags byte and what lies behind it.
+    /// Precondition: keys ascend, and there are no tombstones. `body` starts with the flags byte.
     public mutating func add(
         _ routedKey: UnsafeRawBufferPointer, _ sequencer: Sequencer, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
@@ -43,7 +43,7 @@ public struct PageWriter {
         }
     }
 
-    /// The object with what it is. `end`: the page has every record below it; nil: all.
+    /// Returns the object and its description. The page has all records below `end` (nil for all).
     public mutating func finish(
         end: Bytes?
     ) throws(DatabaseError) -> (object: Bytes, page: StoredPage) {

@@ -6,7 +6,8 @@ import NodeCore
 import ObjectStore
 import ShardCore
 
-/// The catalog has only compressed sizes, so the block indexes of a sample of objects are read.
+/// Estimates a restore's size. The catalog has only compressed sizes, so the block indexes of a
+/// sample of objects are read.
 public struct RestoreSize {
     /// One table's rows in one object.
     private struct Extent {
@@ -26,7 +27,7 @@ public struct RestoreSize {
         }
     }
 
-    /// Each costs a request to the store.
+    /// The most objects that are sampled, since each costs a request to the store.
     private static let samplesMax = 16
     /// Two lengths precede the record's header.
     private static let rowOverhead = 8 + StorageLayout.recordHeaderByteCount

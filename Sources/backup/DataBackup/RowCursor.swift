@@ -4,19 +4,18 @@ import BackupCore
 import KVBase
 
 struct RowCursor {
-    /// In the place of a record's length.
+    /// Stored instead of a record's length to mark a deletion.
     static let deleted = UInt32.max
 
     private let object: StoredObject
     private let range: KeyRange
-    /// Of one call to the store, about.
+    /// The approximate number of bytes fetched by one call to the store.
     private let fetchBytes: Int
     private var places: Range<Int>
     private var table: TableID
     private var rows: Bytes = []
     private var offset = 0
 
-    /// All rows.
     init(_ object: StoredObject, fetchBytes: Int) {
         self.object = object
         self.fetchBytes = fetchBytes
@@ -58,7 +57,7 @@ struct RowCursor {
         }
     }
 
-    /// Blocks of one table, as many as one call may bring.
+    /// Fetches as many blocks of one table as one call allows.
     private mutating func fetch() throws(DatabaseError) {
         let first = places.lowerBound
         table = object.blocks[first].table

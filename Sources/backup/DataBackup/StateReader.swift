@@ -4,12 +4,12 @@ import BackupCore
 import KVBase
 import ObjectStore
 
-/// Merges pages with what changed since. Changes come first, by passes: as many keys at once as their newest versions fit in
-/// memory. Of the pages a few blocks are there.
+/// Reads a restored state by merging pages with later changes. Changes are loaded in passes of as
+/// many keys as fit in memory, while only a few blocks of pages are held.
 public struct StateReader {
-    /// Of changes.
+    /// The memory limit for changes.
     private static let changesBytesMax = 64 << 20
-    /// Of one call to the store.
+    /// The number of bytes fetched by one call to the store.
     private static let fetchBytes = 4 << 20
 
     private let archive: DataArchive
@@ -18,7 +18,7 @@ public struct StateReader {
     private var merge = StateMerge([])
     /// Keys of the pass under way; nil before the first.
     private var pass: KeyRange?
-    /// The next of the plan's pieces to look at, and the rows of the one before.
+    /// The index of the plan's next piece, and the rows of the previous one.
     private var piece = 0
     private var rows: RowCursor?
     private var isDone = false
@@ -35,8 +35,8 @@ public struct StateReader {
         bytesMax = changesBytesMax
     }
 
-    /// The next records, about so many bytes; none at the end. After an error it is of no more use: what is damaged is known
-    /// then, and the next plan leaves it out.
+    /// Returns about `bytesMax` of records, or none at the end. After an error the reader is
+    /// unusable, but the damage is remembered and the next plan avoids it.
     public mutating func next(_ bytesMax: Int) throws(DatabaseError) -> [RecordChange] {
         var records: [RecordChange] = []
         try read(bytesMax) { records.append(RecordChange(copying: $0)) }
@@ -86,7 +86,7 @@ public struct StateReader {
         }
     }
 
-    /// Looks through all changes for the newest of the next keys.
+    /// Starts a pass, which scans all changes for the newest versions of the next keys.
     private mutating func begin(at start: Bytes?) throws(DatabaseError) {
         guard !plan.pieces.isEmpty else {
             isDone = true

@@ -10,18 +10,17 @@ struct StoredObject: Sendable {
     typealias Source = @Sendable (ObjectPart) throws(DatabaseError) -> Bytes
 
     let id: ObjectID
-    /// Of the whole object.
     let bytes: UInt64
-    /// By kind.
+    /// The encoded description, whose format depends on the object's kind.
     let description: Bytes
     let blocks: [BlockLocation]
     private let magic: UInt64
     private let cipher: BlockCipher
     private let source: Source
-    /// What came with the first look: small objects are there whole.
+    /// The bytes of the first read, which contain a small object entirely.
     private let tail: Bytes
 
-    /// Of most objects the whole description comes with the first look.
+    /// The size of the first read, which covers the whole description of most objects.
     static let tailBytes = 64 << 10
 
     init(
@@ -76,9 +75,9 @@ struct StoredObject: Sendable {
         }
     }
 
-    /// Those that may have rows of the range.
+    /// Returns the blocks that may have rows of the range.
     func blocks(of table: TableID, in range: KeyRange) -> Range<Int> {
-        // The first that begins behind what is meant; the one before the first inside may hold its first keys.
+        // Finds the first block that begins after a bound. The first keys may be in the one before.
         func first(_ isBehind: (BlockLocation) -> Bool) -> Int {
             var (low, high) = (0, blocks.count)
             while low < high {
@@ -100,12 +99,12 @@ struct StoredObject: Sendable {
         return start..<max(start, end)
     }
 
-    /// Of the whole object: the one thing that no checksum covers.
+    /// Checks the start of a whole object, which is the only part that no checksum covers.
     func beginsRight(_ object: Bytes) -> Bool {
         object.starts(with: withUnsafeBytes(of: magic.littleEndian) { Bytes($0) })
     }
 
-    /// The rows of some blocks, one behind the other, by one call to the store.
+    /// Returns the concatenated rows of some blocks, with one call to the store.
     func rows(of places: Range<Int>) throws(DatabaseError) -> Bytes {
         guard let first = places.first, let last = places.last else { return [] }
         let range = blocks[first].range.lowerBound..<blocks[last].range.upperBound
@@ -114,7 +113,7 @@ struct StoredObject: Sendable {
             if start >= 0 { return try rows(of: places, in: tail[start..<start + range.count]) }
             return try rows(of: places, in: try source(.bytes(range))[...])
         } catch {
-            // They may have been damaged on their way only.
+            // They may have been damaged only in transit.
             guard error.fault == .damaged else { throw error }
             return try rows(of: places, in: try source(.bytes(range))[...])
         }
@@ -142,7 +141,7 @@ struct StoredObject: Sendable {
         return rows
     }
 
-    /// Reads the description, of which `body` must leave nothing.
+    /// Decodes the description, which `body` must read to its end.
     func describe<Description>(
         _ body: (inout ByteReader) throws(DatabaseError) -> Description
     ) throws(DatabaseError) -> Description {
@@ -151,7 +150,7 @@ struct StoredObject: Sendable {
         }
     }
 
-    /// What does not decode is damaged.
+    /// Runs `body`, and reports a decoding error as damage to the object.
     private static func reading<Result>(
         _ name: String, _ body: () throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {

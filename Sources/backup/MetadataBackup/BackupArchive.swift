@@ -12,9 +12,9 @@ public struct BackupState: Hashable, Sendable {
     public var at: UInt64
     /// In order of key; without leases.
     public var records: [MetadataRecord]
-    /// Objects on the shortest way to it that could not be used; it was put together from others.
+    /// The unusable objects on the shortest path to this state, which was built from others.
     public var findings: [BackupFinding] = []
-    /// Why it may not be the one of the time that was asked for; nil when it surely is.
+    /// Why this may not be the state at the requested time, or nil if it certainly is.
     public var doubt: String?
 }
 
@@ -28,9 +28,9 @@ public enum BackupProgress: Hashable, Sendable {
 public struct BackupArchive: Sendable {
     public let destination: any ObjectStore
     let keys: ArchiveKeys
-    /// Objects may go while they are read: how often to start over.
+    /// How often a read starts over, since objects may be deleted while they are read.
     static let attemptsMax = 3
-    /// Milliseconds between the clocks of two machines that are in order.
+    /// The largest difference between the clocks of two healthy machines, in milliseconds.
     private static let clockDifferenceMax: UInt64 = 60_000
 
     public init(_ destination: any ObjectStore, keys: ArchiveKeys = .none) {
@@ -45,8 +45,7 @@ public struct BackupArchive: Sendable {
         BackupCatalog(listing: try destination.list())
     }
 
-    /// Stores an object, then reads it back: what does not come back as it was is an error. Answers
-    /// its size in bytes.
+    /// Stores an object, verifies it by reading it back, and returns its size in bytes.
     @discardableResult
     public func store(
         _ object: BackupObject, progress: (BackupProgress) -> Void = { _ in }
@@ -90,13 +89,13 @@ public struct BackupArchive: Sendable {
         try state(progress) { (_) throws(DatabaseError) in revision }
     }
 
-    /// The newest state that was reached at the wall clock `time`, milliseconds since 1970, or
-    /// before. What has a time behind `now` was made under a clock that was ahead.
+    /// Returns the newest state at or before `time`, in milliseconds since 1970. Times after `now`
+    /// are taken to come from a clock that was ahead.
     public func state(
         asOf time: UInt64, now: UInt64 = .max,
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> BackupState {
-        // Of the first look: without a damaged object the way must lead as far as with it.
+        // The first attempt's target, which later attempts must reach without the damaged object.
         var found: (revision: Revision, doubt: String?)?
         var state = try state(progress) { (catalog) throws(DatabaseError) in
             if let found { return found.revision }
@@ -145,9 +144,8 @@ public struct BackupArchive: Sendable {
         )
     }
 
-    /// The state at the revision that `target` finds in the catalog. In the place of what is
-    /// damaged others are taken, if they lead there too. Objects may be put together or go while
-    /// they are read; then it starts over with what is there now.
+    /// Returns the state at the revision that `target` finds in the catalog. It works around
+    /// damaged objects, and starts over if objects are compacted or deleted while it reads.
     private func state(
         _ progress: (_ done: Int, _ total: Int) -> Void,
         at target: (BackupCatalog) throws(DatabaseError) -> Revision
@@ -192,7 +190,7 @@ public struct BackupArchive: Sendable {
         }
     }
 
-    /// `reading` is the object that it came to.
+    /// `reading` is set to the object that is being read.
     private func state(
         along path: [BackupName], to revision: Revision,
         _ progress: (_ done: Int, _ total: Int) -> Void, _ reading: inout BackupName?

@@ -1,10 +1,10 @@
-// What a backup holds, as its listing tells: which revisions can be restored, from which objects, and
-// which objects are not needed any more. Pure.
+// What a backup's listing shows: which revisions can be restored from which objects, and which
+// objects are obsolete. It does no I/O.
 
 import KVBase
 
 public struct BackupCatalog: Hashable, Sendable {
-    /// In order.
+    /// The backup objects, sorted by revision.
     public let objects: [BackupName]
     /// Names that are not those of objects.
     public let strangers: [String]
@@ -23,7 +23,7 @@ public struct BackupCatalog: Hashable, Sendable {
         self.strangers = strangers
     }
 
-    /// As if these objects were not there.
+    /// Returns the catalog without these objects.
     func without(_ names: Set<BackupName>) -> BackupCatalog {
         guard !names.isEmpty else { return self }
         return BackupCatalog(
@@ -64,7 +64,7 @@ public struct BackupCatalog: Hashable, Sendable {
         return spans
     }
 
-    /// The revisions that cannot be restored although objects are there, or were, when `spans` can.
+    /// Returns the revisions outside `spans` that have or had objects, but cannot be restored.
     func holes(between spans: [ClosedRange<Revision>]) -> [ClosedRange<Revision>] {
         var holes: [ClosedRange<Revision>] = []
         guard let last = objects.last else { return holes }
@@ -94,11 +94,12 @@ public struct BackupCatalog: Hashable, Sendable {
         return nil
     }
 
-    /// The newest revision that was there at the wall clock `time`, milliseconds since 1970, as far
-    /// as names tell, and the logs that may hold later ones of that time. Nil when there is none.
+    /// Returns the newest revision that object names show to have existed at `time`, in
+    /// milliseconds since 1970, and the logs that may hold later revisions up to that time. Nil if
+    /// there is none.
     ///
-    /// A clock may have been ahead for a while. Then something older follows an object, and its own
-    /// time says nothing.
+    /// An object that is followed by an older one was written by a fast clock, so its time is
+    /// ignored.
     func reached(at time: UInt64) -> (revision: Revision, then: [BackupName])? {
         guard let last = objects.last(where: { $0.at <= time }) else { return nil }
         var logs: [BackupName] = []
@@ -111,12 +112,12 @@ public struct BackupCatalog: Hashable, Sendable {
         return (last.to, logs)
     }
 
-    /// What may be deleted so that every state of the last `span` milliseconds can still be
-    /// restored. The newest snapshot that is not younger, and what follows it, always stay. `idle`:
+    /// Returns what can be deleted while every state of the last `span` milliseconds stays
+    /// restorable. The newest snapshot of at least that age stays, with all that follows. `idle` is
     /// how long the newest object has been the newest.
     ///
-    /// Ages are added up from object to object, so no present clock counts; and as the objects'
-    /// times are those of clocks too, no step between two counts for more than `stepMax`.
+    /// Ages are summed from object to object, so the current clock does not matter. Each step
+    /// counts for at most `stepMax`, in case a clock jumped.
     public func surplus(
         keeping span: UInt64, idle: UInt64 = 0, stepMax: UInt64 = .max
     ) -> [BackupName] {
@@ -131,8 +132,8 @@ public struct BackupCatalog: Hashable, Sendable {
         return []
     }
 
-    /// The fewest logs from the revision after `revision` on, as far as each follows the one before. Logs
-    /// overlap when a controller stored one and died before it knew, and while several become one.
+    /// Returns the fewest consecutive logs that follow `revision`. Logs overlap if a controller
+    /// died just after storing one, and while they are being merged.
     private func chain(after revision: Revision) -> [BackupName] {
         var chain: [BackupName] = []
         var reached = revision

@@ -1,19 +1,17 @@
-// Makes room, an object at a time: deletes what retention does not want, and puts the logs between
-// two snapshots together: changes come every second, and an object for each would make a backup of
-// a week one of a million objects.
+// Deletes expired objects and merges the logs between two snapshots, one object at a time. With a
+// log every second, a week's backup would otherwise have a million objects.
 //
-// One small step at a time, so that the logs of now need not wait. What a log holds is deleted only after
-// the object that replaces it was stored and read back; newest first, so that at every moment what is left
-// leads on without a gap.
+// Steps are small, so that new logs need not wait. A log is deleted only after its replacement was
+// stored and read back, newest first, so that the rest never has a gap.
 
 import KVBase
 import ObjectStore
 
 struct BackupMerge: Sendable {
-    /// Changes of one merged log, about: what is in memory while it is put together.
+    /// The approximate size of one merged log, which is held in memory while it is built.
     static let bytesMax = 4 << 20
 
-    /// Each in order, without a gap, all between the same two snapshots.
+    /// The runs of logs to merge. Each is sorted, has no gap, and lies between two snapshots.
     private var runs: [[BackupName]]
     /// Logs of the first run whose events are here, and those that another one holds as well.
     private var taken: [BackupName] = []
@@ -22,8 +20,8 @@ struct BackupMerge: Sendable {
     private var bytes = 0
     private var deletions: [BackupName]
 
-    /// `runs`: see `BackupCatalog.mergeable`; `surplus`, in order, goes first, the newest before
-    /// the others.
+    /// For `runs`, see `BackupCatalog.mergeable`. The sorted `surplus` is deleted first, newest
+    /// first.
     init(_ runs: [[BackupName]], deleting surplus: [BackupName]) {
         self.runs = runs
         deletions = surplus
@@ -50,7 +48,7 @@ struct BackupMerge: Sendable {
         } else if let object = try archive.firstSound(of: [name]) {
             try take(object, cluster)
         } else {
-            // A damaged one stays, and parts what is before it from what is behind it.
+            // A damaged log stays, and separates the logs before it from those after it.
             try finish(archive, cluster)
         }
         if runs[0].isEmpty {
@@ -103,8 +101,8 @@ extension MetadataChange {
 }
 
 extension BackupCatalog {
-    /// The logs above `revision` up to the newest snapshot that can be put together: runs without a gap,
-    /// each between two snapshots, of two objects at least.
+    /// Returns the runs of logs above `revision` that can be merged. Each has at least two objects
+    /// and no gap, and lies between two snapshots.
     func mergeable(above revision: Revision) -> [[BackupName]] {
         let marks = snapshots.map(\.to)
         guard let newest = marks.last else { return [] }
@@ -116,7 +114,7 @@ extension BackupCatalog {
             if run.count > 1 { runs.append(run) }
             run = []
         }
-        // Of two that begin alike the longer one first: it holds the other.
+        // Of two logs with the same start, the longer one comes first, as it contains the other.
         let logs = self.logs.filter { $0.to > revision && $0.to <= newest }
             .sorted { ($0.from, $1.to) < ($1.from, $0.to) }
         for log in logs {

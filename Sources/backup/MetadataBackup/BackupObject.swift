@@ -14,7 +14,7 @@ import Compression
 import DataBackup
 import KVBase
 
-/// What an object's name tells: enough to plan a restore from a listing alone.
+/// The parsed name of an object, which suffices to plan a restore from a listing alone.
 public struct BackupName: Hashable, Comparable, Sendable {
     public enum Kind: UInt8, Sendable {
         /// Everything at revision `to`; `from` equals it.
@@ -26,7 +26,7 @@ public struct BackupName: Hashable, Comparable, Sendable {
     public var kind: Kind
     public var from: Revision
     public var to: Revision
-    /// Wall clock of `to`, in milliseconds since 1970.
+    /// When revision `to` was made, in milliseconds since 1970.
     public var at: UInt64
 
     public init(snapshotAt revision: Revision, at: UInt64) {
@@ -44,8 +44,8 @@ public struct BackupName: Hashable, Comparable, Sendable {
         self.at = at
     }
 
-    /// No store comes to a higher revision, and no clock to a later time (the year 10889): names
-    /// and events with one are none, and whoever counts on from another does not overflow.
+    /// Names and events with a higher revision or time (the year 10889) are invalid, so that
+    /// arithmetic on valid ones cannot overflow.
     static let numberMax: UInt64 = 1 << 48
 
     /// `snapshot-R-AT.rkb` and `log-FROM-TO-AT.rkb`, each number in 16 hexadecimal digits.
@@ -57,7 +57,7 @@ public struct BackupName: Hashable, Comparable, Sendable {
         }
     }
 
-    /// How messages begin that are about it.
+    /// The start of messages about this object.
     var subject: String { "backup object \(text)" }
 
     /// Nil when it is not the name of an object.
@@ -100,7 +100,7 @@ public struct BackupEvent: Hashable, Sendable {
 public struct BackupObject: Hashable, Sendable {
     public enum Contents: Hashable, Sendable {
         case snapshot([MetadataRecord])
-        /// Every revision of its name, one after the other.
+        /// All revisions in the object's range, in order.
         case log([BackupEvent])
     }
 
@@ -109,13 +109,13 @@ public struct BackupObject: Hashable, Sendable {
     private static let encryptedMagic: UInt64 = 0x3230_504B_4242_4B52  // "RKBBKP02"
     /// More than any snapshot of a metadata store: a damaged length must not exhaust the memory.
     static let bodyBytesMax: UInt64 = 16 << 30
-    /// Between two words on the progress.
+    /// The number of records between two progress reports.
     private static let recordsPerStep = 4_096
 
     public var name: BackupName
     public var cluster: UInt64
     public var contents: Contents
-    /// Of a snapshot: no log held the revisions from here up to it when it was stored. Nil: logs led to it.
+    /// For a snapshot, the first revision that no log held when it was stored. Nil without a gap.
     public var gapFrom: Revision?
 
     public init(name: BackupName, cluster: UInt64, contents: Contents) {
@@ -160,8 +160,8 @@ public struct BackupObject: Hashable, Sendable {
         return writer.take()
     }
 
-    /// Reads an object that was stored as `name`. Any change of any byte is found. Throws `.newer` for one that a
-    /// later version stored, and `.refused` if its key is not among `keys`.
+    /// Decodes the object stored as `name`, detecting any changed byte. Throws `.newer` if a later
+    /// release wrote it, and `.refused` if its key is not among `keys`.
     public init(_ bytes: Bytes, named name: BackupName, keys: ArchiveKeys = .none)
         throws(DatabaseError)
     {
@@ -270,7 +270,7 @@ public struct BackupObject: Hashable, Sendable {
     ) throws(DatabaseError) -> [MetadataRecord] {
         var records: [MetadataRecord] = []
         for _ in 0..<(try reader.readUInt64()) {
-            // Leases are not restored: whoever held one is gone.
+            // Leases are not restored, because their holders are gone.
             let record = MetadataRecord(
                 key: try reader.readBytes(), value: try reader.readBytes(),
                 createRevision: try reader.read(), modRevision: try reader.read(), lease: .none)

@@ -3,7 +3,7 @@
 import KVBase
 import ObjectStore
 
-/// The verdict on one object, or on revisions: the problem reads on from the name.
+/// A problem with one object or with some revisions. Its text continues after the name.
 public struct BackupFinding: Hashable, Sendable {
     public var name: String
     public var problem: String
@@ -32,10 +32,10 @@ public struct BackupVerification: Sendable {
     public var findings: [BackupFinding] = []
     /// Revisions that can be restored from sound objects.
     public var spans: [ClosedRange<Revision>] = []
-    /// Revisions between them that were lost before they came into the backup, as it says itself.
+    /// The revisions that the backup itself records as lost before they were stored.
     public var gaps: [ClosedRange<Revision>] = []
 
-    /// One line: `12 objects: all sound`, or what is wrong with it first of all.
+    /// One line, such as `12 objects: all sound`, or else the first problem.
     public var summary: Result<String, DatabaseError> {
         guard !spans.isEmpty else {
             return .failure(DatabaseError(.storageFailed, "nothing can be restored"))

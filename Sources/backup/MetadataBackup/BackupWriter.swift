@@ -8,9 +8,9 @@ import ObjectStore
 public struct BackupSettings: Hashable, Sendable {
     /// Milliseconds between two snapshots.
     public var snapshotEvery: UInt64 = 3_600_000
-    /// A snapshot is taken earlier when so many logs follow the last one, to bound a restore.
+    /// A snapshot is taken earlier when this many logs follow the last one, to bound a restore.
     public var logsMax = 2_000
-    /// Revisions of this many milliseconds can be restored.
+    /// The retention period, in milliseconds.
     public var keep: UInt64 = 7 * 86_400_000
     /// Changes held while the destination does not take them; beyond it they are dropped, and a
     /// snapshot closes the gap.
@@ -22,12 +22,12 @@ public struct BackupSettings: Hashable, Sendable {
 public struct BackupWriter: Sendable {
     /// What an operator wants to know.
     public struct Status: Hashable, Sendable {
-        /// Everything up to here is in the backup, and when it was made (wall clock, milliseconds).
+        /// The newest revision in the backup, and its time in milliseconds since 1970.
         public var revision: Revision = .none
         public var revisionAt: UInt64 = 0
         public var snapshot: Revision = .none
         public var snapshotAt: UInt64 = 0
-        /// Written since the start.
+        /// The number of objects written since the start.
         public var objects: UInt64 = 0
         public var bytes: UInt64 = 0
         public var failures: UInt64 = 0
@@ -41,8 +41,8 @@ public struct BackupWriter: Sendable {
     public var settings: BackupSettings
     private let cluster: UInt64
     public private(set) var status = Status()
-    /// Waiting to be stored, each revision from the first one to the one before `next`. Without a gap the
-    /// first one follows `status.revision`; with one it waits for a snapshot that it follows.
+    /// The consecutive revisions before `next` that wait to be stored. They follow
+    /// `status.revision` or, after a gap, wait for a snapshot that they can follow.
     private var events: [BackupEvent] = []
     private var changeCount = 0
     /// The revision after the last one stored, waiting or lost.
@@ -50,12 +50,12 @@ public struct BackupWriter: Sendable {
     private var logsSinceSnapshot = 0
     private var hasGap = false
     private var isReady = false
-    /// Wall clock when it was last looked for what retention does not want.
+    /// The wall-clock time at which retention last ran.
     private var prunedAt: UInt64 = 0
     /// The newest object then, and how long it has been that.
     private var newest: (name: BackupName, idle: UInt64)?
     private var merge: BackupMerge?
-    /// Logs up to here are put together.
+    /// Logs up to this revision have been merged.
     private var mergedThrough = Revision.none
 
     public init(_ archive: BackupArchive, cluster: UInt64, settings: BackupSettings) {
@@ -64,8 +64,8 @@ public struct BackupWriter: Sendable {
         self.settings = settings
     }
 
-    /// Looks at what the destination holds. Answers the revision from which it wants events; nil: it
-    /// wants a snapshot first.
+    /// Inspects the destination. Returns the revision from which the writer needs events, or nil if
+    /// it needs a snapshot first.
     public mutating func begin() throws(DatabaseError) -> Revision? {
         try attempt { (writer) throws(DatabaseError) in
             let catalog = try writer.archive.catalog()
@@ -78,7 +78,7 @@ public struct BackupWriter: Sendable {
                 writer.hasGap = true
                 return nil
             }
-            // Of damaged ones the next tells whose backup it is.
+            // If an object is damaged, the next one shows whose backup this is.
             let sound = try writer.archive.firstSound(of: [last] + catalog.objects.reversed())
             guard sound?.cluster ?? writer.cluster == writer.cluster else {
                 throw DatabaseError(
@@ -111,8 +111,8 @@ public struct BackupWriter: Sendable {
         changeCount += event.changes.count
     }
 
-    /// Events before `revision` were lost: a snapshot must close the gap. Those that come from there on
-    /// wait for it, as some may be newer than it will be.
+    /// Records that events before `revision` were lost, so that a snapshot must close the gap.
+    /// Later events wait for it, since some may be newer than the snapshot.
     public mutating func loseEvents(before revision: Revision) {
         events.removeAll()
         changeCount = 0
@@ -123,8 +123,7 @@ public struct BackupWriter: Sendable {
     /// Whether something that happened is not in the backup yet.
     public var isBehind: Bool { !isReady || hasGap || hasEvents }
 
-    /// Whether a snapshot is due at the wall clock `now`. When nothing has changed since the last one,
-    /// that one is as good.
+    /// Whether a snapshot is due at the wall-clock time `now`. None is if nothing has changed.
     public func wantsSnapshot(now: UInt64) -> Bool {
         isReady
             && (hasGap || logsSinceSnapshot >= settings.logsMax
@@ -132,8 +131,8 @@ public struct BackupWriter: Sendable {
                     && (hasEvents || status.revision > status.snapshot))
     }
 
-    /// Whether `snapshotEvery` lies between `time` and `now`, whichever is the later one: the clock
-    /// that told `time` may have been ahead.
+    /// Whether `time` and `now` differ by `snapshotEvery` in either direction, since the clock that
+    /// gave `time` may have been ahead.
     private func isDue(since time: UInt64, _ now: UInt64) -> Bool {
         max(time, now) - min(time, now) >= settings.snapshotEvery
     }
@@ -178,12 +177,12 @@ public struct BackupWriter: Sendable {
         events.removeAll { $0.revision <= snapshot.revision }
         changeCount = events.reduce(0) { $0 + $1.changes.count }
         next = max(next, snapshot.revision.next())
-        // Events behind the snapshot may have been lost as well: the next one is to close that gap.
+        // Events after the snapshot may have been lost as well: the next one is to close that gap.
         hasGap = (events.first?.revision ?? next) > snapshot.revision.next()
     }
 
-    /// Looks whether the destination still leads to everything that was stored. When it does not (it was
-    /// emptied, or something else is mounted there) a snapshot must close the gap; answers false.
+    /// Checks that the destination still has everything that was stored. If it was emptied or
+    /// remounted, this returns false, and a snapshot must close the gap.
     public mutating func look() throws(DatabaseError) -> Bool {
         try attempt { (writer) throws(DatabaseError) in
             guard writer.isReady, !writer.hasGap else { return true }
@@ -201,14 +200,14 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// Whether retention is to be seen to at the wall clock `now`, although no snapshot was.
+    /// Whether retention is due at the wall-clock time `now`, even without a new snapshot.
     public func wantsPruning(now: UInt64) -> Bool {
         isReady && !hasGap && !isMerging && isDue(since: prunedAt, now)
             && isDue(since: status.snapshotAt, now)
     }
 
-    /// Finds out what retention does not want any more, as of the wall clock `now`, and what can be
-    /// put together: `mergeStep` sees to it. Deletes what interrupted writes left.
+    /// Plans what to delete and merge as of `now`, for `mergeStep` to carry out. Also deletes what
+    /// interrupted writes left behind.
     public mutating func prune(now: UInt64) throws(DatabaseError) {
         let before = prunedAt
         prunedAt = now
@@ -223,8 +222,7 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// A clock that is ahead for a while makes nothing older by more than an eighth of what is
-    /// kept.
+    /// A clock that jumps ahead ages objects by at most an eighth of the retention period.
     private mutating func surplus(
         of catalog: BackupCatalog, since before: UInt64, now: UInt64
     ) -> [BackupName] {
@@ -240,8 +238,7 @@ public struct BackupWriter: Sendable {
     /// Whether `mergeStep` has something to do.
     public var isMerging: Bool { merge != nil }
 
-    /// Goes on deleting what is not wanted and putting logs below the newest snapshot together, by
-    /// one object. When it fails all stay as they are until the next `prune`.
+    /// Deletes or merges one more object. After a failure, the rest waits for the next `prune`.
     public mutating func mergeStep() throws(DatabaseError) {
         do throws(DatabaseError) {
             if try merge?.step(archive, cluster: cluster) == false { merge = nil }
@@ -263,7 +260,7 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// Notes how an access to the destination ended.
+    /// Runs an access to the destination, and records its result in the status.
     private mutating func attempt<Value>(
         _ body: (inout BackupWriter) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {

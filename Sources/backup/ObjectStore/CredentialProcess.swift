@@ -6,7 +6,8 @@ import HTTPClient
 import KVBase
 import Threads
 
-/// Its arguments and output may be secret, so messages name only the program.
+/// Runs a `credential_process`. Its arguments and output may be secret, so messages name only the
+/// program.
 struct CredentialProcess: Hashable {
     private static let outputBytesMax = 64 << 10
 

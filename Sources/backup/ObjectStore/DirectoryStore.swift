@@ -6,18 +6,18 @@ import KVBase
 public final class DirectoryStore: ObjectStore {
     public let path: String
     public var description: String { path }
-    /// A network mount has round trips too.
+    /// Requests run concurrently, because a network mount has round trips too.
     public let pool = RequestPool(width: 4)
 
     private let creates: Bool
     private static let partialSuffix = ".partial"
-    /// Of one system call.
+    /// The most bytes that one system call transfers.
     private static let pieceBytes = 1 << 20
-    /// Seconds without a change after which nobody writes a partial file any more: its writer died.
+    /// A partial file that is unchanged for this many seconds was abandoned by its writer.
     private static let abandonedAfter = 3_600
 
-    /// Does not look at it yet: a directory that is not there now may be there later. With `creates`
-    /// it is made when it is first used, if its parent exists.
+    /// Does no I/O, since the directory may appear later. With `creates`, it is created on first
+    /// use if its parent exists.
     public init(path: String, creates: Bool = true) {
         self.path = path
         self.creates = creates
@@ -73,7 +73,7 @@ public final class DirectoryStore: ObjectStore {
             }
             if count < 0, errno == EINTR { continue }
             guard count >= 0 else { throw Self.failure("read \(file)") }
-            // Somebody has cut it: what is there is what there is.
+            // The file was truncated meanwhile, so return what was read.
             guard count > 0 else { return Bytes(bytes[..<done]) }
             done += count
         }
@@ -101,7 +101,7 @@ public final class DirectoryStore: ObjectStore {
         }
     }
 
-    /// Without the files that are being written: they are no objects yet.
+    /// Omits files that are still being written, which are not objects yet.
     public func list() throws(DatabaseError) -> [String] {
         try files().filter { !$0.hasSuffix(Self.partialSuffix) }
     }
@@ -126,8 +126,7 @@ public final class DirectoryStore: ObjectStore {
 
     // MARK: Helpers
 
-    /// Every name in the directory, in order, but for directories in it: file systems have some of their own there,
-    /// as `lost+found`.
+    /// Returns the sorted names in the directory, except subdirectories such as `lost+found`.
     private func files() throws(DatabaseError) -> [String] {
         try prepare()
         guard let stream = opendir(path) else { throw Self.failure("read directory \(path)") }

@@ -5,10 +5,10 @@ import KVBase
 /// A piece of an object.
 public enum ObjectPart: Hashable, Sendable {
     case bytes(Range<Int>)
-    /// So many at its end.
+    /// This many bytes at the end of the object.
     case last(Int)
 
-    /// Of an object that has `count` bytes. What lies beyond its end is left out.
+    /// Returns the byte range within an object of `count` bytes, clipped to its end.
     public func range(in count: Int) -> Range<Int> {
         switch self {
         case .bytes(let range): range.clamped(to: 0..<count)
@@ -33,28 +33,28 @@ public struct ObjectInventory: Hashable, Sendable {
 public protocol ObjectStore: AnyObject, Sendable {
     /// For messages: a path or a URL, without secrets.
     var description: String { get }
-    /// Seconds since 1970 by the store's own clock, when it last answered; nil where it has none.
+    /// The store's clock at its last response, in seconds since 1970. Nil if it has none.
     var clock: UInt64? { get }
     /// Runs requests to this store concurrently.
     var pool: RequestPool { get }
-    /// Durable when it returns. An object of that name is replaced. `progress` is told how many bytes went, as far
-    /// as that is known.
+    /// Stores an object durably, replacing any of that name. `progress` gets the bytes sent, if
+    /// known.
     func put(_ name: String, _ bytes: Bytes, progress: (Int) -> Void) throws(DatabaseError)
     /// Like `put`, for a caller that reads the object back, so that the store need not do that too.
     func putUnconfirmed(_ name: String, _ bytes: Bytes, progress: (Int) -> Void)
         throws(DatabaseError)
-    /// `progress`: how many bytes came.
+    /// Reads an object. `progress` gets the number of bytes received.
     func get(_ name: String, progress: (Int) -> Void) throws(DatabaseError) -> Bytes
     func get(_ name: String, _ part: ObjectPart) throws(DatabaseError) -> Bytes
     /// Every name, in order.
     func list() throws(DatabaseError) -> [String]
-    /// Every name that begins with `prefix` and comes behind `name`, in order.
+    /// Every name that begins with `prefix` and comes after `name`, in order.
     func list(prefix: String, after name: String) throws(DatabaseError) -> [String]
     /// Like `list`, and finds archived objects, which may take a request for each of them.
     func inventory(prefix: String) throws(DatabaseError) -> ObjectInventory
     /// No error when there is none of that name.
     func delete(_ name: String) throws(DatabaseError)
-    /// Removes what puts that were interrupted left behind; never that of one under way.
+    /// Removes what interrupted puts left behind, but never the data of a running one.
     func sweep() throws(DatabaseError)
     /// From another thread: ends the call under way, as far as it can, and refuses later ones.
     func abort()
@@ -76,7 +76,7 @@ extension ObjectStore {
         let whole = try get(name)
         return Bytes(whole[part.range(in: whole.count)])
     }
-    /// Not a default argument below: that would bypass the store's own method, and list everything.
+    /// A default argument instead would bypass the store's own method, and list everything.
     public func list(prefix: String) throws(DatabaseError) -> [String] {
         try list(prefix: prefix, after: "")
     }

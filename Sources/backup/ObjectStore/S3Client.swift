@@ -16,7 +16,7 @@ final class S3Client: Sendable {
     private static let pauseMin = Nanoseconds.milliseconds(100)
     /// No retry starts later than this.
     private static let retryTime = Nanoseconds.seconds(15)
-    /// The same for an endpoint that has never responded, which is probably a wrong one.
+    /// The retry limit for an endpoint that has never responded, and so is probably wrong.
     private static let firstRetryTime = Nanoseconds.seconds(4)
     /// A stalled request is soon sent again, on another connection, and then waits long enough for a
     /// slow server. The first limit is above the connect timeout, which gets no such second attempt.

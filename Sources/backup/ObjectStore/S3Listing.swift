@@ -9,7 +9,8 @@ struct S3Listing {
         var hasArchiveClass = false
     }
 
-    /// Of Amazon S3 and Alibaba OSS. Google's ARCHIVE and Amazon's GLACIER_IR are always readable.
+    /// The offline classes of Amazon S3 and Alibaba OSS. Google's ARCHIVE and Amazon's GLACIER_IR
+    /// are always readable.
     private static let archiveClasses: Set<String> = [
         "GLACIER", "DEEP_ARCHIVE", "Archive", "ColdArchive", "DeepColdArchive",
     ]

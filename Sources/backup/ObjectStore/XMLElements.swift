@@ -21,7 +21,6 @@ struct XMLElements {
 
     var root: String? { elements.first?.name }
 
-    /// The text of the first element with this name.
     subscript(name: String) -> String? { elements.first { $0.name == name }?.text }
 
     /// Precondition: less than 2 GiB.

@@ -6,11 +6,11 @@ import KVBase
 import ShardCore
 
 extension RestoreInquiry {
-    /// For so long behind a moment, in nanoseconds by `clock`, what a replica that is there held then may be on its way.
+    /// How long after a recovery point a live replica's changes may still arrive, in nanoseconds.
     private static let arrivalTime: UInt64 = 7_000_000_000
 
     func planCopies(_ source: Table, _ coverage: Coverage) throws(DatabaseError) -> RestoreRequest {
-        // Owners order writes each for itself: no sequencer of a record is a moment of them all.
+        // Each owner orders writes on its own, so no record's sequencer is a common recovery point.
         if let moment, moment != Sequencer(endOf: moment.time) {
             throw DatabaseError(
                 .invalidRequest,
@@ -62,7 +62,7 @@ extension RestoreInquiry {
         return request
     }
 
-    /// The replica dates what it takes later than it is: a time says little of it.
+    /// Whether the replica's sequencers are ahead of the clock, so that a time says little of it.
     private func isAhead(_ stream: TableID, _ coverage: Coverage) -> Bool {
         guard let moment, let clock else { return false }
         return coverage.archive.ahead(of: clock, stream, .all, at: moment) != nil

@@ -5,25 +5,24 @@ import ControllerCore
 import KVBase
 import ShardCore
 
-/// What an operator asks for.
+/// An operator's request to restore a table, from which a restore is planned.
 public struct RestoreInquiry: Sendable {
     /// The uncompressed bytes that the plans read; nil if unknown.
     public typealias SizeEstimator = @Sendable ([RestorePlan]) -> UInt64?
 
     public var table: String
-    /// Nil: the newest one that each group has stored.
+    /// The recovery point. Nil selects the newest one that each group has stored.
     public var moment: Sequencer?
     /// Replaces `moment` with the points just before a flush or drop.
     public var deletion: DeletionQuery?
-    /// What it is to be called.
     var name: String
-    /// Of users' keys.
+    /// The range of user keys to restore.
     public var keys: KeyRange
     /// The cluster that stored the records.
     var cluster: UInt64
-    /// Groups that would take it, about.
+    /// The approximate number of groups that would host the table.
     var groups: Int
-    /// How late it is, in nanoseconds since 1970, where the moment is a time. Nil: it is a sequencer.
+    /// The current time in nanoseconds since 1970, if the recovery point is given as a time.
     public var clock: UInt64?
     /// Without it a plan has only the compressed size.
     public var estimateSize: SizeEstimator?
@@ -43,10 +42,10 @@ public struct RestoreInquiry: Sendable {
     }
 
     private static let shardsPerGroup = 4
-    /// As they are stored. Smaller shards restore no faster.
+    /// The smallest shard, in stored bytes. Smaller shards restore no faster.
     private static let shardBytesMin: UInt64 = 16 << 20
 
-    /// Throws `.refused` where the backup cannot give all of it, with the cause and the nearest moments.
+    /// Throws `.refused`, with the cause and the nearest recovery points, if data is missing.
     public func plan(in archive: Archive) throws(DatabaseError) -> RestoreRequest {
         if let deletion {
             let coverage = Coverage(archive)
@@ -123,8 +122,9 @@ public struct RestoreInquiry: Sendable {
         return request
     }
 
-    /// Between pages, so that a shard reads few that others read too, and where the newest moment is another one. A table
-    /// begins with so many shards at most: where it would be more, neighbours share the lower moment, if that is little older.
+    /// Chooses split keys between pages, so that shards share few of them, and where the newest
+    /// recovery point changes. If that makes too many shards, neighbours with similar points share
+    /// the older one.
     private func cuts(of plan: RestorePlan) -> [Bytes] {
         guard plan.partitioning == .range else { return [] }
         if DatabaseID(tableName: name)?.hasTables == false, keys == .all { return [] }
@@ -139,17 +139,18 @@ public struct RestoreInquiry: Sendable {
         }
     }
 
-    /// Beyond it, in nanoseconds, a table is refused rather than restored without its newest records.
+    /// The most by which recovery points in a shard may differ, in nanoseconds. Beyond it, the
+    /// table is refused rather than restored without its newest records.
     private static let spreadMax: UInt64 = 60_000_000_000
 
-    /// `spread`: of the newest moments in one shard, in nanoseconds; 0: they are equal.
+    /// `spread` is how far the newest recovery points in one shard may differ, in nanoseconds.
     private func cuts(of plan: RestorePlan, spread: UInt64) -> [Bytes] {
         let shards = min(max(1, groups * Self.shardsPerGroup), Limits.initialShardsMax / 2)
         let target = max(Self.shardBytesMin, plan.bytes / UInt64(shards))
         var cuts = keys.start.isEmpty ? [] : [keys.start]
         var gathered: UInt64 = 0
         var last: RestorePlan.Piece?
-        /// Of the shard at hand.
+        /// The range of recovery points in the current shard.
         var (lowest, highest) = (Sequencer.highest, Sequencer.zero)
         for piece in plan.pieces {
             (lowest, highest) = (min(lowest, piece.moment), max(highest, piece.moment))
@@ -171,7 +172,7 @@ public struct RestoreInquiry: Sendable {
         return cuts
     }
 
-    /// The newest that can be had of each shard.
+    /// Returns the newest recovery point of each shard.
     private func moments(of plan: RestorePlan, _ ranges: [KeyRange]) -> [Sequencer] {
         ranges.map { range in
             plan.pieces(in: range).map(\.moment).min() ?? plan.moments.lowerBound
@@ -273,7 +274,7 @@ public struct RestoreInquiry: Sendable {
 }
 
 extension ClosedRange<Sequencer> {
-    /// Of a span that a backup covers, also one that lies within a millisecond.
+    /// The latest point to request within this period, even if it is under a millisecond long.
     public var newestToAskFor: Sequencer { Swift.max(lowerBound, upperBound.lastWholeMillisecond) }
 }
 

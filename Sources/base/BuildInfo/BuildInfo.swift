@@ -6,9 +6,9 @@ import KVBase
 public enum BuildInfo {
     public static var version: String { Product.version }
 
-    /// The source revision; `unknown` for a build that nobody stamped (`scripts/stamp-revision`).
+    /// The source revision; `unknown` for a build that was not stamped (`scripts/stamp-revision`).
     public static var revision: String { String(cString: rangekeeper_revision()) }
 
-    /// Both, as `--version` tells them.
+    /// The version and the revision, as `--version` prints them.
     public static var text: String { "\(version) (\(revision))" }
 }

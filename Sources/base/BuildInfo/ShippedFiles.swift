@@ -11,8 +11,8 @@ public enum ShippedFiles {
         return path.lastIndex(of: "/").map { String(path[..<$0]) }
     }
 
-    /// The first of `places` in a directory above `binaries`: below `/usr` for programs in `/usr/bin`, in the source tree
-    /// for those that were built in it.
+    /// Finds the first of `places` in an ancestor of `binaries`: under `/usr` for programs in
+    /// `/usr/bin`, and in the source tree for those built there.
     public static func find(_ places: [String], near binaries: String) -> String? {
         var folder = binaries[...]
         while let slash = folder.lastIndex(of: "/") {
@@ -24,7 +24,6 @@ public enum ShippedFiles {
         return nil
     }
 
-    /// The directory of the runbooks.
     public static func runbooks(near binaries: String) -> String? {
         find(["share/rangekeeper/Runbooks", "Runbooks"], near: binaries)
     }

@@ -4,7 +4,7 @@ import CGlibcExtras
 import Glibc
 import KVBase
 
-/// The caller reaps the process and closes the pipes, which are non-blocking.
+/// A spawned process. The caller reaps the process and closes the pipes, which are non-blocking.
 public struct ChildProcess: Sendable {
     public enum Isolation: Sendable {
         /// Stays in the caller's process group, so it can prompt on the terminal.

@@ -1,4 +1,4 @@
-// gzip of streams (RFC 1952): any number of members, one behind the other.
+// Streaming gzip (RFC 1952), with any number of consecutive members.
 
 import CZlib
 import KVBase
@@ -8,7 +8,7 @@ private let windowBits: Int32 = 15 + 16
 private let streamBytes = Int32(MemoryLayout<z_stream>.size)
 
 public final class GzipUnpacker: Unpacker {
-    /// zlib keeps its address.
+    /// Allocated on the heap, because zlib keeps its address.
     private let stream: UnsafeMutablePointer<z_stream>
     public private(set) var hasMore = false
     public private(set) var isComplete = false

@@ -4,16 +4,16 @@ import KVBase
 
 /// Decompresses one stream. Not for more than one thread.
 public protocol Unpacker: AnyObject {
-    /// Goes on with `packed` from `place` on, and moves `place` behind what it took. Appends at most
-    /// `unpackedPieceBytes` to `plain`, however little input that takes.
+    /// Decompresses `packed` from offset `place`, and advances that past the input used. Appends at
+    /// most `unpackedPieceBytes` to `plain`, however little input that takes.
     func unpack(
         _ packed: Bytes, from place: inout Int, into plain: inout Bytes
     ) throws(DatabaseError)
 
-    /// There is more to be had without further input.
+    /// Whether more output is available without further input.
     var hasMore: Bool { get }
 
-    /// Nothing is missing when the stream ends here.
+    /// Whether the stream may validly end here.
     var isComplete: Bool { get }
 }
 
@@ -21,7 +21,7 @@ public protocol Unpacker: AnyObject {
 public protocol Packer: AnyObject {
     func pack(_ plain: Bytes, into packed: inout Bytes) throws(DatabaseError)
 
-    /// Makes what came since the last end a whole of its own, whatever follows it.
+    /// Completes the data written since the last end, so that it can be decompressed on its own.
     func end(into packed: inout Bytes) throws(DatabaseError)
 }
 

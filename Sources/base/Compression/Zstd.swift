@@ -7,7 +7,7 @@ import KVBase
 public enum Zstd {
     /// zstd's own default: a snapshot of a million shards takes well under a second.
     public static let levelDefault: Int32 = 3
-    /// For what goes on while requests are served.
+    /// The level for compression that runs while requests are served.
     public static let levelFast: Int32 = 1
 
     /// Fails only when there is no memory.

@@ -1,4 +1,4 @@
-// zstd of streams: any number of frames, one behind the other.
+// Streaming zstd, with any number of consecutive frames.
 
 import CZstd
 import KVBase

@@ -4,7 +4,7 @@ public enum Base64 {
     private static let digits = Bytes(
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
     private static let padding = UInt8(ascii: "=")
-    /// 255: no digit.
+    /// The value of each base64 digit, or 255 for a byte that is not a digit.
     private static let values: Bytes = {
         var values = Bytes(repeating: 255, count: 256)
         for (value, digit) in digits.enumerated() { values[Int(digit)] = UInt8(value) }
@@ -27,7 +27,7 @@ public enum Base64 {
         }
     }
 
-    /// Nil when `text` is no base64 with its padding.
+    /// Returns nil unless `text` is correctly padded base64.
     public static func decode(_ text: Bytes) -> Bytes? {
         guard text.count % 4 == 0 else { return nil }
         var bytes: Bytes = []

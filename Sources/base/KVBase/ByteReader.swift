@@ -43,13 +43,13 @@ public struct ByteReader {
             time: try readUInt64(), counter: try readUInt32(), node: NodeID(try readUInt32()))
     }
 
-    /// A 4-byte length, then that many bytes, where they lie.
+    /// Reads a 4-byte length and then that many bytes, without copying them.
     public mutating func readSlice() throws(DatabaseError) -> UnsafeRawBufferPointer {
         let count = Int(try readUInt32())
         return try readRaw(count)
     }
 
-    /// `count` bytes without a length, where they lie.
+    /// Reads `count` bytes that have no length prefix, without copying them.
     @inlinable
     public mutating func readRaw(_ count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
         guard count >= 0, count <= remaining else { throw lack(of: count) }

@@ -7,7 +7,7 @@ public struct ByteWriter: Sendable {
 
     public init() {}
     public init(reserving capacity: Int) { written.reserveCapacity(capacity) }
-    /// Goes on writing behind `bytes`.
+    /// Continues writing after `bytes`.
     public init(continuing bytes: consuming Bytes) { written = bytes }
 
     @inlinable public var count: Int { written.count }
@@ -79,8 +79,8 @@ public struct ByteWriter: Sendable {
 
     public mutating func writeRaw(_ value: Bytes) { written.append(contentsOf: value) }
 
-    /// An integer as it lies in memory, or a tuple of them that leaves no gap between them: much cheaper than one
-    /// after the other. They must be little-endian already.
+    /// Writes an integer, or a tuple of them without padding, as it lies in memory. That is much
+    /// cheaper than writing them one by one. They must already be little-endian.
     @inlinable
     public mutating func writeRaw(bytesOf value: some BitwiseCopyable) {
         withUnsafeBytes(of: value) { written.append(contentsOf: $0) }
@@ -97,7 +97,7 @@ public struct ByteWriter: Sendable {
     /// Empties the buffer and keeps its capacity.
     public mutating func removeAll() { written.removeAll(keepingCapacity: true) }
 
-    /// Hands the buffer out and starts an empty one.
+    /// Returns the buffer, and starts an empty one.
     public mutating func take() -> Bytes {
         var out: Bytes = []
         swap(&out, &written)
@@ -106,7 +106,7 @@ public struct ByteWriter: Sendable {
 }
 
 extension ByteWriter {
-    /// An outcome: 0 for none, else the code, then the message.
+    /// Writes 0 for success, or else the error's code and message.
     public mutating func write(_ error: DatabaseError?) {
         write(error?.code.rawValue ?? 0)
         if let error { write(error.message) }

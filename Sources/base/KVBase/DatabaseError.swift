@@ -41,26 +41,25 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
 }
 
 extension ErrorCode? {
-    /// Of a write: it took effect, or its condition did not hold. With any other error it may come again.
+    /// Whether a write's outcome is final: it took effect, or its condition failed.
     public var settlesWrite: Bool { self == nil || self == .conditionFailed }
 }
 
-/// What an error of a disk means for what comes next.
+/// The kind of a storage error, which decides how a daemon reacts.
 public enum StorageFault: UInt8, Hashable, Sendable {
-    /// There is no room. It goes on by itself once there is.
+    /// The disk is full. Work resumes by itself once there is space.
     case full
     /// The process or the machine has no descriptor or memory left, or does not have an address yet. Nothing is
     /// wrong with the disk, and the same call may succeed a moment later.
     case exhausted
-    /// Bytes are not those that were written.
+    /// The bytes read differ from those that were written.
     case damaged
-    /// A later version wrote there, in a form that this program does not know. Nothing is wrong with it, and
-    /// nothing of it may be changed.
+    /// A later release wrote the data in an unknown format. It is intact and must not be changed.
     case newer
-    /// All else: nothing that the disk says from here on is to be relied on.
+    /// Any other error. The disk cannot be trusted from here on.
     case broken
 
-    /// It passes by itself, and nothing is lost.
+    /// Whether the fault is transient and loses no data.
     public var isPassing: Bool { self == .full || self == .exhausted }
 }
 
@@ -74,9 +73,9 @@ public struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible 
 
     public var code: ErrorCode
     public var message: String
-    /// Of errors that a disk or a file is the reason of. Stays in the process.
+    /// Set if a disk or file caused the error. It is not sent to other processes.
     public var fault: StorageFault?
-    /// Stays in the process.
+    /// The reason is not sent to other processes.
     public var reason: Reason?
 
     public init(_ code: ErrorCode, _ message: String) {
@@ -85,7 +84,7 @@ public struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible 
         fault = code == .storageFailed ? .broken : nil
     }
 
-    /// Whoever asked for what a passing fault kept from being done may ask again.
+    /// Creates a storage error. A request that a transient fault prevented may be retried.
     public init(_ fault: StorageFault, _ message: String) {
         code =
             switch fault {

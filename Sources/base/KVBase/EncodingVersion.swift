@@ -4,7 +4,7 @@
 /// files of a newer one. The version number and its checksum are at fixed offsets, which
 /// distinguishes a newer version from corruption.
 public enum EncodingVersion {
-    /// What a program ends with that finds the version `found` at `place` and knows those up to `known`.
+    /// The fatal error for finding version `found` in `place` when only up to `known` is supported.
     public static func newer(_ place: String, _ found: Int, known: Int) -> DatabaseError {
         DatabaseError(
             .newer,

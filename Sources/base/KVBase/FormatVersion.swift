@@ -9,9 +9,9 @@ public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     case second = 2
     case third = 3
     case fourth = 4
-    /// 0.3.
+    /// Release 0.3.
     case fifth = 5
-    /// 0.4.
+    /// Release 0.4.
     case sixth = 6
     case seventh = 7
 
@@ -27,7 +27,7 @@ public struct FormatVersionRange: Hashable, Sendable {
     public var lowest: UInt8
     public var highest: UInt8
 
-    /// What a daemon that says nothing can do.
+    /// The range assumed for a daemon that reports none.
     public static let first = FormatVersionRange(lowest: 1, highest: 1)
 
     public init(lowest: UInt8, highest: UInt8) {
@@ -60,7 +60,7 @@ public struct FormatVersionMarker: Hashable, Sendable {
         self.version = version
     }
 
-    /// Newer programs may have more to say behind it.
+    /// Ignores trailing bytes, which newer programs may add.
     public init(_ bytes: Bytes) throws(DatabaseError) {
         self = try bytes.withRawBytes { (buffer) throws(DatabaseError) in
             var reader = ByteReader(buffer)

@@ -1,6 +1,6 @@
 // Patterns of MATCH and KEYS, as Redis has them: `*`, `?`, `[abc]`, `[^a-c]`, `\` before a literal.
 
-/// Matches in one pass over the text, without backtracking.
+/// A glob pattern that matches in one pass over the text, without backtracking.
 public struct GlobPattern: Hashable, Sendable {
     /// Limit on the part of a new pattern from its first wildcard to its last. A class counts as one character and
     /// `*` as none. It bounds the work per byte of text to four machine words.
@@ -39,7 +39,6 @@ public struct GlobPattern: Hashable, Sendable {
     /// What every match begins with.
     public var prefix: ArraySlice<UInt8> { bytes.prefix { !"*?[\\".utf8.contains($0) } }
 
-    /// Whether the whole of `text` matches.
     public func matches(_ text: Bytes) -> Bool {
         text.count >= head.count + tail.count && text.starts(with: head)
             && text.suffix(tail.count).elementsEqual(tail)

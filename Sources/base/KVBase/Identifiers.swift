@@ -50,14 +50,15 @@ public struct ShardID: IntegerIdentity {
     public init(rawValue: UInt32) { self.rawValue = rawValue }
 }
 
-/// The version of a shard's ownership; it rises with every split, fence, activation and release.
+/// The version of a shard's ownership; it increases with every split, fence, activation and
+/// release.
 public struct Epoch: IntegerIdentity {
     public let rawValue: UInt32
     public init(rawValue: UInt32) { self.rawValue = rawValue }
     public func next() -> Epoch { Epoch(rawValue &+ 1) }
 }
 
-/// The number of a leadership of a group; it rises with every election.
+/// The number of a leadership of a group; it increases with every election.
 public struct Term: IntegerIdentity {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }

@@ -24,7 +24,6 @@ public enum JSONText {
         bytes.append(UInt8(ascii: "\""))
     }
 
-    /// `text` in quotes, escaped.
     public static func quoted(_ text: String) -> String {
         var bytes: Bytes = []
         append(text, to: &bytes)

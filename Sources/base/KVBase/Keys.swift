@@ -34,7 +34,7 @@ public func compareBytes(_ left: Bytes, _ right: Bytes) -> Int {
     left.withUnsafeBytes { a in right.withUnsafeBytes { b in compareBytes(a, b) } }
 }
 
-/// How many bytes both begin with. Eight at a time: keys may have a million.
+/// The length of the common prefix. It compares eight bytes at a time, as keys can be 1 MiB.
 @inlinable
 public func commonByteCount(
     _ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer
@@ -77,7 +77,7 @@ public struct KeyRange: Hashable, Sendable {
 
     public func contains(_ key: Bytes) -> Bool { key.withUnsafeBytes { contains($0) } }
 
-    /// Some key may be in both.
+    /// Whether some key can be in both ranges.
     public func overlaps(_ other: KeyRange) -> Bool {
         !KeyRange(
             start: compareBytes(start, other.start) < 0 ? other.start : start,
@@ -85,7 +85,7 @@ public struct KeyRange: Hashable, Sendable {
         ).isEmpty
     }
 
-    /// What is left of it beside `others`, in order.
+    /// Returns the parts of this range that `others` do not cover, in order.
     public func without(_ others: [KeyRange]) -> [KeyRange] {
         var left: [KeyRange] = []
         var from = start

@@ -1,7 +1,8 @@
 // The messages that programs identify by their text, because releases 0.1 to 0.3 send or store no code for them.
 
-/// Frozen: older peers write and parse exactly this text. A new distinction gets an `ErrorCode`, a
-/// `DatabaseError.Reason` or a JSON field instead. `LegacyEvents` does the same for the event log.
+/// Error texts that are frozen, because older peers parse them. A new distinction gets an
+/// `ErrorCode`, a `DatabaseError.Reason` or a JSON field instead. `LegacyEvents` does the same for
+/// the event log.
 public enum LegacyText {
     /// Starts the message of `ErrorCode.isTable`. The table's id follows.
     public static let isTablePrefix = "the name is that of table "
@@ -21,17 +22,17 @@ public enum LegacyText {
         message.contains("no verb \(verb)")
     }
 
-    /// For a daemon's `reason` in the security status.
+    /// Tests a daemon's `reason` in the security status.
     public static func isMissingCertificate(_ reason: String) -> Bool {
         reason.hasPrefix("has no certificate")
     }
 
-    /// For a Redis error reply, whose first word is only `ERR`.
+    /// Tests a Redis error reply, whose first word is only `ERR`.
     public static func isMissingTable(_ reply: String) -> Bool { reply.hasSuffix("no such table") }
 
-    /// For a log entry that came without an event.
+    /// Tests a log entry that came without an event.
     public static func isRefusal(_ text: String) -> Bool { text.hasPrefix("refused ") }
 
-    /// For a log entry that came without an event.
+    /// Tests a log entry that came without an event.
     public static func isNodeRemoval(_ text: String) -> Bool { text.contains(") is forgotten: ") }
 }

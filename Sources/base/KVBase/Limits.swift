@@ -1,5 +1,5 @@
-// The bounds that every part agrees on: of what is accepted, and of what carries it. Over a bound the
-// answer is a typed error, not growth. docs/reference/limits.md says who refuses and that everything fits.
+// The limits on requests and on the messages that carry them. Exceeding one is a typed error.
+// docs/reference/limits.md lists where each is enforced, and shows that they fit together.
 
 public enum Limits {
     // MARK: Accepted
@@ -13,7 +13,7 @@ public enum Limits {
     public static let commandFieldsMax = 65_536
     /// Most bytes of one client command, all arguments together.
     public static let commandBytesMax = 64 << 20
-    /// Most bytes and operations of what takes effect at once.
+    /// The most bytes and operations that can take effect atomically.
     public static let atomicBytesMax = 4 << 20
     public static let atomicOperationsMax = 4_096
     /// Most bytes of the commands that a leader evaluates at once, and of their replies.
@@ -21,7 +21,7 @@ public enum Limits {
     /// Most bytes of records and pages that one evaluated command, transaction or script changes, and reads.
     public static let programWriteBytesMax = 6 << 20
     public static let programReadBytesMax = 32 << 20
-    /// Bytes of an inline hash above which it is to become a table.
+    /// An inline hash that exceeds this size is promoted to a table.
     public static let smallHashBytes = 32 << 10
     /// Records in one page of a sorted list unless the client asks otherwise, and the most it may.
     public static let listPageDefault = 500
@@ -31,8 +31,8 @@ public enum Limits {
     public static let initialShardsMax = 4_096
     /// Most bytes of a new table's split points.
     public static let splitBytesMax = 4 << 20
-    /// Most shards of one group, and most bytes of what a group knows of its shards, their keys
-    /// included: it travels in one frame, with room for records beside it.
+    /// The most shards of one group, and the most bytes of its shard table including keys. The
+    /// table must fit one frame, with space left for records.
     public static let groupShardsMax = 16_384
     public static let groupStateBytesMax = 11 << 20
     /// Longest name of a node or controller, and longest zone or address of a node, in bytes.
@@ -45,18 +45,18 @@ public enum Limits {
 
     /// Largest frame between daemons: room for one record of the largest size many times over.
     public static let frameBytesMax = 16 << 20
-    /// About the bytes of one piece of what may be larger than a frame: commands to a node, reports of
-    /// shards, steps of the map, answers to operators. No element is larger than 3 MiB, so a piece fits a
+    /// The approximate size of the pieces into which large messages are divided: node commands,
+    /// shard reports, map updates and admin responses. No element exceeds 3 MiB, so a piece fits a
     /// frame.
     public static let pieceBytesMax = 4 << 20
-    /// Most bytes of an answer to an operator's tool, whatever the number of its pieces.
+    /// The most bytes of a response to an operator's tool, over all its pieces.
     public static let answerBytesMax = 128 << 20
     /// Most bytes of the request for a page: two keys, and all shards of a table.
     public static let listRequestBytesMax = 2 * keyBytesMax + (64 << 10)
     /// Most bytes in one page of a list between node and router, but for its last record.
     public static let listPageBytesMax = 1 << 20
-    /// Most bytes of a command to the shards of a group, in which two keys are at most. A daemon of the
-    /// first level that meets a longer one than it knows ends the disk.
+    /// The most bytes of a shard command, which has at most two keys. A daemon of format version 1
+    /// fails its disk if it meets a longer one than it supports.
     public static func shardCommandBytesMax(at level: FormatVersion) -> Int {
         level < .loggedUpdates ? valueBytesMax : 3 << 20
     }

@@ -2,7 +2,7 @@
 
 /// Why the store did not do what was asked.
 public enum MetadataError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// A comparison did not hold; nothing was changed. The revision the comparison was made at.
+    /// A comparison failed at this revision, and nothing was changed.
     case conditionFailed(at: Revision)
     /// The history asked for is gone; `oldest` is the first revision that can still be watched from.
     case compacted(oldest: Revision)

@@ -1,4 +1,4 @@
-// The vocabulary of the metadata store, shared by those who decide and those who store.
+// The types of the metadata store, shared by the controller and the backends.
 
 /// A lease: keys attached to it vanish when it expires. Zero stands for none.
 public struct LeaseID: IntegerIdentity {
@@ -41,7 +41,7 @@ public enum MetadataChange: Hashable, Sendable {
     }
 }
 
-/// A key as it stands.
+/// A key with its current value.
 public struct MetadataRecord: Hashable, Sendable {
     public var key: Bytes
     public var value: Bytes

@@ -1,6 +1,6 @@
 // Which version this is.
 
 public enum Product {
-    /// Of all programs of this repository.
+    /// The release version of all programs in this repository.
     public static let version = "0.5.0"
 }

@@ -1,7 +1,7 @@
 // Commands that are printed for an operator to paste into a shell.
 
-/// Clients choose keys and table names, so every name in a printed command must pass through here.
-/// The console's counterpart is in dashboards/console/words.js.
+/// Quotes words for shell commands. Clients choose keys and table names, so every name in a printed
+/// command must pass through here. The console's counterpart is in dashboards/console/words.js.
 public enum Shell {
     /// `word` as one literal argument for sh, bash, zsh and fish. Control characters are written as
     /// `$'\ooo'`, which needs bash or zsh; keys (escaped as `\xNN`) and table names contain none.

@@ -39,7 +39,7 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
 
     public var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
-    /// Where to listen, not where to reach anybody: every interface of a machine.
+    /// Whether this is a wildcard address, which can be listened on but not connected to.
     public var isEveryInterface: Bool { host == "::" || host == "0.0.0.0" }
 
     /// Leads back to the machine where it is used.
@@ -48,12 +48,12 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
             || host.hasPrefix("127.") && host.utf8.allSatisfy { $0 < 0x3A }
     }
 
-    /// The address for others of what listens here, on a machine that they reach at `host`.
+    /// The address at which others reach this listener, if they reach its machine at `host`.
     public func reached(at host: String) -> SocketAddress {
         isEveryInterface ? SocketAddress(host: host, port: port) : self
     }
 
-    /// The same for an address in a message; what is none stays as it is.
+    /// Like `reached(at:)`, for an address in text. Other text is returned unchanged.
     public static func text(_ text: String, reachedAt host: String) -> String {
         guard let address = try? parse(text), address.isEveryInterface else { return text }
         return address.reached(at: host).description

@@ -1,7 +1,7 @@
 // A sorted map of byte strings in chunks of sorted arrays: one allocation per record, logarithmic
 // look-up, and copies that share every chunk that was not changed since.
 
-/// Byte strings by byte string, in the order of `compareBytes`.
+/// An ordered map from byte strings to byte strings, sorted by `compareBytes`.
 ///
 /// A copy is a consistent view: it costs one retained array at once, and a copy of the chunk list
 /// at the first change afterwards.
@@ -19,7 +19,7 @@ public struct SortedMap: Sendable {
         }
     }
 
-    /// The place of an entry; valid until the map changes.
+    /// The position of an entry, valid until the map changes.
     public struct Position: Hashable, Sendable {
         var chunk: Int
         var slot: Int
@@ -28,7 +28,6 @@ public struct SortedMap: Sendable {
     static let chunkEntriesMax = 128
 
     var chunks: [[Entry]] = []
-    /// Number of records.
     public private(set) var count = 0
     /// Bytes of all keys and values, without the map's own overhead.
     public private(set) var byteCount = 0
@@ -73,10 +72,10 @@ public struct SortedMap: Sendable {
 
     public var startPosition: Position { Position(chunk: 0, slot: 0) }
 
-    /// Whether `position` is behind the last entry.
+    /// Whether `position` is past the last entry.
     public func isEnd(_ position: Position) -> Bool { position.chunk >= chunks.count }
 
-    /// The entry behind the one at `position`. Precondition: not the end.
+    /// The entry after the one at `position`. Precondition: not the end.
     public func next(_ position: Position) -> Position {
         position.slot + 1 < chunks[position.chunk].count
             ? Position(chunk: position.chunk, slot: position.slot + 1)
@@ -114,7 +113,6 @@ public struct SortedMap: Sendable {
 
     // MARK: Changing
 
-    /// Sets the value of `key`.
     public mutating func put(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
         put(key, header: UnsafeRawBufferPointer(start: nil, count: 0), value)
     }
@@ -218,8 +216,8 @@ public struct SortedMap: Sendable {
         }
     }
 
-    /// Halves a full chunk; when it grew at its end only the last entry moves on, so that rising
-    /// keys leave full chunks behind.
+    /// Halves a full chunk. After an append only the last entry moves, so that ascending keys leave
+    /// full chunks behind.
     private mutating func split(_ chunk: Int, appending: Bool) {
         let keep = appending ? chunks[chunk].count - 1 : chunks[chunk].count / 2
         var tail: [Entry] = []

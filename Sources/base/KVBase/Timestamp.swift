@@ -4,7 +4,7 @@
 public struct Timestamp: Hashable, Comparable, Sendable {
     public var milliseconds: UInt64
     public init(milliseconds: UInt64) { self.milliseconds = milliseconds }
-    /// Later than every real moment: "no deadline".
+    /// Later than every real time. It means that there is no deadline.
     public static let never = Timestamp(milliseconds: .max)
 
     /// The time of a sequencer, which may be ahead of every clock.
@@ -14,7 +14,7 @@ public struct Timestamp: Hashable, Comparable, Sendable {
         left.milliseconds < right.milliseconds
     }
 
-    /// So many milliseconds later. Saturates at `never`.
+    /// Adds milliseconds, saturating at `never`.
     public static func + (left: Timestamp, milliseconds: UInt64) -> Timestamp {
         let (sum, overflow) = left.milliseconds.addingReportingOverflow(milliseconds)
         return overflow ? .never : Timestamp(milliseconds: sum)

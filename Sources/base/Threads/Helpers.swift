@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// They are started when they are first wanted, and then stay: to wake one costs far less.
+/// A pool of helper threads. They start on first use and then stay, since waking one is cheaper.
 ///
 /// `@unchecked`: one thread at a time calls it.
 public final class Helpers: @unchecked Sendable {
     public let countMax: Int
-    /// That they and their owner have.
+    /// The number of processors available to the helpers and their owner.
     public let processors: Int
     private let name: String
     private let offers = Offers()
@@ -25,8 +25,8 @@ public final class Helpers: @unchecked Sendable {
         for thread in threads { thread.join() }
     }
 
-    /// Has up to `count` helpers do `work`, once they are done with earlier offers, and returns at once. Perhaps none
-    /// does: so the owner must be able to do all the work.
+    /// Offers `work` to up to `count` helpers, and returns at once. It may be that none takes it,
+    /// so the owner must be able to do all the work.
     public func offer(to count: Int, _ work: @escaping @Sendable () -> Void) {
         guard Host.virtual == nil else {
             // A simulation has a single thread.
@@ -42,8 +42,8 @@ public final class Helpers: @unchecked Sendable {
         offers.add(work, places: min(count, threads.count))
     }
 
-    /// Does `work` for each of `0..<parts`, with those of `count` helpers that come in time, and returns when all is
-    /// done: with how long the owner has waited for them at the end.
+    /// Runs `work` for each of `0..<parts`, aided by up to `count` helpers. Returns when all is
+    /// done, with the time that the owner spent waiting for helpers at the end.
     public func share(parts: Int, with count: Int, _ work: (Int) -> Void) -> Nanoseconds {
         guard count > 0, parts > 0 else {
             for part in 0..<parts { work(part) }
@@ -59,18 +59,18 @@ public final class Helpers: @unchecked Sendable {
         }
     }
 
-    /// Returns when all who began have ended. No other begins before the next offer.
+    /// Withdraws all offers, and waits for the helpers that have started one.
     public func withdrawAll() { offers.withdrawAll() }
 }
 
 /// `@unchecked`: the monitor guards all that changes.
 private final class Offers: @unchecked Sendable {
-    /// So many wait only for helpers that hang.
+    /// This many offers accumulate only if helpers hang.
     private static let countMax = 1_024
 
     private let monitor = Monitor()
     private let lastEnded = Semaphore()
-    /// One for each helper that is wanted, the oldest first.
+    /// One entry for each helper that is wanted, oldest first.
     private var waiting: [@Sendable () -> Void] = []
     private var working = 0
     private var isAwaited = false

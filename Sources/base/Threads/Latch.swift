@@ -19,7 +19,6 @@ public final class Latch<Value: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Waits for the value.
     public func wait() -> Value {
         monitor.locked {
             while true {

@@ -4,7 +4,7 @@
 import Glibc
 import KVBase
 
-/// A mutex and its condition variable. The state that it guards belongs to whoever owns the monitor.
+/// A mutex and its condition variable. The state that it guards belongs to the monitor's owner.
 ///
 /// `@unchecked`: POSIX allows both from any thread.
 public final class Monitor: @unchecked Sendable {
@@ -27,7 +27,7 @@ public final class Monitor: @unchecked Sendable {
         mutex.deallocate()
     }
 
-    /// Does `body` under the lock, which a thread that has it must not ask for again.
+    /// Runs `body` under the lock, which is not reentrant.
     @inlinable
     public func locked<Value, Failure: Error>(
         _ body: () throws(Failure) -> Value
@@ -37,11 +37,11 @@ public final class Monitor: @unchecked Sendable {
         return try body()
     }
 
-    /// Gives the lock up until another thread wakes this one, perhaps without reason: look at the state
-    /// again. Under the lock.
+    /// Releases the lock until woken, possibly spuriously, so callers must recheck their condition.
+    /// The caller must hold the lock.
     public func wait() { pthread_cond_wait(condition, mutex) }
 
-    /// As `wait`, until an instant of the monotonic clock; false when it has come. Under the lock.
+    /// Like `wait`, but returns false once the monotonic clock reaches `end`.
     func wait(until end: Instant) -> Bool {
         var time = timespec()
         time.tv_sec = Int(end.nanoseconds / 1_000_000_000)
@@ -49,10 +49,8 @@ public final class Monitor: @unchecked Sendable {
         return pthread_cond_timedwait(condition, mutex, &time) != ETIMEDOUT
     }
 
-    /// Wakes one thread that waits.
     public func wakeOne() { pthread_cond_signal(condition) }
 
-    /// Wakes all that wait.
     public func wakeAll() { pthread_cond_broadcast(condition) }
 
     @usableFromInline func lock() { pthread_mutex_lock(mutex) }

@@ -46,8 +46,8 @@ public final class NamedThread: @unchecked Sendable {
     /// Waits for the thread to end. At most once, and not from the thread itself.
     public func join() { pthread_join(thread, nil) }
 
-    /// For tools that list threads; the first one has the name of the process. A failure changes nothing else. The
-    /// kernel cuts the name.
+    /// Names the calling thread for tools, ignoring failure. The kernel truncates the name, and the
+    /// main thread's name is that of the process.
     public static func nameThisThread(_ name: String) {
         let file = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
         guard file >= 0 else { return }

@@ -8,7 +8,7 @@ import Glibc
 public final class Semaphore: @unchecked Sendable {
     private let storage: UnsafeMutablePointer<sem_t> = .allocate(capacity: 1)
 
-    /// At zero.
+    /// Starts with a count of zero.
     public init() { sem_init(storage, 0, 0) }
 
     deinit {
@@ -16,7 +16,7 @@ public final class Semaphore: @unchecked Sendable {
         storage.deallocate()
     }
 
-    /// Ends one wait, of now or later.
+    /// Ends one current or future wait.
     public func signal() { sem_post(storage) }
 
     /// Waits for a signal that no other wait has used.

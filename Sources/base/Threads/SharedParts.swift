@@ -3,13 +3,13 @@
 import KVBase
 import Synchronization
 
-/// `@unchecked`: `work` is touched only by who has taken a part, and its owner waits for all parts.
+/// `@unchecked`: only a thread that has taken a part uses `work`, and the owner waits for all.
 final class SharedParts: @unchecked Sendable {
-    /// To fall asleep and be woken takes about as long.
+    /// How long to spin, which is about what sleeping and being woken would take.
     private static let spinMax = Nanoseconds.microseconds(100)
 
     private let count: Int
-    /// No reference: a helper that comes late must not be the last to hold what the work is about.
+    /// A pointer, so that a late helper cannot become the last owner of what the work captures.
     private let work: UnsafePointer<(Int) -> Void>
     private let taken = Atomic<Int>(0)
     private let done = Atomic<Int>(0)
@@ -27,10 +27,10 @@ final class SharedParts: @unchecked Sendable {
         }
     }
 
-    /// Not inlined, so that the closure is let go of before its part counts as done.
+    /// Not inlined, so that the closure is released before its part counts as done.
     @inline(never) private func carryOut(_ part: Int) { work.pointee(part) }
 
-    /// Once, behind the owner's own `takeAll`. Returns how long it took.
+    /// Call once, after the owner's own `takeAll`. Returns how long it waited.
     func wait() -> Nanoseconds {
         let began = Instant.monotonic
         while done.load(ordering: .relaxed) < count, .monotonic - began < Self.spinMax {}

@@ -19,7 +19,7 @@ public final class TimedSignal: @unchecked Sendable {
         }
     }
 
-    /// Waits for a signal, `time` at most, and uses it up. Whether there was one.
+    /// Waits at most `time` for a signal, and consumes it. Returns whether there was one.
     @discardableResult
     public func wait(_ time: Nanoseconds) -> Bool {
         let end = Instant.monotonic + time

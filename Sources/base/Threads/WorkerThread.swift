@@ -22,7 +22,7 @@ public final class WorkerThread: Sendable {
     /// Replaces the thread in a simulation.
     private let virtual: (any VirtualWorker)?
 
-    /// Throws when there can be no thread. `isBackground`: it runs at a lower CPU priority.
+    /// Throws if no thread can be created. `isBackground` lowers the thread's CPU priority.
     public init(name: String, isBackground: Bool = false) throws(DatabaseError) {
         thread = Mutex(nil)
         virtual = Host.virtual?.makeWorker(name: name)

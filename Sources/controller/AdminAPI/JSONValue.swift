@@ -51,7 +51,6 @@ public enum JSONValue: Hashable, Sendable {
         }
     }
 
-    /// Any number.
     public var number: Double? {
         switch self {
         case .integer(let value): Double(value)

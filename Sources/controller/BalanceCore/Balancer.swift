@@ -16,7 +16,7 @@ public struct Balancer: Sendable {
     private var round: Round?
     private var groupRate = GroupRateGoal()
     private var disks = SpaceMonitor()
-    /// As last evaluated.
+    /// The layout as last evaluated.
     private var layout = Layout()
     private var nextCheckID: UInt64
     private var nextSample = Instant.origin
@@ -28,7 +28,7 @@ public struct Balancer: Sendable {
 
     /// In order of ids.
     public var nodeLoads: [NodeLoad] { layout.nodes.indices.map(layout.load) }
-    /// Of the busiest node, in thousandths; 1,000 in an idle cluster.
+    /// The load of the busiest node in thousandths of the mean. It is 1,000 in an idle cluster.
     public var imbalance: Int { layout.imbalance(of: layout.eligible) }
     public var space: SpaceMap { disks.map }
     public var changes: ChangeHistory { detector.history }
@@ -41,7 +41,7 @@ public struct Balancer: Sendable {
     public var isTakingSteps: Bool { isActive && !layout.policy.hasPausedStep }
     /// Empty unless `split.rate` is set.
     public var hotGroups: [HotGroup] { groupRate.hotGroups(in: layout) }
-    /// Also those that have not been above it for long enough to be hot.
+    /// The groups above `split.rate`, including those not above it long enough to be hot.
     public var groupsAboveRate: [GroupID] { groupRate.groupsAboveLimit }
 
     /// `firstCheckID` must exceed the ids of earlier controllers: the wall clock in milliseconds does.
@@ -89,7 +89,6 @@ public struct Balancer: Sendable {
         groupRate.noteChangedShards(in: group, now: now)
     }
 
-    /// The smoothed load of a group.
     public func load(of group: GroupID) -> Load { estimates[group].load }
 
     /// Whether the node is above its share, and short enough of CPU that data is copied for it.
@@ -97,7 +96,7 @@ public struct Balancer: Sendable {
 
     // MARK: Planners
 
-    /// Over the smoothed loads.
+    /// A planner that uses the smoothed loads.
     public var planner: Planner { planner(over: layout, groupRate) }
 
     /// For an operator's request, over the loads as last reported. Moving averages would lag behind its earlier steps.

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// In order of priority.
+/// The balancing goals, in order of priority.
 public enum GoalName: CaseIterable, Sendable {
     case space, groupRate, cost, replicaCount, groupBytes, leaderCount
 }

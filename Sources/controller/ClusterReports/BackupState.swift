@@ -21,7 +21,7 @@ public struct SnapshotProgress: Sendable {
     public enum Stage: Int, Sendable { case encoding, storing, readingBack }
 
     let stage: Stage
-    /// Records while encoding, then bytes.
+    /// The progress, in records while encoding and then in bytes.
     let done: Int
     let total: Int
 
@@ -31,12 +31,12 @@ public struct SnapshotProgress: Sendable {
 }
 
 public struct DataBackupState {
-    /// Between inspections while some table has no current recovery point.
+    /// The time between inspections while some table has no current recovery point.
     public static let holesInterval = Nanoseconds.seconds(60)
 
     let destination: String
     let isEncrypted: Bool
-    /// Of the last successful inspection.
+    /// The result of the last successful inspection.
     public var summary: DataBackupSummary?
     /// Why the last inspection failed.
     public var problem: String?
@@ -52,23 +52,23 @@ public struct DataBackupState {
 
 /// The result of inspecting the data backup.
 public struct DataBackupSummary: Sendable {
-    /// Milliseconds since 1970; `oldest`: how far back some table can go, 0 for not known.
+    /// The inspection time and the oldest restorable time (0 if unknown), in Unix milliseconds.
     public var at: UInt64
     public var oldest: UInt64 = 0
     public var objects = 0
     public var bytes: UInt64 = 0
-    /// Keys that cannot be had as they are now.
+    /// The key ranges that cannot be restored to their current state.
     public var holes: [BackupHole] = []
     /// Restorable keys that need new pages, so that their deleted records can expire.
     public var renewals: [BackupHole] = []
-    /// Why not everything that is too old was deleted; nil when it was, or nothing is.
+    /// Why some expired objects were not deleted, or nil.
     public var retentionProblem: String?
-    /// What nodes have stored and this machine does not find; nil when all is there.
+    /// Describes data that nodes uploaded but this machine cannot find, or nil.
     public var sharingProblem: String?
     /// Set while objects are in an archive storage class.
     public var storageClassProblem: String?
     public var placeProblem: String? { sharingProblem ?? storageClassProblem }
-    /// More can be put together than one round does.
+    /// Whether more compaction is due than one round performs.
     public var hasMore = false
     public var hadCatalogue = true
 

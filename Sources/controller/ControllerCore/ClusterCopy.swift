@@ -1,6 +1,6 @@
-// The cluster as its active controller knows it, for whoever asks what would happen if: the records
-// that its decisions rest on, and what each node told last. FleetCore goes on from there with
-// simulated nodes.
+// A snapshot of the active controller's knowledge for what-if planning: the records that its
+// decisions depend on, and each node's last report. FleetCore continues from it with simulated
+// nodes.
 //
 // What leaves the controller is listed here by key. No password, key, certificate or token is below
 // any of them. Quorum tables stay out of it, with their groups and shards: FleetCore simulates
@@ -10,10 +10,10 @@ import KVBase
 import ShardCore
 
 public struct ClusterCopy: Hashable, Sendable {
-    /// A node that the controller hears.
+    /// A node that sends heartbeats to the controller.
     public struct Member: Hashable, Sendable {
         public var registration: NodeRegistration
-        /// With everything that it told of late.
+        /// A heartbeat that combines all of the node's recent reports.
         public var heartbeat: NodeHeartbeat
 
         public init(registration: NodeRegistration, heartbeat: NodeHeartbeat) {
@@ -22,10 +22,10 @@ public struct ClusterCopy: Hashable, Sendable {
         }
     }
 
-    /// Of `encode`. Who reads it takes no other one.
+    /// The version of the encoding. A reader accepts no other version.
     private static let form: UInt8 = 1
 
-    /// Records below these keys.
+    /// The copy includes all records with these key prefixes.
     private static let prefixes = [
         StoreKey.nodePrefix, StoreKey.groupPrefix, StoreKey.tablePrefix, StoreKey.shardPrefix,
         StoreKey.nominationPrefix, StoreKey.operationPrefix, StoreKey.retiredPrefix,
@@ -44,7 +44,7 @@ public struct ClusterCopy: Hashable, Sendable {
     /// Wall clock in milliseconds since 1970.
     public var at: UInt64
     public var revision: Revision
-    /// As far as they come from the configuration file.
+    /// Only the settings that come from the configuration file are included.
     public var settings: ControllerSettings
     public var records: [MetadataRecord]
     /// In order of their ids.
@@ -53,7 +53,8 @@ public struct ClusterCopy: Hashable, Sendable {
     public var shardPace: UInt64?
     public var replicaPace: UInt64?
 
-    /// `records`: of the metadata, about as `controller` knows them. Those that are not shown are left out.
+    /// `records` is the metadata, roughly as `controller` knows it. Only the records that `keys`
+    /// and `prefixes` select are copied.
     public init(of controller: Controller, _ records: [MetadataRecord], now: Instant) {
         at = controller.wallClock(now)
         revision = controller.revision
@@ -135,7 +136,7 @@ public struct ClusterCopy: Hashable, Sendable {
                 createRevision: revision, modRevision: revision, lease: .none)
         }
         members = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
-            // What stands behind what is known here is left.
+            // Unknown trailing bytes are ignored.
             var registration = ByteReader(try reader.readSlice())
             var heartbeat = ByteReader(try reader.readSlice())
             return Member(
@@ -162,7 +163,7 @@ extension Controller {
         return true
     }
 
-    /// Every node that is heard, with what it told last put together again.
+    /// Returns every connected node, with a heartbeat rebuilt from its latest reports.
     fileprivate func members() -> [ClusterCopy.Member] {
         // For look-up only.
         var told: [NodeID: (sizes: [ShardReport], loads: [ShardLoad], copies: [CopyReport])] = [:]
@@ -203,7 +204,7 @@ extension Controller {
         }
     }
 
-    /// Those of replicas that operations bring in included.
+    /// Returns the node's replica reports, including those of replicas that operations are adding.
     private func reports(of node: NodeStatus) -> [ReplicaReport] {
         let id = node.record.id
         let placed = node.groups.compactMap { groups[$0] }.filter(\.record.isLed).compactMap {

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// What may be told of. The others may never reach the store; then their numbers go to other decisions.
+    /// Only durable decisions may be shown, since the numbers of the others can be reused.
     public var storedDecisions: ArraySlice<Decision> { log.stored }
 
     public var auditHead: AuditHead { log.auditHead }
@@ -18,11 +18,11 @@ extension Controller {
         log.verdicts[verdict] ?? 0
     }
 
-    /// Notes a decision for the log and for operators. It goes to the store with the next transaction, at
-    /// the end of the step at the latest: what is decided and that it was decided are never apart.
+    /// Records a decision in the log. It is stored with the next transaction, at the latest at the
+    /// end of the step, so a change is never stored without its decision.
     ///
-    /// `groups`: all, where it is about more than one. `cause`: what `Decision` has there, unless it is the command under
-    /// way. `ago`: how long ago it happened. `check`: stored as fields, or below level 6 as part of the text.
+    /// `groups` lists all groups if there are several. `cause` defaults to the current command.
+    /// `ago` is the event's age. `check` is stored as fields, or as text below format version 6.
     mutating func decide(
         _ text: String, event: ClusterEvent = .plain(.other),
         kind: Decision.Kind = .decision, nodes: [NodeID] = [],
@@ -65,10 +65,10 @@ extension Controller {
             now: now, into: &effects)
     }
 
-    /// A node may lead thousands.
+    /// Bounds the groups listed in one entry, because a node may lead thousands.
     private static let groupsToldMax = 1_000
 
-    /// Of the table that a decision is about; empty for none.
+    /// Returns the name of the table that a decision concerns, or an empty string.
     private func tableName(_ shard: ShardID, _ operation: OperationID) -> String {
         let record = operations[operation]?.record
         // What is restored is hidden at first, and a drill's copy for ever.
@@ -78,14 +78,13 @@ extension Controller {
         return table.flatMap { tables[$0]?.name } ?? ""
     }
 
-    /// Stores the decisions of this step that no transaction took along.
+    /// Stores the decisions of this step that no other transaction included.
     mutating func storeDecisions(into effects: inout ControllerEffects) {
         guard isActing, log.hasNew else { return }
         store(MetadataTransaction(), then: .nothing, into: &effects)
     }
 
-    /// Stores an entry. What it is about is stored after it, so a command that took effect is in the
-    /// log.
+    /// Stores an audit entry before its command's changes, so every effective command is logged.
     mutating func audit(_ entry: AuditEntry, into effects: inout ControllerEffects) {
         guard isActing else { return }
         var transaction = MetadataTransaction()
@@ -93,7 +92,7 @@ extension Controller {
         store(transaction, then: .nothing, into: &effects)
     }
 
-    /// Milliseconds since 1970, as far as the shell told; 0 when it did not.
+    /// Returns milliseconds since 1970, or 0 if the runtime has not supplied the wall clock yet.
     func wallClock(_ now: Instant) -> UInt64 {
         guard let clock else { return 0 }
         return clock.milliseconds + (now - clock.at).count / 1_000_000

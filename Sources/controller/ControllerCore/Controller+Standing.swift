@@ -11,7 +11,7 @@ extension Controller {
         case resigned
     }
 
-    /// What taking over needs.
+    /// The state needed to become the active controller.
     struct Candidacy: Sendable {
         var lease: LeaseID
         /// The store was empty.
@@ -21,7 +21,7 @@ extension Controller {
 
     public var isActing: Bool { if case .acting = standing { true } else { false } }
     public var hasResigned: Bool { if case .resigned = standing { true } else { false } }
-    /// `.origin` while it does not act.
+    /// When this controller became active, or `.origin` if it is not active.
     var actingSince: Instant { if case .acting(let since) = standing { since } else { .origin } }
 
     mutating func takeOver(into effects: inout ControllerEffects) {

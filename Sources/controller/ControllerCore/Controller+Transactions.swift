@@ -1,4 +1,4 @@
-// Transactions on their way to the store, and what follows once they are durable.
+// Transactions that are being stored, and what follows once they are durable.
 
 import KVBase
 import ShardCore

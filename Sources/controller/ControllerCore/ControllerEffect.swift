@@ -7,19 +7,19 @@ import ShardCore
 public enum ControllerEffect: Hashable, Sendable {
     /// Make this durable and answer `.stored` or `.storeFailed` with the ticket.
     case store(MetadataTransaction, StoreTicket)
-    /// This controller acts from now on, in this term.
+    /// This controller is active from now on, in this term.
     case acting(Term)
     /// Another controller holds the lease: try again with a new snapshot once it is gone.
     case standBy(holder: String)
-    /// This controller must not act any more; start over.
+    /// This controller must stop being active and start over.
     case resign(DatabaseError)
     /// Answers a registration.
     case admit(ConnectionID, NodeAdmission)
-    /// Say goodbye with this error and close.
+    /// Send this error and close the connection.
     case reject(ConnectionID, DatabaseError)
     /// Commands to the node on this connection; may be none, as the answer to a heartbeat.
     case send(ConnectionID, NodeCommands)
-    /// To every follower of the map.
+    /// Send the update to every subscriber of the cluster map.
     case publish(MapUpdate)
     /// The answer to a table request; nil is success.
     case answer(RequestID, DatabaseError?)
@@ -35,15 +35,14 @@ public enum ControllerEffect: Hashable, Sendable {
     case storeCatalogue(OperationID)
     /// Read every object of the backup of the data; `.backupEnded` follows.
     case verifyData(OperationID)
-    /// That verification is not wanted any more.
     case verifyNoMore(OperationID)
     /// Announce the cluster format version again, whether a newer one is being finalized, and `copy.rate`.
     case levels
-    /// Tell every daemon that this is the cluster's security now.
+    /// Send the cluster's new security state to every daemon.
     case security(SecurityState)
-    /// The certificate to be signed, or nil where another change was asked for.
+    /// The certificate to sign, or nil if the request was for another security change.
     case securityAnswer(RequestID, Result<CertificateGrant?, DatabaseError>)
-    /// What requests took up in this minute so far, for the history of load. Four times a minute.
+    /// The load of the current minute so far, for the load history. Emitted four times a minute.
     case heat(HeatCount)
     /// For the log: what was decided and on which grounds.
     case decided(String)

@@ -4,7 +4,7 @@ import KVBase
 import SecurityCore
 import ShardCore
 
-/// A connection of a node, named by the shell. Never reused by one process.
+/// Identifies a node's connection. The runtime assigns it, and a process never reuses it.
 public struct ConnectionID: Hashable, Comparable, Sendable {
     public var number: UInt64
     public init(_ number: UInt64) { self.number = number }
@@ -13,14 +13,14 @@ public struct ConnectionID: Hashable, Comparable, Sendable {
     }
 }
 
-/// A request that waits for an answer, named by the shell. Never reused by one process.
+/// Identifies a pending request. The runtime assigns it, and a process never reuses it.
 public struct RequestID: Hashable, Comparable, Sendable {
     public var number: UInt64
     public init(_ number: UInt64) { self.number = number }
     public static func < (left: RequestID, right: RequestID) -> Bool { left.number < right.number }
 }
 
-/// Names one `store` effect; rises by one with each.
+/// Identifies a `store` effect. Tickets are consecutive.
 public struct StoreTicket: Hashable, Comparable, Sendable {
     public var number: UInt64
     public init(_ number: UInt64) { self.number = number }
@@ -39,7 +39,7 @@ public enum ControllerEvent: Sendable {
     case stored(StoreTicket, Revision)
     /// The transaction was refused or the store failed: the controller resigns.
     case storeFailed(StoreTicket, DatabaseError)
-    /// The lease under which this controller acts has ended.
+    /// The lease that made this controller active has ended.
     case leaseLost
     case register(ConnectionID, NodeRegistration)
     case heartbeat(ConnectionID, NodeHeartbeat)
@@ -53,35 +53,36 @@ public enum ControllerEvent: Sendable {
     case connectionClosed(ConnectionID)
     case tableRequest(RequestID, TableRequest)
     case operationRequest(RequestID, OperationRequest)
-    /// From a router.
+    /// A router reports tables that transactions have used together.
     case transactionLinks([TransactionLink])
     /// What `.backUp`, `.verifyBackup`, `.storeCatalogue` or `.verifyData` asked for has ended: what was written or read, or what is wrong.
     case backupEnded(OperationID, Result<String, DatabaseError>)
-    /// All groups are to log a mark, so that the backup of the data is soon complete up to now.
+    /// Asks all groups to log a watermark, so that the data backup soon covers the present.
     case markLogs
     case restoreSource(RestoreSources.Event)
-    /// What the newest look at the backup of the data found, every few minutes.
+    /// The holes that the latest check of the data backup found. Sent every few minutes.
     case backupHoles([BackupHole])
-    /// To be stored before what follows; made with the present `auditHead`.
+    /// An audit entry, built on the current `auditHead`, to store before subsequent events.
     case audit(AuditEntry)
-    /// What is decided from now on was asked for by this entry of the audit log; 0: by none.
+    /// Attributes subsequent decisions to this audit log entry, or to none if it is 0.
     case commanded(UInt64)
-    /// Everything that wants an operator's eye now. Every few seconds.
+    /// All current findings. Sent every few seconds.
     case findings([ObservedFinding])
     /// What Alertmanager has sent.
     case alerts([Alert])
-    /// Controllers and routers, and what their programs can do. Once a second.
+    /// The controllers and routers, and the format versions that they support. Sent once a second.
     case daemons([FormatUpgrade.Daemon])
     case routers(RouterEvent)
     /// The wall clock in milliseconds since 1970, for records that operators read. Once a second.
     case clock(UInt64)
-    /// Answered by `.securityAnswer`, as the next one.
+    /// This event and the next are answered by `.securityAnswer`.
     case certificateRequest(RequestID, CertificateRequest)
     case securityRequest(RequestID, SecurityRequest)
-    /// All daemons, as far as the cluster's security goes. Twice a second.
+    /// The security status of all daemons. Sent twice a second.
     case securityMembers([SecurityMember])
-    /// Daemons go by this state already, and the metadata has none. Its number is 1 where the cluster was founded so.
+    /// A state that daemons already use but the metadata lacks. Its number is 1 in a cluster that
+    /// was founded with it.
     case foundSecurity(SecurityState)
-    /// Of all that are connected, those whose wall clock is too far ahead of this controller's. Twice a second.
+    /// The connections whose wall clock is too far ahead of this controller's. Sent twice a second.
     case clocksAhead([ConnectionID])
 }

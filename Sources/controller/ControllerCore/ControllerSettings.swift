@@ -3,11 +3,11 @@
 import KVBase
 
 public struct ControllerSettings: Hashable, Sendable {
-    /// This controller, in logs and as holder of the acting lease.
+    /// This controller's name in logs and in the active controller's lease.
     public var name: String
-    /// Of this program, for records that say who can read them.
+    /// The program version, for records that state which release can read them.
     public var version = ""
-    /// Groups formed at first, and per further kind of group that a table asks for.
+    /// The number of groups formed initially, and for each further kind of group a table needs.
     public var groupsInitial = 2
     /// Replicas of a group when a table does not say. 1, 3 or 5.
     public var replicasDefault = 3
@@ -16,33 +16,31 @@ public struct ControllerSettings: Hashable, Sendable {
     /// A node not heard for this long is down.
     public var nodeDownAfter: Nanoseconds = .seconds(5)
 
-    /// A node whose event loop stood still for longer between two heartbeats is ill. A disk is ill
-    /// when its node says that it is slow. Neither holds if the other nodes are slow too.
+    /// A node whose event loop stalls for longer is degraded, as is a disk that its node reports as
+    /// slow. Neither applies if the other nodes are slow too.
     public var loopDelayMax: Nanoseconds = .seconds(1)
-    /// An ill node is well again after good reports for this long; longer after relapses.
+    /// A degraded node recovers after good reports for this long, or longer after relapses.
     public var wellAfter: Nanoseconds = .seconds(10)
-    /// Replicas of a node or disk that is ill for this long are replaced, like those of a disk that
-    /// failed.
+    /// Replicas on a node or disk that stays degraded for this long are replaced.
     public var illAfter: Nanoseconds = .seconds(30)
     /// Whether nodes are compared with their peers, and put on probation when they keep failing.
     public var detectsGrayFailures = true
-    /// A leader on an ill disk that is asked to hand over is asked again after this: more than a
-    /// replica takes to give a hand-over up.
+    /// A leader on a degraded disk is asked again to transfer leadership after this time, which
+    /// exceeds the replica's own transfer timeout.
     public var moveTimeout: Nanoseconds = .milliseconds(600)
-    /// After so many vain hand-overs another replica is nominated in its place.
+    /// After this many failed leadership transfers, another replica is nominated.
     public var moveAttemptsMax = 2
 
-    /// Whether replicas of nodes that stay down are replaced without being asked for.
+    /// Whether replicas of nodes that stay down are replaced automatically.
     public var repairs = true
     /// How long a node is down before its replicas are replaced.
     public var repairAfter = Self.defaultRepairAfter
     static let defaultRepairAfter = Nanoseconds.seconds(5)
     /// How long repair waits for a node that is expected back: enough for a server to reboot.
     public var repairGrace: Nanoseconds = .seconds(300)
-    /// Replacements that repair has under way at a time.
+    /// The most replacements that repair runs at a time.
     public var replacementsMax = 4
-    /// Groups for which one look of repair, once a second, seeks a node. Each costs a walk over the
-    /// shards.
+    /// The most groups for which repair seeks a node per second. Each search scans the shards.
     public var repairLooksMax = 16
     /// A new replica that receives nothing for this long is given up.
     public var stallTimeout: Nanoseconds = .seconds(30)
@@ -55,15 +53,15 @@ public struct ControllerSettings: Hashable, Sendable {
     public var movesMax = 4
     /// How long a group keeps its copy of a shard that has moved away.
     public var releaseAfter: Nanoseconds = .seconds(60)
-    /// How long all daemons must know the next level before it comes into force.
+    /// How long all daemons must support the next format version before it is finalized.
     public var upgradeAfter: Nanoseconds = .seconds(86_400)
-    /// Proposals that wait; the oldest gives way.
+    /// The most pending proposals. The oldest is dropped first.
     public var proposalsMax = 100
     /// Live spares that no new group takes.
     public var sparesReserved = 1
     /// A shard with fewer requests per second is halved by its bytes, not by its load.
     public var splitLoadMin: UInt64 = 50
-    /// A target that does not tell how far its copy is counts as ready to be asked after this.
+    /// A target that does not report its copy progress is presumed ready after this time.
     public var copySilence: Nanoseconds = .seconds(2)
     /// Digests of a small shard that are still missing after this are asked for again; then after twice as long, and
     /// so on.
@@ -80,8 +78,8 @@ public struct ControllerSettings: Hashable, Sendable {
     public var nominationTimeout: Nanoseconds = .milliseconds(400)
     /// A replica with more entries left to apply is nominated only when no other can be.
     public var unappliedMax: UInt64 = 1_000
-    /// A group whose leader is lost in silence (a hand-over, an election of its own) is left alone for
-    /// this long.
+    /// A group that loses its leader without a failure, as in a transfer or its own election, is
+    /// left alone for this long.
     public var leaderlessGrace: Nanoseconds = .milliseconds(400)
     /// After taking over, nodes have this long to come back before their leaders count as gone.
     public var takeOverGrace: Nanoseconds = .seconds(2)
@@ -97,17 +95,18 @@ public struct ControllerSettings: Hashable, Sendable {
     public var rebalanceAfter: Nanoseconds = .seconds(10)
     /// Time between two leader moves for balance.
     public var rebalanceInterval: Nanoseconds = .seconds(1)
-    /// Tables of the cluster, those included that are on their way in or out.
+    /// The most tables in the cluster, including those being created or dropped.
     public var tablesMax = Limits.tablesMax
     /// Total bytes of a new table's split points.
     public var splitBytesMax = Limits.splitBytesMax
     /// Most bytes of a record, where the metadata store has a bound of its own.
     public var recordBytesMax = Int.max
-    /// Changes in one transaction of those that delete the records of a dropped table.
+    /// The most changes in one transaction that deletes the records of a dropped table.
     public var deletionsMax = 8_192
-    /// How long the groups of a dropped table are waited for: more than a change of leaders takes, less than clients wait.
+    /// How long a drop waits for the table's groups. This is longer than a leader change, and
+    /// shorter than clients wait.
     public var dropPatience: Nanoseconds = .seconds(3)
-    /// Table requests that wait.
+    /// The most table requests that may be pending.
     public var requestsWaitingMax = 10_000
     /// Entries of the audit log that are kept: 5,000 commands.
     public var auditEntriesMax: UInt64 = 10_000

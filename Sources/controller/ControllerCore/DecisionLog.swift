@@ -1,4 +1,5 @@
-// What was decided and noticed, as `kvctl cluster why` and `kvctl cluster events` read it, and where the audit log stands. Both are durable.
+// The durable log that `kvctl cluster why` and `kvctl cluster events` read, and the head of the
+// audit log.
 
 import BalanceCore
 import KVBase
@@ -8,30 +9,29 @@ struct DecisionLog: Sendable {
     /// Decisions kept; the oldest go first.
     private static let countMax = 5_000
 
-    /// Stored, or on their way to the store; the newest last.
+    /// The decisions that are stored or being stored, oldest first.
     private(set) var decisions: [Decision]
-    /// The newest that is stored; 0 for none.
+    /// The number of the newest durable decision, or 0.
     private var storedNumber: UInt64
-    /// Those that no transaction has taken along yet.
+    /// The decisions that are not part of a transaction yet.
     private var new: [Decision] = []
-    /// The entry of the audit log for which decisions are made now; 0 for none.
+    /// The audit log entry that causes the current decisions, or 0.
     var command: UInt64 = 0
     private(set) var auditHead: AuditHead
-    /// Counts since this controller acts. For look-up only.
+    /// Counts verdicts since this controller became active. For look-up only.
     private(set) var verdicts: [DecisionCheck.Verdict: UInt64] = [:]
 
-    /// As the store has them.
+    /// Resumes from the stored decisions and audit head.
     init(_ decisions: [Decision], _ auditHead: AuditHead) {
         self.decisions = decisions
         self.auditHead = auditHead
         storedNumber = decisions.last?.number ?? 0
     }
 
-    /// The number of the next decision.
     var next: UInt64 { ((new.last ?? decisions.last)?.number ?? 0) + 1 }
-    /// The newest decision that a transaction has taken along; 0 for none.
+    /// The number of the newest decision that is part of a transaction, or 0.
     var newest: UInt64 { decisions.last?.number ?? 0 }
-    /// The oldest one that is kept; 0 for none.
+    /// The number of the oldest retained decision, or 0.
     var oldest: UInt64 { decisions.first?.number ?? 0 }
     var hasNew: Bool { !new.isEmpty }
     var stored: ArraySlice<Decision> { decisions.prefix { $0.number <= storedNumber } }
@@ -45,7 +45,7 @@ struct DecisionLog: Sendable {
 
     mutating func noteStored(_ number: UInt64) { storedNumber = max(storedNumber, number) }
 
-    /// The transaction takes along what is new.
+    /// Adds the new decisions to the transaction.
     mutating func write(into transaction: inout MetadataTransaction) {
         for decision in new {
             transaction.put(StoreKey.decision(decision.number)) { decision.encode(into: &$0) }
@@ -60,7 +60,7 @@ struct DecisionLog: Sendable {
         decisions.removeFirst(surplus)
     }
 
-    /// Puts an entry behind the others of the audit log, which keeps `countMax`.
+    /// Appends an entry to the audit log, which retains `countMax` entries.
     mutating func audit(
         _ entry: AuditEntry, countMax: UInt64, in transaction: inout MetadataTransaction
     ) {

@@ -1,15 +1,15 @@
 // The numbering and the recent history of the cluster map that followers hold.
 //
 // The map has a sequence of its own in each controller term: revision = term * 2^32 + sequence. It
-// rises across controllers because terms do, and changes of leaders need no durable revision. A
-// follower with a revision of another term, or of too long ago, gets the whole map.
+// increases across controllers because terms do, and changes of leaders need no durable revision. A
+// subscriber with a revision of another term, or of too long ago, gets the whole map.
 
 import KVBase
 import QuorumCore
 import ShardCore
 
 struct MapJournal: Sendable {
-    /// Changes kept for followers that come back.
+    /// The number of changes retained for subscribers that reconnect.
     static let changesMax = 50_000
 
     private(set) var revision: Revision = .none
@@ -37,7 +37,7 @@ struct MapJournal: Sendable {
         return update
     }
 
-    /// The steps from `known` to now; nil when they are not known.
+    /// Returns the updates since revision `known`, or nil if they are not retained.
     func updates(since known: Revision) -> [MapUpdate]? {
         if known == revision { return [] }
         guard let first = updates.first, known >= first.from, known < revision else { return nil }
@@ -46,11 +46,11 @@ struct MapJournal: Sendable {
 }
 
 extension Controller {
-    /// The revision of the map that followers hold when they have everything.
+    /// The map revision that an up-to-date subscriber has.
     public var mapRevision: Revision { outbox.map.revision }
 
-    /// The steps that a follower at `known` missed, none perhaps; nil: it needs the whole map. Each may
-    /// be more than a frame holds: `MapUpdate.pieces`.
+    /// Returns the updates that a subscriber at `known` missed, or nil if it needs the whole map.
+    /// An update may exceed one frame; see `MapUpdate.pieces`.
     public func mapSteps(since known: Revision) -> [MapUpdate]? { outbox.map.updates(since: known) }
 
     /// The whole map, in pieces that fit frames.
@@ -83,8 +83,8 @@ extension Controller {
         pieces.end(take)
     }
 
-    /// What brings a follower at `known` to the present, in order: nothing, the steps it missed, or
-    /// the pieces of the whole map.
+    /// Returns what a subscriber at `known` needs to catch up: nothing, the updates it missed, or
+    /// the whole map in pieces.
     public func mapUpdates(since known: Revision) -> [MapUpdate] {
         if let steps = mapSteps(since: known) { return steps }
         var pieces: [MapUpdate] = []

@@ -1,7 +1,7 @@
 // What leaves with a step, and which answers are awaited: those of the store and of nodes.
 //
-// Changes of the map, commands and answers are gathered while a step runs and leave at its end, in this
-// order: whoever is answered was sent the map before.
+// Map changes, commands and responses are collected during a step and sent at its end, in this
+// order, so that a client always gets the map before its response.
 
 import KVBase
 import ShardCore
@@ -16,7 +16,7 @@ struct Outbox: Sendable {
         case nominated([(group: GroupID, nomination: Nomination)])
         case table(TableID)
         case operation(OperationChange)
-        /// A node is not held any more; who asked, and what is answered.
+        /// A node is no longer held. Carries the request and the operation to respond with.
         case released(NodeID, RequestID, OperationID)
         case configured(RuntimeSettings, RequestID)
         case api([APIToken], RequestID)
@@ -26,17 +26,17 @@ struct Outbox: Sendable {
         case nodeChanged(NodeChange, RequestID?)
         case dissolved(GroupID, [RetiredReplica], leader: NodeID)
         case levelRise(FormatUpgrade, RequestID?)
-        /// A group without a leader has other substitutes; shards as they are from now on, and who has left.
+        /// A quorum group has new hint replicas, with these owner records and retired replica.
         case substitutes(GroupRecord, [OwnerRecord], RetiredReplica?)
-        /// A number for a router's clock is taken.
+        /// A number for a router's clock has been allocated.
         case numbered(NodeID, RequestID)
-        /// Retired replicas that need not stay any more.
+        /// Retired replicas that may now be deleted.
         case letGo([RetiredReplica], RequestID)
-        /// What `PendingSecurityWork` has as being stored.
+        /// The change that `PendingSecurityWork` is storing has become durable.
         case security
         case nothing
 
-        /// Who waits for nothing but this; those of tables and operations are kept with them.
+        /// The request that waits only for this transaction. Tables and operations track their own.
         var request: RequestID? {
             switch self {
             case .released(_, let request, _), .configured(_, let request): request
@@ -51,26 +51,26 @@ struct Outbox: Sendable {
         }
     }
 
-    /// What a command is for, to be found by its id when its outcome comes.
+    /// The purpose of a command, which is looked up by the command's id when its outcome arrives.
     enum Target: Sendable {
         case createReplica(GroupID, ReplicaID)
         case nominate(GroupID, Term)
         case transfer(GroupID)
         case shard(TableID, ShardID)
-        /// What a replica holds of a shard without a leader.
+        /// A replica's role in a shard of a quorum table.
         case owner(ShardID, ReplicaID)
-        /// The name of the second one, for the procedure of the first.
+        /// The name of the second table, as part of the procedure of the first.
         case name(TableID, TableID)
         case operation(OperationID)
         case handoverCheck(OperationID)
         /// A shard of a table that the operation restores.
         case restored(OperationID, ShardID)
         case source(RestoreSources.Target)
-        /// The mark that a backup of the data waits for.
+        /// The watermark that a data backup waits for.
         case marked(OperationID, GroupID)
-        /// What the group holds, or a command that repairs that.
+        /// A query of the group's shards, or a command that repairs them.
         case reconciled(OperationID, GroupID)
-        /// The name of a table, whose claim a revival may have lost.
+        /// A table name whose claim may have been lost in a quorum recovery.
         case reclaimed(OperationID, TableID)
         case flush
         case hold
@@ -79,12 +79,12 @@ struct Outbox: Sendable {
         case stray(ReplicaID)
     }
 
-    /// Transactions on their way to the store, each with the newest decision of it or before it.
+    /// The transactions being stored, each with the newest decision that it makes durable.
     private(set) var continuations:
         [(ticket: StoreTicket, continuation: Continuation, decision: UInt64)] = []
     private var ticketsIssued: UInt64 = 0
     private var commandsIssued: UInt64 = 0
-    /// Of commands without an outcome. For look-up only.
+    /// The commands that still await an outcome. For look-up only.
     private var targets: [UInt64: Target] = [:]
 
     private(set) var map = MapJournal()
@@ -107,7 +107,7 @@ struct Outbox: Sendable {
         effects.append(.store(transaction, ticket))
     }
 
-    /// What follows now that a transaction is durable, and the newest decision that is.
+    /// Returns the continuation of a durable transaction, and the newest durable decision.
     mutating func stored(_ ticket: StoreTicket) -> (then: Continuation, decision: UInt64) {
         precondition(
             continuations.first?.ticket == ticket,
@@ -116,7 +116,7 @@ struct Outbox: Sendable {
         return (continuation, decision)
     }
 
-    /// Whether such an operation is on its way to the store.
+    /// Whether a matching operation is being stored.
     func isStoring(_ matches: (OperationRecord) -> Bool) -> Bool {
         continuations.contains {
             if case .operation(let change) = $0.continuation {
@@ -140,7 +140,7 @@ struct Outbox: Sendable {
         return command.id
     }
 
-    /// Tells a node all its duties with this step's batch.
+    /// Sends a node all its upload assignments with this step's batch.
     mutating func tell(_ all: [BackupDuty], interval: Nanoseconds?, to node: NodeID) {
         duties.set((all, interval), for: node)
         answer(heartbeatOf: node)
@@ -151,12 +151,12 @@ struct Outbox: Sendable {
         if commands[node] == nil { commands.set((node, []), for: node) }
     }
 
-    /// Whom the outcome of a command concerns; nil when nobody waits for it any more.
+    /// Returns the purpose of the command, or nil if its outcome is no longer awaited.
     mutating func target(of outcome: CommandOutcome) -> Target? {
         targets.removeValue(forKey: outcome.id)
     }
 
-    /// Nobody waits for the outcome of the command any more; 0 is none.
+    /// Stops waiting for the outcome of the command. The id 0 stands for no command.
     mutating func forget(_ command: UInt64) { targets[command] = nil }
 
     // MARK: Nominations, the map, answers
@@ -210,8 +210,8 @@ struct Outbox: Sendable {
         operationAnswers.removeAll()
     }
 
-    /// Answers everybody who still waits: for tables, for operations, for the store, and for what was about to be
-    /// sent.
+    /// Responds to every pending request, whether it waits for a table, an operation or the store,
+    /// or its response was about to be sent.
     func dismiss(
         _ tableRequests: [RequestID], _ operationRequests: [RequestID], _ error: DatabaseError,
         into effects: inout ControllerEffects

@@ -5,10 +5,10 @@ import KVBase
 import ShardCore
 
 extension SimulatedFleet {
-    /// Told of at most, the worst first.
+    /// The most dangers that are reported, worst first.
     private static let dangersMax = 3
 
-    /// Single nodes, or else pairs; then zones.
+    /// The failures that would stop groups: single nodes, or else pairs, and then zones.
     var dangers: [Forecast.Danger] {
         let live = model.groups.elements.compactMap {
             group -> (id: GroupID, nodes: [NodeID], spare: Int)? in
@@ -69,7 +69,7 @@ extension SimulatedFleet {
             groups: groups.map(\.rawValue))
     }
 
-    /// Those that stop most groups; of equal ones the first.
+    /// Returns the dangers that stop the most groups. The earlier one wins a tie.
     private static func worst(_ dangers: [Forecast.Danger]) -> [Forecast.Danger] {
         let order = dangers.indices.sorted {
             (dangers[$1].groups.count, $0) < (dangers[$0].groups.count, $1)

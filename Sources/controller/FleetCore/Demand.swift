@@ -4,7 +4,7 @@
 import KVBase
 import ShardCore
 
-/// A number with which requests or records are multiplied, for all tables or single ones, in thousandths.
+/// Growth factors for requests or records, in thousandths, for all tables or single ones.
 struct Growth: Hashable, Sendable {
     static let none: UInt64 = 1_000
 
@@ -21,13 +21,13 @@ struct Growth: Hashable, Sendable {
 /// A weight within a shard, and how it is spread over its keys.
 struct Weight: Sendable {
     var amount: UInt64 = 0
-    /// Empty with `isKnown`: evenly between the bounds.
+    /// If this is empty and `isKnown` is set, the weight is spread evenly between the bounds.
     var spread = KeySpread()
     var isKnown = false
 
     init() {}
 
-    /// `middle` halves it.
+    /// `middle` is a key that halves the weight.
     init(_ amount: UInt64, _ spread: KeySpread, middle: Bytes?) {
         self.amount = amount
         self.spread = spread
@@ -37,7 +37,7 @@ struct Weight: Sendable {
         }
     }
 
-    /// Takes off what lies from `key` on.
+    /// Removes and returns the weight from `key` on.
     mutating func cut(at key: Bytes) -> Weight {
         let below = spread.below(key) ?? KeySpread.whole / 2
         let above = KeySpread.whole - below
@@ -58,7 +58,7 @@ struct Weight: Sendable {
         return upper
     }
 
-    /// Takes in that of the neighbour, which begins at `key`.
+    /// Absorbs the weight of the neighbour that begins at `key`.
     mutating func join(_ upper: Weight, at key: Bytes) {
         let total = amount + upper.amount
         guard total > 0 else { return }
@@ -80,7 +80,7 @@ struct Weight: Sendable {
         UInt16(whole == 0 ? 0 : KeySpread.whole.share(min(part, whole), of: whole))
     }
 
-    /// The key that halves it, about; nil when that is not known, or there is none.
+    /// Returns a key that roughly halves the weight, or nil if there is no known one.
     func middle(in range: KeyRange) -> Bytes? {
         guard isKnown, amount > 0 else { return nil }
         let half = KeySpread.whole / 2
@@ -100,12 +100,12 @@ struct Weight: Sendable {
 /// What clients ask of a shard, and what they store there.
 struct ShardDemand: Sendable {
     var table: TableID
-    /// Of them `reads` in thousandths.
+    /// The requests per second. `reads` is the share of reads, in thousandths.
     var requests = Weight()
     var reads: UInt64 = 0
     /// Distributed over the keys as `requests` is.
     var cost = LoadCost.zero
-    /// The key with the largest share of them, and that in percent; 0 for none.
+    /// The key with the largest share of the requests, and that share in percent, or 0.
     var hottest: Bytes = []
     var hottestPercent: UInt64 = 0
     var data = Weight()
@@ -150,7 +150,7 @@ struct ShardDemand: Sendable {
         cost += upper.cost
     }
 
-    /// As the leader counts them.
+    /// Returns the load as the shard's leader would report it.
     func load(of shard: Shard, _ growth: Growth) -> ShardLoad {
         let amount = growth.of(requests.amount, in: table)
         let read = amount * reads / 1_000
@@ -197,7 +197,7 @@ enum Keys {
             middle.append(UInt8((carry << 8 | value) >> 1))
             carry = value & 1
         }
-        // As few digits as tell it from both.
+        // Use the fewest bytes that distinguish it from both bounds.
         return (1...count).lazy.map { Bytes(middle.prefix($0)) }.first(where: isBetween)
     }
 }

@@ -4,13 +4,13 @@
 import KVBase
 
 public struct Forecast: Hashable, Sendable, Codable {
-    /// Of a node at one time.
+    /// A node's load and size at one time.
     public struct Figures: Hashable, Sendable, Codable {
         public var replicas: Int
         public var leaders: Int
         /// Requests per second to what it leads.
         public var operations: UInt64
-        /// Of its replicas' records.
+        /// The size of the records in its replicas.
         public var bytes: UInt64
         public var freeBytes: UInt64
         public var totalBytes: UInt64
@@ -20,42 +20,42 @@ public struct Forecast: Hashable, Sendable, Codable {
         public var name: String
         /// `lost`, `added`, `full`, or else as `kvctl node list` has it.
         public var state: String
-        /// Nil of one that was added.
+        /// Nil for a node that the forecast adds.
         public var before: Figures?
-        /// Nil of one that is lost.
+        /// Nil for a node that the forecast loses.
         public var after: Figures?
     }
 
-    /// A decision, or all of one operation.
+    /// One decision, or all decisions of one operation.
     public struct Event: Hashable, Sendable, Codable {
         public var at: UInt64
-        /// Of the last thing that belongs to it; nil when it is one only.
+        /// The time of the event's last decision, or nil if it has only one.
         public var until: UInt64?
         public var kind: String
         public var text: String
         public var operation: UInt32?
     }
 
-    /// Groups that nobody serves, for the same time.
+    /// Groups that are unavailable during the same period.
     public struct Outage: Hashable, Sendable, Codable {
         public var groups: [UInt32]
         public var tables: [String]
         public var at: UInt64
-        /// Nil: to the end.
+        /// The duration of the outage, or nil if it lasts to the end of the forecast.
         public var lasts: UInt64?
     }
 
     /// What would stop groups if it failed next.
     public struct Danger: Hashable, Sendable, Codable {
-        /// Nil: these nodes together.
+        /// The zone that fails, or nil if the listed nodes fail together.
         public var zone: String?
         public var nodes: [String]
         public var groups: [UInt32]
     }
 
-    /// What can be done about it now.
+    /// An action that an operator can take now.
     public struct Advice: Hashable, Sendable, Codable {
-        /// Of the controllers' verbs, with its arguments.
+        /// The admin API call, and its arguments.
         public var verb: String
         public var node: String?
         public var table: String?
@@ -66,23 +66,23 @@ public struct Forecast: Hashable, Sendable, Codable {
     }
 
     public var question: Question
-    /// When the cluster was as it begins, and how far it was watched.
+    /// The time of the starting state, and how far the forecast ran.
     public var madeAt: UInt64
     public var until: UInt64
-    /// Why not as far as was asked for.
+    /// Why the forecast ended earlier than requested.
     public var limit: String?
     public var course: OutageTimeline
     public var outages: [Outage]
     public var events: [Event]
-    /// Earlier ones that are not told.
+    /// The number of earlier events that are left out.
     public var omitted: Int
     public var nodes: [Node]
     public var dangers: [Danger]
-    /// Why nobody could take over the replicas of some node if it failed next; nil: each has somewhere to go.
+    /// Why some node's replicas could not be replaced if it failed next, or nil.
     public var lack: String?
-    /// Copied meanwhile, to other nodes and groups.
+    /// The bytes copied to other nodes and groups during the forecast.
     public var copiedBytes: UInt64
-    /// What keeps the controller from acting, and what was taken for something that is not known.
+    /// Notes on what blocks the controller, and on assumptions made for unknown values.
     public var notes: [String]
     public var advice: [Advice]
 }

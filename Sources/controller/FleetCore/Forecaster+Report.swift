@@ -1,4 +1,4 @@
-// What a forecast tells of its run.
+// Builds the report of a forecast.
 
 import ControllerCore
 import KVBase
@@ -7,7 +7,7 @@ import ShardCore
 extension Forecaster {
     // MARK: Nodes
 
-    /// By place; nil of those that do not run.
+    /// Returns each node's figures by index, with nil for nodes that are not running.
     mutating func figures() -> [Forecast.Figures?] {
         var figures: [Forecast.Figures?] = []
         for place in fleet.nodes.indices { figures.append(fleet.model.figures(of: place)) }
@@ -21,7 +21,7 @@ extension Forecaster {
             let node = fleet.nodes[place]
             let isNew = place >= before.count
             let (old, new) = (isNew ? nil : before[place], after[place])
-            // Of those that were gone before there is nothing to tell.
+            // Skip nodes that were already gone.
             guard old != nil || new != nil else { return nil }
             let state =
                 new == nil
@@ -36,7 +36,7 @@ extension Forecaster {
 
     // MARK: Events
 
-    /// By their numbers: a clock that was ahead has dated real ones later than these.
+    /// Selects by number, because a fast clock may have dated real decisions after simulated ones.
     func decisions(since start: Start) -> [Decision] {
         fleet.controller.storedDecisions.filter { $0.number > start.decision }
     }
@@ -45,11 +45,11 @@ extension Forecaster {
         fleet.controller.storedOperations.map(\.record).filter { !start.operations.contains($0.id) }
     }
 
-    /// What was decided since, an operation with all its parts as one; and how many earlier decisions are not kept.
+    /// Returns the events since `start`, one per operation, and the number of dropped decisions.
     func events(since start: Start) -> (events: [Forecast.Event], omitted: Int) {
         let controller = fleet.controller
         var events: [Forecast.Event] = []
-        // For look-up only: where an operation is told of.
+        // The index of each operation's event. For look-up only.
         var places: [OperationID: Int] = [:]
         var beginnings: [String] = []
         let decisions = decisions(since: start)
@@ -72,7 +72,7 @@ extension Forecaster {
                     operation: id == .none ? nil : id.rawValue))
         }
         let omitted = (decisions.first?.number ?? start.decision + 1) - start.decision - 1
-        // Of new leaders is told a moment later.
+        // Leader changes are logged with a delay, so sort by time.
         let order = events.indices.sorted { (events[$0].at, $0) < (events[$1].at, $1) }
         return (order.map { events[$0] }, Int(omitted))
     }
@@ -118,7 +118,7 @@ extension Forecaster {
 
     private static let adviceMax = 5
 
-    /// What rules would do about it by themselves later, and can be done now; and how to be ahead of a loss.
+    /// Suggests doing now what rules would do later, and how to prepare for a loss.
     func advice(since start: Start) -> [Forecast.Advice] {
         var advice = question.nodes.filter { name in
             start.groups.elements.contains { group in

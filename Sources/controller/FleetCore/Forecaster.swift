@@ -5,47 +5,47 @@ import KVBase
 import ShardCore
 
 public struct Forecaster {
-    /// Steps of the controller in one forecast: about a minute of work.
+    /// The most controller steps in one forecast, which take about a minute to compute.
     private static let stepsMax = 4_000_000
     public static let secondsMax: UInt64 = 5 * 366 * 86_400
-    /// Without a time in the question it ends when nothing has happened for so long, or for longer than rules wait, and
-    /// after so long in any case.
+    /// Without a requested duration, a forecast ends after this long without events, or longer if
+    /// rules wait longer. The next value is its overall limit.
     private static let quietMin = Nanoseconds.seconds(900)
     private static let openEnd = Nanoseconds.seconds(86_400)
-    /// A step is at most a twentieth of the time since something happened last, so times are off by that at most.
+    /// A step is at most a twentieth of the time since the last event, which bounds timing errors.
     private static let precision: UInt64 = 20
-    /// Rules forget what they have not seen for longer.
+    /// The longest step, since rules forget what they have not observed for longer.
     private static let pauseMax = Nanoseconds.seconds(900)
-    /// What grows until a time does so in as many steps.
+    /// Gradual growth is applied in this many steps.
     private static let growthSteps: UInt64 = 100
-    /// Where no copy was timed yet: as slow as a copy gets under load.
+    /// The copy rate in bytes per second if none was timed, which is that of a copy under load.
     private static let paceUnknown: UInt64 = 24 << 20
-    /// No copy is slower; one that seemed to be had little to copy.
+    /// The lowest copy rates. A copy that seemed slower just had little to copy.
     private static let paceMin = (replica: UInt64(8 << 20), shard: UInt64(1 << 20))
     /// From the death of a leader until the next one serves, measured with leases that were not brief: the worse case.
     private static let election = Nanoseconds.milliseconds(235)
-    /// Until another controller acts.
+    /// The time until another controller becomes active.
     private static let takeOver = Nanoseconds.milliseconds(400)
 
     private typealias Growing = (table: TableID?, percent: UInt64)
 
     let question: Question
     private let madeAt: UInt64
-    /// No copy was timed before.
+    /// Whether the cluster had not timed any copy.
     private let isPaceUnknown: Bool
     var fleet: SimulatedFleet
-    /// When it was asked.
+    /// The simulated time at which the forecast began.
     private var begunAt = Instant.origin
-    /// So far has come what grows, of `growthSteps`.
+    /// The number of `growthSteps` that have been applied.
     private var growthStep: UInt64 = 0
     private var growing: (load: [Growing], data: [Growing]) = ([], [])
-    /// When those that died come back; `.distantFuture`: never, or they have.
+    /// When the lost nodes return. `.distantFuture` if they never do, or already have.
     private var returnsAt = Instant.distantFuture
     private var happenedAt = Instant.origin
     private var happenings: [UInt64] = []
 
-    /// Throws `.invalidRequest` or `.refused` when the cluster cannot be asked that, and `.newer` when a later version wrote
-    /// its metadata.
+    /// Throws `.invalidRequest` or `.refused` if the question does not fit the cluster, and
+    /// `.newer` if a later release wrote its metadata.
     public static func answer(
         _ question: Question, about copy: ClusterCopy, _ controllers: ControllerCensus
     ) throws(DatabaseError) -> Forecast {
@@ -54,7 +54,7 @@ public struct Forecaster {
         return try forecaster.run(controllers)
     }
 
-    /// How the nodes are now, and how the loss of some of them went: what a forecast is compared with.
+    /// Describes the nodes now and the actual course of a loss, for comparison with a forecast.
     public static func fact(
         _ copy: ClusterCopy, losing names: [String], since: UInt64
     ) throws(DatabaseError) -> (course: OutageTimeline, nodes: [Forecast.Node]) {
@@ -141,7 +141,7 @@ public struct Forecaster {
         return notes
     }
 
-    /// Everything that is asked happens at one moment, but for what grows until a time.
+    /// Applies all changes of the question at once, except for gradual growth.
     private mutating func happen(_ controllers: ControllerCensus) throws(DatabaseError) {
         for setting in question.settings {
             try fleet.ask(.configure(name: setting.name, value: setting.value))
@@ -169,7 +169,7 @@ public struct Forecaster {
         fleet.rejoin()
     }
 
-    /// Those that died run again, if their time has come.
+    /// Restarts the lost nodes if their return is due.
     private mutating func comeBack() {
         guard fleet.now >= returnsAt else { return }
         returnsAt = .distantFuture
@@ -179,13 +179,13 @@ public struct Forecaster {
         if !fleet.isControlled { restartController() }
     }
 
-    /// After so long without a decision none follows: a tenth more than a rule waits, since rules look now and then, and
-    /// steps are coarse by then.
+    /// After this long without a decision, none follows. It is a tenth more than rules wait,
+    /// because they run periodically and steps are coarse by then.
     private var quiet: Nanoseconds {
         max(Self.quietMin, Nanoseconds(fleet.controller.longestWait.count / 10 * 11))
     }
 
-    /// Lets time pass. Returns why it ended before anybody wanted that.
+    /// Advances time. Returns the reason if the forecast had to end early.
     private mutating func watch(until end: Instant) -> String? {
         let quiet = quiet
         while fleet.now < end, fleet.failure == nil {
@@ -216,7 +216,7 @@ public struct Forecaster {
                 + "--until" : nil
     }
 
-    /// Something happens: steps are short again.
+    /// Shortens the steps again after an event.
     private mutating func noteHappenings() {
         let marks = [
             fleet.controller.storedDecisions.last?.number ?? 0, fleet.controller.leaderChangeCount,
@@ -229,7 +229,7 @@ public struct Forecaster {
 
     // MARK: Growth
 
-    /// Between two steps of what grows.
+    /// The time between two growth steps.
     private var growthInterval: Nanoseconds {
         Nanoseconds(Nanoseconds.seconds(question.seconds ?? 0).count / Self.growthSteps)
     }
@@ -298,7 +298,7 @@ public struct Forecaster {
         return place
     }
 
-    /// One more node, as the others are, in the zone that has fewest.
+    /// Adds a node like the existing ones, in the zone that has the fewest.
     private mutating func addNode(_ number: Int) {
         let live = fleet.nodes.filter { $0.isRunning }
         guard let model = live.first(where: { !$0.isSpare }) ?? live.first else { return }
@@ -323,7 +323,7 @@ public struct Forecaster {
 /// How things stood when the question was asked.
 struct Start {
     var decision: UInt64
-    /// That the real cluster has begun. For look-up only.
+    /// The operations that the real cluster had begun. For look-up only.
     var operations: Set<OperationID>
     var shards: Shards
     var groups: Groups

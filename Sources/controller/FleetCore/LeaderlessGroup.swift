@@ -1,14 +1,14 @@
 // Quorum tables in a forecast. They are not simulated: what a loss does to them follows from how
 // many owners are left.
 
-/// A group with such tables, as the controller knows it.
+/// A group of quorum tables, as the controller knows it.
 public struct LeaderlessGroup: Codable, Hashable, Sendable {
     public struct Table: Codable, Hashable, Sendable {
         public var name: String
-        /// Replicas that a read needs, and a write.
+        /// The read quorum and the write quorum.
         public var reads: Int
         public var writes: Int
-        /// Substitutes count among them.
+        /// Whether hint replicas count toward the quorums.
         public var isSloppy: Bool
 
         public init(name: String, reads: Int, writes: Int, isSloppy: Bool) {
@@ -21,10 +21,10 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
 
     public var id: UInt32
     public var tables: [Table]
-    /// Names of the live nodes with its owners, and with its substitutes.
+    /// The names of the live nodes that have its owners, and its hint replicas.
     public var owners: [String]
     public var substitutes: [String]
-    /// Owners that its tables ask for.
+    /// The number of owners that its tables require.
     public var copies: Int
 
     public init(id: UInt32, tables: [Table], owners: [String], substitutes: [String], copies: Int) {
@@ -35,8 +35,8 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
         self.copies = copies
     }
 
-    /// As far as it is about the tables for which so many owners, with the substitutes, are fewer than they `need`; nil
-    /// when there are none.
+    /// Restricts the group to the tables for which `count` owners and the hint replicas are fewer
+    /// than `need`. Nil if there are none.
     fileprivate func short(of need: (Table) -> Int, owners count: Int) -> LeaderlessGroup? {
         var short = self
         short.tables.removeAll {
@@ -47,7 +47,7 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
 }
 
 extension Forecast {
-    /// Takes in what becomes of groups without a leader. `isRepaired`: somebody replaces what is lost.
+    /// Adds the outcome for quorum groups. `isRepaired` means that lost replicas are replaced.
     mutating func add(_ groups: [LeaderlessGroup], isRepaired: Bool) {
         guard !groups.isEmpty else { return }
         notes.append("the node statistics exclude replicas of quorum tables")
@@ -74,8 +74,7 @@ extension Forecast {
             } else if left < before {
                 fewer.append(group)
             }
-            // Of one that is made whole again nobody knows yet where the next owner is. Filling one
-            // takes as many as a read.
+            // The next owner of a repaired group is not known yet. Filling one needs a read quorum.
             let next = isRepaired && stopped == nil ? max(left, group.copies) : left
             if group.short(of: { max($0.reads, $0.writes) }, owners: next - 1) != nil {
                 for owner in group.owners { single[owner, default: []].append(group.id) }

@@ -6,14 +6,14 @@ import KVBase
 import ShardCore
 
 public struct OutageTimeline: Hashable, Sendable, Codable {
-    /// When the first of the nodes was missed; milliseconds since 1970. Nil: none was.
+    /// When the first of the nodes was missed, in milliseconds since 1970, or nil if none was.
     public var missedAt: UInt64?
     /// Milliseconds until their groups had new leaders. Nil if they led none or failover is
     /// incomplete.
     public var ledAfter: UInt64?
-    /// Likewise until the last of their replicas was replaced; nil while some are not.
+    /// Milliseconds until the last of their replicas was replaced. Nil while some are not.
     public var wholeAfter: UInt64?
-    /// Replicas of theirs that were replaced, and that they still have in the records.
+    /// The number of their replicas that were replaced, and that the records still place on them.
     public var replaced = 0
     public var left = 0
 

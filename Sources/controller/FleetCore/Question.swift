@@ -5,11 +5,11 @@ import KVBase
 import ShardCore
 
 public struct Question: Hashable, Sendable, Codable {
-    /// More or less of something, of one table or of all.
+    /// A change in the load or size of one table, or of all.
     public struct Change: Hashable, Sendable, Codable {
-        /// Nil: all tables that are not named otherwise.
+        /// Nil applies to all tables that no other change names.
         public var table: String?
-        /// In percent of what it is now.
+        /// The new amount, in percent of the current one.
         public var percent: UInt64
 
         public init(table: String? = nil, percent: UInt64) {
@@ -33,22 +33,22 @@ public struct Question: Hashable, Sendable, Codable {
     /// Names of nodes and controllers that die at once.
     public var nodes: [String] = []
     public var controllers: [String] = []
-    /// After so many seconds they come back, with what they had; nil: never.
+    /// The seconds after which they return with their data, or nil if they never do.
     public var away: UInt64?
     /// Nodes whose disks fill up.
     public var full: [String] = []
     /// Empty nodes that join.
     public var added = 0
-    /// Requests and records. With `seconds` they get there evenly by then, else at once.
+    /// Changes of requests and records. They happen evenly over `seconds` if set, or else at once.
     public var load: [Change] = []
     public var data: [Change] = []
     public var settings: [Setting] = []
-    /// How far it looks ahead; nil: until nothing happens any more.
+    /// The duration of the forecast. Nil runs it until nothing more happens.
     public var seconds: UInt64?
 
     public init() {}
 
-    /// Refuses what is more than a forecast can have. Names are looked at when it is made.
+    /// Refuses values beyond the limits of a forecast. Names are checked later, when it runs.
     public func check() throws(DatabaseError) {
         let times = [seconds, away].compactMap(\.self)
         guard times.allSatisfy({ 1...Forecaster.secondsMax ~= $0 }) else {
@@ -71,15 +71,15 @@ public struct Question: Hashable, Sendable, Codable {
     }
 }
 
-/// The controllers of a cluster, as far as it matters who is left.
+/// The controllers of a cluster, as needed to decide whether one can stay active.
 public struct ControllerCensus: Hashable, Sendable {
     public var names: [String]
     public var acting: String
-    /// Those that answer.
+    /// The controllers that respond.
     public var live: [String]
-    /// So many must be left for one to act.
+    /// The number of controllers that must remain for one to be active.
     public var needed: Int
-    /// What they know of tables that the simulation leaves out.
+    /// The quorum groups, which the simulation leaves out.
     public var leaderless: [LeaderlessGroup]
 
     public init(
@@ -94,7 +94,7 @@ public struct ControllerCensus: Hashable, Sendable {
     }
 }
 
-/// What words of a command line mean in a cluster.
+/// Resolves the names on a command line to a cluster's nodes, zones and controllers.
 public struct Names {
     private let nodes: [(name: String, zone: String)]
     private let controllers: [String]
@@ -109,8 +109,8 @@ public struct Names {
         Set(nodes.map(\.zone)).filter { !$0.isEmpty }.sorted()
     }
 
-    /// Puts a node, all nodes of a zone, or a controller among what is lost. Where a name stands for several things
-    /// `node:`, `zone:` or `controller:` in front of it says which.
+    /// Adds a node, a zone's nodes, or a controller to the losses. The prefix `node:`, `zone:` or
+    /// `controller:` resolves an ambiguous name.
     public func lose(_ word: String, in question: inout Question) throws(DatabaseError) {
         let found = try find(word, kinds: ["node", "zone", "controller"])
         if found.kind == "controller" {
@@ -120,7 +120,7 @@ public struct Names {
         }
     }
 
-    /// Likewise nodes and zones whose disks fill up.
+    /// Adds a node, or a zone's nodes, to those whose disks fill up.
     public func fill(_ word: String, in question: inout Question) throws(DatabaseError) {
         let found = try find(word, kinds: ["node", "zone"])
         question.full += names(found).filter { !question.full.contains($0) }

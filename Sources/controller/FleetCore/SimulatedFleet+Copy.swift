@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 extension SimulatedFleet {
-    /// Nodes, groups and traffic as the controller of `copy` knew them.
+    /// Loads the nodes, groups and traffic that the controller of `copy` knew.
     mutating func take(_ copy: ClusterCopy) {
         // For look-up only.
         var words: [NodeID: NodeHeartbeat] = [:]
@@ -51,8 +51,8 @@ extension SimulatedFleet {
         for place in record.placements + (coming.map { [$0] } ?? []) {
             guard let node = model.indexOfNode[place.node] else { continue }
             let report = words[place.node]?.replicas.first { $0.replica == place.replica }
-            // One that is lost there is none. Who is away comes back with what it had, and a new one is told of with
-            // the next heartbeat.
+            // A failed replica does not exist. A stopped node returns with its data, and a new
+            // replica is reported with the next heartbeat.
             guard
                 report.map({ $0.state != .failed })
                     ?? (!model.nodes[node].isRunning || place == coming)
@@ -76,7 +76,7 @@ extension SimulatedFleet {
                 ]
             }
         }
-        // Only a leader tells of learners, and there may be none at the moment.
+        // Only a leader reports learners, and the group may currently have none.
         if let coming, bringing?.step == .catchingUp, group.learners.isEmpty {
             let copy = model.startCopy(
                 model.traffic?.bytes(of: record.id) ?? 0, at: model.timings?.replica)
@@ -92,13 +92,13 @@ extension SimulatedFleet {
         model.checkQuorum(record.id)
     }
 
-    /// After this a controller that has taken over knows who does not come back.
+    /// The time after which a new controller knows which nodes will not reconnect.
     static func settling(_ settings: ControllerSettings) -> Nanoseconds {
         max(settings.nodeDownAfter, settings.takeOverGrace) + .seconds(1)
     }
 
-    /// A controller takes over, as from the one that made the copy, and hears all nodes that run. It is the time of the
-    /// copy then.
+    /// Starts a controller that takes over from the copy's and hears all running nodes. The
+    /// simulated time then equals that of the copy.
     mutating func begin() {
         tellClock()
         step("start", .start)
@@ -107,7 +107,7 @@ extension SimulatedFleet {
         while now < end, failure == nil { pass(min(Self.tickInterval, end - now)) }
     }
 
-    /// All nodes that run come to a controller that has just taken over, and tell it of those that do not.
+    /// Connects all running nodes to a new controller, to which they report the missing ones.
     mutating func rejoin() {
         register()
         beat("heartbeat")

@@ -8,7 +8,7 @@ extension SimulatedFleet {
     /// The node's process dies: its connections break.
     public mutating func kill(_ place: Int) { kill([place]) }
 
-    /// All at the same moment.
+    /// Kills several nodes at the same instant.
     mutating func kill(_ places: [Int]) {
         let dying = places.filter { model.nodes[$0].isRunning }
         for place in dying { model.stop(place) }
@@ -51,7 +51,7 @@ extension SimulatedFleet {
         model.checkQuorums(of: place)
     }
 
-    /// It runs again, with all that it had.
+    /// Restarts the node with all its data.
     public mutating func revive(_ place: Int) {
         guard !model.nodes[place].isRunning else { return }
         connect(place)

@@ -10,11 +10,10 @@ import ShardCore
 public struct SimulatedFleet {
     public var model: Fleet
     public private(set) var controller: Controller
-    /// What the controller's steps cost, by what caused them; nothing without a `meter`.
+    /// The measured cost of the controller's steps, by cause. Empty without a `meter`.
     public var costs: [String: [UInt64]] = [:]
-    /// Steps of the controller.
     public private(set) var stepCount = 0
-    /// Why it cannot go on; nil while it can.
+    /// Why the simulation cannot continue, or nil.
     public private(set) var failure: String?
     /// Whether any controller is left.
     public internal(set) var isControlled = true
@@ -29,7 +28,7 @@ public struct SimulatedFleet {
     private var requestsIssued: UInt64 = 0
     private var connectionsIssued: UInt64 = 0
     private var beatenAt = Instant.origin
-    /// Wall clock in milliseconds since 1970 at the origin; nil: the controller is told none.
+    /// The wall clock at the origin, in milliseconds since 1970. If nil, the controller gets none.
     private var clockOrigin: UInt64?
     private var clockToldAt = Instant.origin
 
@@ -56,8 +55,8 @@ public struct SimulatedFleet {
         }
     }
 
-    /// A new cluster at the highest level, with a running controller and no nodes yet. `wallClock` is in
-    /// milliseconds since 1970.
+    /// A new cluster at the highest format version, with a running controller and no nodes yet.
+    /// `wallClock` is in milliseconds since 1970.
     public init(
         settings: ControllerSettings, paces: FleetTimings, traffic: any FleetTraffic,
         wallClock: UInt64
@@ -99,8 +98,8 @@ public struct SimulatedFleet {
             ])
     }
 
-    /// Goes on with a cluster as its controller knew it; nodes that it did not hear are dead. Throws `.newer` when a later
-    /// version wrote its metadata.
+    /// Continues a cluster from its controller's copy, treating silent nodes as dead. Throws
+    /// `.newer` if a later release wrote its metadata.
     init(_ copy: ClusterCopy, paces: FleetTimings) throws(DatabaseError) {
         settings = copy.settings
         model = Fleet(timings: paces)
@@ -125,7 +124,7 @@ public struct SimulatedFleet {
         }
     }
 
-    /// Puts a node into the fleet; it is not registered yet. Returns its place.
+    /// Adds an unregistered node to the fleet, and returns its index.
     @discardableResult
     mutating func add(
         name: String, zone: String, isSpare: Bool, rpcAddress: String, adminAddress: String? = nil,
@@ -139,17 +138,17 @@ public struct SimulatedFleet {
         return model.nodes.count - 1
     }
 
-    /// A new connection, and process.
+    /// Connects the node as a new process.
     mutating func connect(_ place: Int) {
         connectionsIssued += 1
         model.start(place, incarnation: connectionsIssued)
         placeOfConnection[model.nodes[place].link] = place
     }
 
-    /// As the store has it.
+    /// The current contents of the metadata store.
     public var snapshot: MetadataSnapshot { store.snapshot }
 
-    /// A controller that starts from what is stored; the one before is gone. Nodes are to register with it.
+    /// Replaces the controller with one that starts from the store. Nodes must register again.
     public mutating func takeOver() {
         var ending = snapshot
         // The lease of the former process has ended.
@@ -173,7 +172,7 @@ public struct SimulatedFleet {
 
     // MARK: Events
 
-    /// One event, and everything that follows from it at once.
+    /// Feeds one event to the controller, and carries out all its immediate consequences.
     public mutating func step(_ name: String, _ event: ControllerEvent) {
         guard isControlled, failure == nil else { return }
         waiting.append(event)
@@ -210,7 +209,7 @@ public struct SimulatedFleet {
                 model.nodes[place].link, model.nodes[place].registration(level: controller.level)))
     }
 
-    /// A heartbeat of every live node; `shards` tells what a node reports of them beside what its records are.
+    /// Sends a heartbeat from every live node. `shards` supplies additional shard reports.
     public mutating func beat(_ name: String, shards: (NodeID) -> [ShardReport] = { _ in [] }) {
         for place in model.nodes.indices
         where model.nodes[place].isRunning && model.nodes[place].id != .none {
@@ -225,9 +224,9 @@ public struct SimulatedFleet {
         step(name, .heartbeat(model.nodes[place].link, heartbeat))
     }
 
-    /// Between two heartbeats of a node.
+    /// The time between two heartbeats of a node.
     public static let beatInterval = Nanoseconds.milliseconds(150)
-    /// Between two ticks of a controller.
+    /// The time between two ticks of a controller.
     static let tickInterval = Nanoseconds.milliseconds(25)
 
     /// Time passes, with a tick each 25 ms and heartbeats each 150 ms.
@@ -290,7 +289,7 @@ public struct SimulatedFleet {
         while answered == before, failure == nil { pass(milliseconds: 25) }
     }
 
-    /// Creates a table and waits for the answer.
+    /// Creates a table and waits for the response.
     public mutating func create(_ name: String, partitioning: Partitioning) {
         request(
             "table request",
@@ -304,7 +303,7 @@ public struct SimulatedFleet {
         while controller.proceduresInFlight > 0, failure == nil { pass(milliseconds: 25) }
     }
 
-    /// Asks as an operator does.
+    /// Submits a request as an operator would.
     public mutating func ask(_ request: OperationRequest) throws(DatabaseError) {
         requestsIssued += 1
         refusal = nil
@@ -315,8 +314,8 @@ public struct SimulatedFleet {
     /// Virtual ranges of a table, at most.
     private static let virtualRangesMax = 4_096
 
-    /// Lets all groups of the settings form on registered nodes, each led; then creates tables of
-    /// `shards` shards in all. Answers how many tables.
+    /// Forms all configured groups with leaders, and creates tables with `shards` shards in total.
+    /// Returns the number of tables.
     public mutating func fill(shards: Int) -> Int {
         step("start", .start)
         register()

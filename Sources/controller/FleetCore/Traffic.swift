@@ -11,7 +11,7 @@ struct Traffic: FleetTraffic {
         var busiest: [ShardLoad] = []
         var sizes: [ShardReport] = []
         var bytes: UInt64 = 0
-        /// Its sizes are still to be told.
+        /// Whether its sizes have yet to be reported.
         var isNews = true
     }
 
@@ -25,7 +25,7 @@ struct Traffic: FleetTraffic {
     private(set) var requests = Growth()
     private(set) var data = Growth()
 
-    /// `reports`: what the leaders told, with the requests of whole groups, of which not all shards were named.
+    /// `reports` are the leaders' heartbeats. Group totals may include shards that are not listed.
     init(_ shards: some Sequence<Shard>, _ reports: [NodeHeartbeat]) {
         transactionalTables = Set(reports.flatMap { $0.load?.transactionalTables ?? [] })
         for shard in shards {
@@ -79,7 +79,6 @@ struct Traffic: FleetTraffic {
 
     mutating func resendSizes() { tales = [:] }
 
-    /// The map has changed.
     mutating func follow(_ changes: [MapChange]) {
         for change in changes {
             switch change {
@@ -173,7 +172,7 @@ struct Traffic: FleetTraffic {
         return report
     }
 
-    /// Sizes that were not told since they changed.
+    /// Returns the sizes that have changed since they were last reported.
     mutating func takeSizes(of groups: [GroupID]) -> [ShardReport] {
         var news: [ShardReport] = []
         for group in groups {
@@ -185,7 +184,7 @@ struct Traffic: FleetTraffic {
         return news
     }
 
-    /// Records of a group's shards.
+    /// The size of the records in a group's shards.
     mutating func bytes(of group: GroupID) -> UInt64 { tale(of: group).bytes }
 
     func bytes(of shard: ShardID) -> UInt64 {

@@ -9,12 +9,12 @@ public struct Finding: Hashable, Sendable {
         public let subjects: [Subject]
     }
 
-    /// Per kind of subject, so that many groups cannot displace the nodes.
+    /// The limit applies per kind of subject, so that many groups cannot displace the nodes.
     public static let relatedMax = 32
 
     public let identity: Identity
     public let severity: FindingSeverity
-    /// Those of the identity, then the related ones.
+    /// The subjects of the identity, then the related ones.
     public let subjects: [Subject]
     public let text: String
     /// What to do.

@@ -2,7 +2,7 @@
 
 public struct FindingDigest: Hashable, Sendable {
     public let code: FindingCode
-    /// The highest.
+    /// The highest severity among the findings.
     public let severity: FindingSeverity
     /// Findings by the name of their severity. For look-up only.
     public let counts: [String: Int]

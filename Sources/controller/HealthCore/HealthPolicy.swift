@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Each function returns nil where there is nothing to report. Times without a type are Unix milliseconds.
+/// The thresholds of health checks. Nil means that there is nothing to report, and untyped times
+/// are Unix milliseconds.
 public enum HealthPolicy {
     private static let backupLagCritical = Nanoseconds.seconds(600)
 

@@ -4,7 +4,7 @@
 public enum HealthState: Comparable, CaseIterable, Sendable {
     case healthy, atRisk, unknown, degraded, unavailable
 
-    /// In JSON and metrics.
+    /// The state's name in JSON and metrics.
     public var name: String {
         switch self {
         case .healthy: "healthy"

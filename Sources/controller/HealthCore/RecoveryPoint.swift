@@ -1,6 +1,6 @@
 // The latest time to which the data backup can restore every table.
 
-/// Times are Unix milliseconds, and 0 means that there is no such time.
+/// Computes the data backup's latest recovery point. Times are Unix milliseconds, or 0 for none.
 public enum RecoveryPoint {
     /// The uploaders' lag counts only as far as the last inspection of the destination confirms it.
     /// - Parameters:

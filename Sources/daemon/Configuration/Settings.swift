@@ -28,16 +28,16 @@ public struct Settings: Sendable {
         let setting: Setting
         var value: SettingValue?
         var origin: Origin
-        /// What the first release read in the same place; nil when that is the value.
+        /// The value that the first release would have read, or nil if it is the same.
         var former: SettingValue?
-        /// About the spelling of `value`.
+        /// A warning about the spelling of `value`.
         var warning: String?
     }
 
     /// In the order of declaration.
     private let entries: [Entry]
     private let indexes: [String: Int]
-    /// What was read and is hardly meant so, for a person.
+    /// Warnings about values that were probably not meant as they were read.
     public let warnings: [String]
 
     init(entries: [Entry], warnings: [String] = []) {
@@ -48,7 +48,7 @@ public struct Settings: Sendable {
         self.indexes = indexes
     }
 
-    /// As the first release read them. What is known or stored under such a value is found by it.
+    /// The settings as the first release read them, for finding what it stored under those values.
     public var former: Settings {
         Settings(
             entries: entries.map { entry in
@@ -58,7 +58,7 @@ public struct Settings: Sendable {
             })
     }
 
-    /// Whether the setting has a value, be it its default.
+    /// Whether the setting has a value, even if only its default.
     public func isSet(_ name: String) -> Bool { entry(name).value != nil }
 
     public func origin(_ name: String) -> Origin { entry(name).origin }
@@ -114,7 +114,7 @@ public struct Settings: Sendable {
     /// A setting as people may see it.
     public struct Line: Sendable {
         public let name: String
-        /// As a user would write it; nil when unset, and `(secret)` for what nobody may see.
+        /// The value as a user would write it: nil if unset, and `(secret)` if it is hidden.
         public let value: String?
         public let origin: Origin
     }
@@ -136,8 +136,7 @@ public struct Settings: Sendable {
         zip(entries, earlier.entries).filter { $0.value != $1.value }.map(\.0.setting.name)
     }
 
-    /// The names of the settings whose values differ from those of `start`, with which the same
-    /// program was started, and which a running one does not follow.
+    /// The names of the settings that differ from `start` and take effect only after a restart.
     public func waiting(since start: Settings) -> [String] {
         zip(entries, start.entries).filter { $0.value != $1.value && !$0.setting.reloads }
             .map(\.0.setting.name)

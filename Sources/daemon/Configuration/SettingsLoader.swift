@@ -9,9 +9,9 @@ import KVBase
 public struct SettingsLoader: Sendable {
     public enum Outcome: Sendable {
         case settings(Settings)
-        /// To be reported and no more: `--check-config`.
+        /// The settings are only to be reported, for `--check-config`.
         case check(Settings)
-        /// To be printed on standard output, then exit 0.
+        /// Text to print on standard output before exiting with 0.
         case print(String)
     }
 
@@ -80,7 +80,7 @@ public struct SettingsLoader: Sendable {
         for (index, flag, text) in flags.values {
             apply(text, .flag(flag), &entries[index], &problems)
         }
-        // One with a mistake is there, and told of already.
+        // A setting with an invalid value is present, and has been reported already.
         for entry in entries
         where entry.setting.isRequired && entry.value == nil && entry.origin == .builtIn {
             let setting = entry.setting
@@ -180,7 +180,7 @@ public struct SettingsLoader: Sendable {
         }
     }
 
-    /// A hint for a key that stands in a wrong section, or is one; nil when it is known nowhere.
+    /// Suggests the right section for a misplaced key. Nil if no section has that key.
     private func section(of key: String) -> String? {
         if spellings.contains(where: { $0.name == key }) {
             return "; \"\(key)\" belongs above the first [section]"
@@ -193,7 +193,7 @@ public struct SettingsLoader: Sendable {
             ? nil : "; \"\(key)\" belongs under \(homes.joined(separator: " or "))"
     }
 
-    /// What the service manager handed over, one file each; see systemd.exec(5).
+    /// Applies the credentials that systemd passed, one file each; see systemd.exec(5).
     private func applyCredentials(
         _ directory: String, _ entries: inout [Settings.Entry], _ problems: inout [String]
     ) throws(ConfigurationError) {

@@ -1,4 +1,4 @@
-// Who may see what of a daemon's admin server.
+// Access control for a daemon's admin server.
 
 import AdminHTTP
 import Configuration
@@ -11,26 +11,26 @@ import Synchronization
 import SystemdSupport
 import Trust
 
-/// What the pages go by, at one moment.
+/// A snapshot of the access rules for the admin server's pages.
 struct AdminAccess: Sendable {
     /// Pages that `admin.open` may name.
     static let openable = ["livez", "readyz", "metrics"]
-    /// Where Alertmanager sends what controllers note.
+    /// The path to which Alertmanager posts alerts, which controllers log.
     static let alerts = "alerts"
-    /// What is to be scraped is for who scrapes it.
+    /// The path of service discovery, which is open to those who may read the metrics.
     private static let targets = "targets/"
 
     var state = SecurityState()
-    /// Whose certificates count.
+    /// The CAs whose certificates are accepted.
     var issuers = Issuers()
-    /// Of `openable`: for everybody who reaches the address.
+    /// The pages of `openable` that need no authentication.
     var open: Set<String> = []
-    /// Whoever says it may see all of `openable`, and send alerts.
+    /// A token that grants access to all of `openable`, and allows sending alerts.
     var token: Bytes?
 
-    /// Nil when whoever asks may have the page; else the answer. `now`: in seconds since 1970. While others are heard who
-    /// prove nothing, they look at `/debug` as they always did. `shown`: the path of the page whose content it would get, where
-    /// that is another one than it asks for.
+    /// Returns the refusal to send, or nil if the request is allowed. `now` is in seconds since
+    /// 1970. While authentication is optional, `/debug` stays open. `shown` is the path whose
+    /// content would be served, if it differs from the requested one.
     func refusal(of request: AdminRequest, showing shown: String? = nil, now: UInt64)
         -> AdminResponse?
     {
@@ -69,8 +69,8 @@ struct AdminAccess: Sendable {
 }
 
 extension DaemonContext {
-    /// Has the admin server go by what this daemon has to prove itself with, and by the cluster's users. On any thread;
-    /// for the first time before `startAdmin`.
+    /// Gives the admin server this daemon's credentials and the cluster's users. Call it on any
+    /// thread, and for the first time before `startAdmin`.
     public func learn(_ credentials: Credentials) {
         let content = credentials.content
         let certificate = content.key.flatMap { key in
@@ -86,13 +86,13 @@ extension DaemonContext {
         showAdminCertificate()
     }
 
-    /// The same from now on, after each change. On the keyring's thread.
+    /// Calls `learn` after each change of the keyring, on the keyring's thread.
     public func follow(_ keyring: Keyring) {
         learn(keyring.credentials)
         keyring.onChange { [self, unowned keyring] in learn(keyring.credentials) }
     }
 
-    /// Where the admin server speaks TLS.
+    /// Installs the admin server's certificate, if that server uses TLS.
     func showAdminCertificate() {
         let (server, certificate) = state.withLock { ($0.adminServer, $0.adminCertificate) }
         guard let server, server.isSecure,
@@ -101,7 +101,8 @@ extension DaemonContext {
         log.component("daemon").error("the admin HTTP server cannot use the new certificate")
     }
 
-    /// Proves nothing. Who does not check it hears why this daemon has no other one.
+    /// An untrusted certificate, so that a client which skips verification can learn why the daemon
+    /// has no real one.
     private static let provisionalCertificate: AdminCertificate = {
         let (key, now) = (PrivateKey(), Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
         let certificate = Signer(seal: RootSecret.generate(), number: 0).sign(
@@ -110,7 +111,7 @@ extension DaemonContext {
         return AdminCertificate(key: key.pem, chain: certificate.pem)
     }()
 
-    /// The same page, for those who may see it.
+    /// Wraps a page in the access check.
     func guarded(_ page: @escaping AdminServer.Handler) -> AdminServer.Handler {
         { [self] request in originRefusal(of: request) ?? refusal(of: request) ?? page(request) }
     }
@@ -125,7 +126,7 @@ extension DaemonContext {
             .map { .text($0.reason + "\n", status: $0.status) }
     }
 
-    /// As `AdminAccess` has it, now.
+    /// Applies the current `AdminAccess` to a request.
     func refusal(of request: AdminRequest, showing shown: String? = nil) -> AdminResponse? {
         let (security, issuers, settings) = state.withLock {
             ($0.security, $0.issuers, $0.settings)

@@ -49,7 +49,7 @@ public enum CommonSettings {
                 + " router has this off."),
     ]
 
-    /// The setting that says what others are told instead of where this daemon listens.
+    /// Declares the setting for the address that is advertised instead of the listening one.
     public static func announcement(_ key: String, of listening: String) -> Setting {
         Setting(
             "announce.\(key)", .address,
@@ -58,7 +58,7 @@ public enum CommonSettings {
                 + " behind NAT.")
     }
 
-    /// Of nodes, which store the data, and of controllers, which keep the catalogue of what is stored.
+    /// The data backup settings of nodes, which upload, and controllers, which keep the catalogue.
     public static let dataBackup: [Setting] = [
         Setting(
             "backup.destination", .string,
@@ -120,7 +120,7 @@ extension Settings {
         return try SocketAddress.parse(text)
     }
 
-    /// Where others reach the admin server, which got `port`; empty without one.
+    /// The address at which others reach the admin server on `port`, or empty if there is none.
     public func adminAddress(port: UInt16? = nil) throws(DatabaseError) -> String {
         if let told = try address("announce.admin") { return told.description }
         guard let own = try address("listen.admin") else { return "" }

@@ -2,11 +2,11 @@
 
 import TelemetryCore
 
-/// The control group of a process, with those around it.
+/// The control group of a process, and its ancestors.
 struct ControlGroup {
-    /// From the inside out.
+    /// The cgroup version 2 directories, innermost first.
     private let unified: [String]
-    /// The same in the `cpu` and `memory` hierarchies of cgroup version 1.
+    /// The corresponding directories in the `cpu` and `memory` hierarchies of cgroup version 1.
     private let legacyCPU: [String]
     private let legacyMemory: [String]
 
@@ -38,7 +38,7 @@ struct ControlGroup {
         return directories
     }
 
-    /// Nil without a limit, here and below.
+    /// The lowest memory limit. This and the following limits are nil if none is set.
     var memoryBytesMax: UInt64? { (unified + legacyMemory).compactMap(Self.memoryLimit).min() }
 
     /// The group that is closest to its limit. The outermost one is the machine, unless a container hides that. The
@@ -69,7 +69,7 @@ struct ControlGroup {
             .compactMap { numbers(in: directory, $0).first }.filter { $0 < 1 << 62 }.min()
     }
 
-    /// In thousandths of a core, rounded up.
+    /// The CPU quota in thousandths of a core, rounded up.
     var cpuQuota: UInt64? {
         let quotas =
             unified.map { Self.numbers(in: $0, "cpu.max") }

@@ -1,4 +1,4 @@
-// The admin server of a daemon: metrics, health, and looks inside for who hunts a fault.
+// A daemon's admin server: metrics, health checks and debug pages.
 
 import AdminHTTP
 import BuildInfo
@@ -12,27 +12,27 @@ import SystemdSupport
 
 extension DaemonContext {
     /// Adds a page under `/debug/`, before `startAdmin`. It runs on the admin server's thread and
-    /// must not wait: it tells what the loop published last.
+    /// must not block, so it shows what the loop last published.
     public func addDebugPage(
         _ name: String, _ page: @escaping @Sendable (AdminRequest) -> AdminResponse
     ) {
         addPage("/debug/\(name)", page)
     }
 
-    /// Adds a page elsewhere, likewise. Whoever reaches the address may see it, but `/targets/`, which is for those who may
-    /// see the metrics.
+    /// Adds a page outside `/debug/`. It is public, except that `/targets/` requires access to the
+    /// metrics.
     public func addPage(
         _ path: String, _ page: @escaping @Sendable (AdminRequest) -> AdminResponse
     ) {
         state.withLock { $0.pages.append((path, page)) }
     }
 
-    /// Adds an action whose answer comes from another thread, likewise. It says itself who may use it.
+    /// Adds an action whose response comes from another thread. The action checks access itself.
     public func addPatientAction(_ path: String, _ action: @escaping AdminServer.DeferredHandler) {
         state.withLock { $0.patientActions[path] = action }
     }
 
-    /// Takes what Alertmanager posts to `/alerts`, likewise.
+    /// Sets the handler for what Alertmanager posts to `/alerts`.
     public func takeAlerts(_ action: @escaping @Sendable (AdminRequest) -> AdminResponse) {
         state.withLock { $0.alerts = action }
     }
@@ -90,7 +90,7 @@ extension DaemonContext {
         return pages
     }
 
-    /// In the format and the encoding that the client likes best.
+    /// Renders the metrics in the format and encoding that the client prefers.
     static func metricsPage(
         _ metrics: MetricsRegistry, _ request: AdminRequest
     ) -> AdminResponse {
@@ -120,14 +120,14 @@ extension DaemonContext {
         .json("{\"level\":\"\(log.level.name)\",\"burst\":\(log.burst)}\n")
     }
 
-    /// `POST /debug/log?level=debug`: until the next change, reading of the settings, or restart.
+    /// Handles `POST /debug/log?level=debug`. It lasts until the next change, reload or restart.
     private func changeLogLevel(_ request: AdminRequest) -> AdminResponse {
         guard let level = request.parameter("level").flatMap({ LogLevel(name: $0) }) else {
             let names = LogLevel.allCases.map(\.name).joined(separator: ", ")
             return .text("level must be one of \(names)\n", status: 400)
         }
         let before = log.level
-        // At the level that tells more, or the change would hide itself.
+        // Log at the more verbose level, or the change would hide itself.
         log.level = max(before, level)
         log.component("daemon").notice(
             "log level changed", [LogField("from", before.name), LogField("to", level.name)],

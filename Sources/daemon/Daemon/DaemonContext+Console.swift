@@ -4,8 +4,8 @@ import AdminHTTP
 import KVBase
 
 extension DaemonContext {
-    /// `page` for those who may see `/debug`. Only the active controller can check a password, so
-    /// where proof is required a browser gets what `/readyz` would tell it, and no more.
+    /// Serves `page` to those who may see `/debug`. Only the active controller can check a
+    /// password, so with required authentication a browser gets no more than `/readyz` shows.
     public func inPlaceOfConsole(_ request: AdminRequest, _ page: () -> PlainPage) -> AdminResponse
     {
         guard refusal(of: request, showing: "/debug") != nil else { return page().response }
@@ -24,7 +24,8 @@ extension DaemonContext {
 }
 
 extension PlainPage {
-    /// What to do while no controller acts. `node`: the RPC address of one; `controllers` likewise, as far as they are known. `runbooks`: where a controller serves them.
+    /// Adds advice for when no controller is active. `node` and `controllers` are known RPC
+    /// addresses, and `runbooks` is where a controller serves the runbooks.
     public mutating func addAdvice(node: String?, controllers: [String], runbooks: String?) {
         let runbook = "KVControllerNotServing"
         let cluster =

@@ -30,7 +30,7 @@ public final class DaemonContext: Sendable {
     private let reporter = StatusReporter()
     private let validate: Validation
     private let arguments: [String]
-    /// Those of the start. What does not follow a reload has its value from here.
+    /// The settings at startup, which supply the values that a reload does not change.
     let initialSettings: Settings
 
     struct State {
@@ -40,9 +40,9 @@ public final class DaemonContext: Sendable {
         var adminServer: AdminServer?
         /// What daemons add to the admin server, by path.
         var pages: [(path: String, page: @Sendable (AdminRequest) -> AdminResponse)] = []
-        /// Actions that are answered later, by path.
+        /// The actions that respond asynchronously, by path.
         var patientActions: [String: AdminServer.DeferredHandler] = [:]
-        /// Of controllers: what `POST /alerts` does.
+        /// The handler of `POST /alerts`, which only controllers have.
         var alerts: (@Sendable (AdminRequest) -> AdminResponse)?
         var security = SecurityState()
         var issuers = Issuers()
@@ -53,8 +53,8 @@ public final class DaemonContext: Sendable {
         var loopThread: Int?
     }
 
-    /// Throws `invalidRequest` for settings that are right one by one and wrong together; answers what a
-    /// person should look at though the daemon runs with it.
+    /// Throws `invalidRequest` for settings that are valid alone but conflict. Returns warnings
+    /// about settings that the daemon can still run with.
     public typealias Validation = @Sendable (Settings) throws(DatabaseError) -> [String]
 
     let state: Mutex<State>
@@ -139,8 +139,8 @@ public final class DaemonContext: Sendable {
     ) {
         // Before any thread exists.
         ServiceManager.adopt()
-        // A name server that does not answer costs a second of each look-up then, not five: whoever wants to
-        // connect does not wait that long.
+        // Limit each look-up at a dead name server to one second instead of five, which is longer
+        // than connection attempts wait.
         setenv("RES_OPTIONS", "timeout:1", 0)
         // One that started over would be called `exe`.
         NamedThread.nameThisThread(loader.program)
@@ -170,12 +170,12 @@ public final class DaemonContext: Sendable {
 
     // MARK: Settings
 
-    /// The settings as they were read last. SIGHUP reads them again; those that are declared to
-    /// follow (`Setting.reloads`) take effect then, the others at the next start.
+    /// The most recently read settings. SIGHUP rereads them; those with `Setting.reloads` take
+    /// effect then, and the others at the next start.
     public var settings: Settings { state.withLock { $0.settings } }
 
-    /// Calls `handler` after each reading of right settings, on the thread of the signals: it must not
-    /// wait. At once, too, for they may have been read again since the start.
+    /// Calls `handler` after each successful reload, on the signal thread, so it must not block. It
+    /// is also called at once, in case a reload has already happened.
     func onReload(_ handler: @escaping @Sendable () -> Void) {
         state.withLock { $0.reloadHandlers.append(handler) }
         handler()
@@ -183,22 +183,22 @@ public final class DaemonContext: Sendable {
 
     // MARK: Health
 
-    /// Has a thread or stage watched: `progress` answers a counter that rises as long as it is
-    /// alive, or nil while it has nothing to do. One that stands still fails `/livez` and, under
-    /// systemd, ends in a restart. A slow disk, a lost majority or overload are no reason to be
-    /// restarted: such a stage must go on counting.
+    /// Watches a thread or stage. `progress` returns a counter that increases while it is alive, or
+    /// nil while it is idle. A stalled one fails `/livez`, and systemd restarts the daemon. A slow
+    /// disk, a lost majority or overload must not cause that, so a stage keeps counting through
+    /// them.
     public func watch(_ stage: String, progress: @escaping @Sendable () -> UInt64?) {
         health.watch(stage, progress: progress)
     }
 
-    /// The same for what runs on the loop of `serve`.
+    /// Like `watch`, for a stage that runs on the loop of `serve`.
     public func watchOnLoop(_ stage: String, progress: @escaping @Sendable () -> UInt64?) {
         health.watch(stage, thread: state.withLock(\.loopThread), progress: progress)
     }
 
     func setLoopThread(_ thread: Int?) { state.withLock { $0.loopThread = thread } }
 
-    /// Adds a reason not to be ready: `check` answers nil when all is well, else the reason. It
+    /// Adds a reason not to be ready: `check` returns nil when all is well, else the reason. It
     /// runs on the admin server's thread.
     public func addReadinessCheck(_ name: String, _ check: @escaping @Sendable () -> String?) {
         health.addReadinessCheck(name, check)
@@ -206,8 +206,8 @@ public final class DaemonContext: Sendable {
 
     // MARK: Life
 
-    /// Start-up goes on: `systemctl status` shows the sentence, and the log has one a second. The
-    /// time-out of the start is extended by what is read, whoever reads it.
+    /// Reports startup progress to `systemctl status`, and to the log at most once a second. Any
+    /// reading by the process extends the startup timeout.
     public func startupAdvanced(_ sentence: String) {
         guard reporter.startupAdvanced(sentence) else { return }
         log.component("daemon").info(sentence)
@@ -234,14 +234,13 @@ public final class DaemonContext: Sendable {
         state.withLock { $0.stopHandlers.append(handler) }
     }
 
-    /// Asks for the stop; from any thread, the first request counts. `exitCode` is 0 for a wish and
-    /// 1 for a failure.
+    /// Requests a stop from any thread; the first request wins. `exitCode` is 1 for a failure.
     public func requestStop(reason: String, exitCode: Int32 = 0) {
         stopRequest.open(StopRequest(reason: reason, exitCode: exitCode))
     }
 
-    /// Asks for the stop because of a failure. What another start would find again (`invalidRequest`) ends with
-    /// code 78, so that a service manager does not try.
+    /// Requests a stop after a failure. An error that a restart would repeat (`invalidRequest`)
+    /// exits with code 78, so that the service manager does not retry.
     public func requestStop(after error: DatabaseError) {
         let isFinal = error.code == .invalidRequest
         requestStop(
@@ -249,8 +248,8 @@ public final class DaemonContext: Sendable {
             exitCode: isFinal ? StartupExitCode.configuration.rawValue : 1)
     }
 
-    /// As `requestStop`, but the same program then starts over in this process, with the same
-    /// arguments: to the service manager it goes on.
+    /// Like `requestStop`, but then re-executes the program in this process with the same
+    /// arguments, so that the service manager sees no exit.
     public func requestRestart(reason: String) {
         stopRequest.open(StopRequest(reason: reason, exitCode: 1, restarts: true))
     }
@@ -276,7 +275,7 @@ public final class DaemonContext: Sendable {
         MemoryWatch.process.stop()
         if request.restarts { reexecute(daemonLog) }
         daemonLog.notice("stopped", [LogField("exit_code", request.exitCode)], event: .stopped)
-        // Threads may still let go of what they had. Libraries that clean up at an exit would do that beneath them.
+        // Other threads may still be releasing resources, so libraries' exit handlers must not run.
         fflush(nil)
         _exit(request.exitCode)
     }
@@ -285,7 +284,7 @@ public final class DaemonContext: Sendable {
     private func reexecute(_ log: ComponentLog) {
         log.notice("restarts")
         ServiceManager.handBack()
-        // Listeners, locks and connections end here, whoever opened them.
+        // Close all listeners, locks and connections, whichever code opened them.
         for descriptor in ProcessFiles.openDescriptors() where descriptor > STDERR_FILENO {
             _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
         }
@@ -297,10 +296,9 @@ public final class DaemonContext: Sendable {
             [LogField("reason", String(cString: strerror(errno)))])
     }
 
-    /// Ends a process whose start-up cannot go on: code 65 (`StartupExitCode.storage`) when a disk
-    /// is the reason and 78 when it is a setting, so that a service manager does not start the
-    /// daemon again and again, else 1. What only lacks room, descriptors, memory or a thread starts
-    /// over until it has them.
+    /// Ends a failed startup. The exit code is 65 (`StartupExitCode.storage`) for a disk and 78 for
+    /// a setting, which the service manager does not retry, and otherwise 1. A lack of space,
+    /// descriptors, memory or threads is retried until it passes.
     public func fail(_ error: DatabaseError) -> Never {
         if error.fault?.isPassing == true { wait(for: error) }
         let exitCode: Int32 =
@@ -316,9 +314,9 @@ public final class DaemonContext: Sendable {
         fail(([error.message] + ownership).joined(separator: "; "), exitCode: exitCode)
     }
 
-    /// Between two attempts to start.
+    /// The pause between two attempts to start.
     private static let startInterval = Nanoseconds.seconds(2)
-    /// The same where the service manager makes them: systemd gives up after 20 in 10 minutes.
+    /// The pause before systemd restarts the daemon, as it gives up after 20 tries in 10 minutes.
     private static let restartInterval = Nanoseconds.seconds(30)
 
     private func wait(for lack: DatabaseError) -> Never {
@@ -332,7 +330,7 @@ public final class DaemonContext: Sendable {
         if let request = stopRequest.wait(pause) {
             exit(request.exitCode)
         }
-        // Nobody took it when it is the thread of the signals that cannot be.
+        // If the signal thread could not be created, no thread has consumed the signal.
         if ProcessSignals.isStopPending { exit(0) }
         if canBeginAnew { reexecute(daemonLog) }
         exit(1)
@@ -389,7 +387,7 @@ public final class DaemonContext: Sendable {
         }
     }
 
-    /// Answers the settings that differ from those that this process runs with and do not follow.
+    /// Applies the settings, and returns the changed ones that need a restart.
     private func apply(_ settings: Settings) -> [String] {
         let (changed, handlers) = state.withLock { state in
             defer { state.settings = settings }

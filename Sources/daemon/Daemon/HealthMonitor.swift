@@ -9,7 +9,7 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// Looks at the progress of the watched stages from a thread of its own, which does nothing else.
+/// Checks the progress of the watched stages from a dedicated thread.
 final class HealthMonitor: Sendable {
     private struct Stage {
         let name: String
@@ -32,14 +32,14 @@ final class HealthMonitor: Sendable {
         var isReloadGood = true
     }
 
-    /// How the service manager hears of a look.
+    /// The service manager's watchdog, which is pinged after each check.
     struct Watchdog: Sendable {
         /// The time within which it wants a ping.
         var interval: Nanoseconds
         var ping: @Sendable () -> Void
         var trigger: @Sendable () -> Void
 
-        /// systemd's, if it wants to be pinged.
+        /// Returns systemd's watchdog, if it is enabled.
         static func ofServiceManager() -> Watchdog? {
             ServiceManager.watchdogInterval.map {
                 Watchdog(
@@ -59,7 +59,7 @@ final class HealthMonitor: Sendable {
         recordReload(isGood: true)
     }
 
-    /// Between two looks: a quarter of systemd's interval, at most a second.
+    /// The time between checks: a quarter of systemd's interval, and at most a second.
     private var period: Nanoseconds {
         let second = Nanoseconds.seconds(1)
         guard let watchdog else { return second }
@@ -154,7 +154,7 @@ final class HealthMonitor: Sendable {
         }
     }
 
-    /// One look at every stage. False when the stop has begun.
+    /// Checks every stage once. Returns false if the stop has begun.
     func look(at now: Instant) -> Bool {
         // The closures are foreign code: they run outside of the lock.
         let stages = state.withLock(\.stages)
@@ -184,8 +184,8 @@ final class HealthMonitor: Sendable {
         return !isEnding
     }
 
-    /// A stage that waits in the kernel for a disk is no reason for a restart, which would make the
-    /// disk no faster: it keeps the process from being live, but not from being pinged for.
+    /// A stage that waits in the kernel for a disk fails liveness, but the watchdog is still
+    /// pinged, because a restart would not make the disk faster.
     private func tell(_ watchdog: Watchdog, _ stalled: [Stage], at now: Instant) {
         let stuck = stalled.filter { stage in
             guard let thread = stage.thread else { return true }
@@ -202,7 +202,7 @@ final class HealthMonitor: Sendable {
         watchdog.trigger()
     }
 
-    /// Logs what a person needs who was not there.
+    /// Logs the details needed to diagnose a stall afterwards.
     private func dump(at now: Instant) {
         for stage in state.withLock(\.stages) {
             let age = Double((now - stage.lastAdvance).count) / 1e9

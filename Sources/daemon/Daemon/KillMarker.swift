@@ -2,11 +2,13 @@
 
 import Glibc
 
-/// A killed process can record nothing, so a running one keeps a file with the kernel's counts of such kills, and
-/// deletes it when it stops. If the next one finds the file and a higher count, that kill ended its predecessor.
-/// The file is not synced, because it need not survive a crash of the machine.
+/// Detects out-of-memory kills. A killed process can record nothing, so a running one keeps a file
+/// with the kernel's counts of such kills, and deletes it when it stops. If the next one finds the
+/// file and a higher count, that kill ended its predecessor. The file is not synced, because it
+/// need not survive a crash of the machine.
 struct KillMarker: Sendable {
-    /// In seconds. The counts cover other processes too, so they prove nothing after a longer downtime.
+    /// The marker's maximum age in seconds. The counts cover other processes too, so an older one
+    /// proves nothing.
     private static let ageMax = 120
     /// In seconds. A running process keeps the file's modification time this recent.
     private static let touchInterval = 20
@@ -14,7 +16,7 @@ struct KillMarker: Sendable {
     private let path: String
     /// Files with a line `oom_kill COUNT`. Those that cover the fewest other processes come first.
     private let counters: [String]
-    /// As last written.
+    /// The counts as they were last written to the file.
     private var recorded: [String: UInt64]?
 
     init(path: String, counters: [String]) {

@@ -4,19 +4,20 @@ import Configuration
 import Glibc
 import KVBase
 
-/// What to run with, and what to tell a person about it.
+/// The value to run with, and a warning about it for the operator.
 public struct Kept<Value: Sendable>: Sendable {
     public var value: Value
     public var warning: String?
 }
 
 extension Settings {
-    /// The value of a setting, or what the first release read there when that is known: something goes by it.
+    /// Returns a setting's value, or the first release's reading of it if that is already in use.
     public func text(_ name: String, isKnown: (String) -> Bool) -> Kept<String> {
         keep(name, string(name), former.string(name), isKnown) { $0 }
     }
 
-    /// A path: one that is there is known. Throws when it is not, and can hardly be meant so.
+    /// Like `text` for a path, which is in use if it exists. Throws if it does not exist and looks
+    /// like a mistake.
     public func directory(_ name: String) throws(DatabaseError) -> Kept<String> {
         var own = text(name) { access($0, F_OK) == 0 }
         let objection = own.value.contains(", /") ? "expected one directory, not a list" : nil
@@ -24,7 +25,7 @@ extension Settings {
         return own
     }
 
-    /// The same for a list of them.
+    /// Like `directory`, for a list of paths.
     public func directories(_ name: String) throws(DatabaseError) -> Kept<[String]> {
         var own = keep(name, list(name), former.list(name)) {
             $0.allSatisfy { access($0, F_OK) == 0 }
@@ -48,8 +49,8 @@ extension Settings {
         warning = warning ?? message
     }
 
-    /// The daemon's name. `known`: by which the cluster knows it; empty when that cannot be told, nil for a new
-    /// one, whose name must be a good one.
+    /// Returns the daemon's name. `known` is its name in the cluster: empty if that is unknown, and
+    /// nil for a new daemon, whose name must be valid.
     public func ownName(known: String?) throws(DatabaseError) -> Kept<String> {
         var own = text("name") { $0 == known }
         let isGood =

@@ -12,7 +12,7 @@ public protocol LoopService: AnyObject {
     func reload(_ settings: Settings)
     /// Begins an orderly stop, whose end is `EventLoop.stop`. May be called more than once.
     func stop()
-    /// Lets go of everything, after the loop has ended.
+    /// Releases everything, after the loop has ended.
     func close()
 }
 
@@ -32,7 +32,7 @@ extension DaemonContext {
                 let loop = try EventLoop()
                 let service = try make(loop)
                 let stop = loop.makeMailbox(capacity: 4) { (_: [Void]) in service.stop() }
-                // One is enough: whoever looks sees the newest settings.
+                // A capacity of one suffices, because the handler always reads the newest settings.
                 let reload = loop.makeMailbox(capacity: 1) { (_: [Void]) in
                     service.reload(self.settings)
                 }

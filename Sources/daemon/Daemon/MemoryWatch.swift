@@ -8,7 +8,8 @@ import SystemdSupport
 import TelemetryCore
 import Threads
 
-/// Reads on a thread of its own, because the kernel's statistics are slow to read exactly when memory is short.
+/// Reads memory usage on a thread of its own, because the kernel's statistics are slow to read
+/// exactly when memory is short.
 public final class MemoryWatch: Sendable {
     /// Only `DaemonContext` starts it, so a simulated daemon has no readings.
     public static let process = MemoryWatch()

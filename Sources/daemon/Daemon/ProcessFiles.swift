@@ -35,7 +35,6 @@ struct ThreadState: Sendable {
             state: rest.first ?? "?", waitsIn: waits == "0" ? "" : waits)
     }
 
-    /// All threads of the process, by id.
     static func all() -> [ThreadState] {
         ProcessFiles.numbers(in: "/proc/self/task").compactMap { read($0) }
     }
@@ -61,8 +60,8 @@ enum ProcessFiles {
         return numbers.sorted()
     }
 
-    /// Bytes that this process moved so far: from and to disks, and that plus all that it read, be it
-    /// from memory. Zero when the kernel does not count.
+    /// The bytes that this process has moved to and from disks, and that plus all bytes read from
+    /// any source. Zero if the kernel does not count them.
     static func bytesMoved() -> (disk: UInt64, readOrDisk: UInt64) {
         var counts = (disk: UInt64(0), readOrDisk: UInt64(0))
         for line in (content("/proc/self/io") ?? "").split(separator: "\n") {

@@ -3,7 +3,7 @@
 import Glibc
 
 public enum ProcessLimits {
-    /// What is only held for a while must not take it all.
+    /// The memory available to this process, by which temporary buffers are sized.
     public static func memoryBytes() -> UInt64 {
         min(machineMemoryBytes, ControlGroup.own.memoryBytesMax ?? .max)
     }
@@ -12,7 +12,7 @@ public enum ProcessLimits {
         UInt64(clamping: sysconf(Int32(_SC_PHYS_PAGES))) * UInt64(sysconf(Int32(_SC_PAGESIZE)))
     }
 
-    /// That its threads can keep busy at once.
+    /// The number of processors that this process's threads can keep busy at once.
     public static func processors() -> Int {
         let counts = [
             sysconf(Int32(_SC_NPROCESSORS_ONLN)), ControlGroup.own.processorsMax,
@@ -24,7 +24,7 @@ public enum ProcessLimits {
     /// In thousandths of a core; nil without a quota. Operators can change it while the process runs.
     public static func cpuQuota() -> UInt64? { ControlGroup.own.cpuQuota }
 
-    /// By affinity and cpuset. `status`: as /proc/self/status, which has them as a mask in hexadecimal.
+    /// Counts the processors that affinity and cpuset allow, from the mask in /proc/self/status.
     static func allowedProcessors(_ status: String) -> Int? {
         let name = "Cpus_allowed:"
         return status.split(separator: "\n").first { $0.hasPrefix(name) }?.dropFirst(name.count)

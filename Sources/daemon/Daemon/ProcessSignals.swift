@@ -17,14 +17,14 @@ enum ProcessSignals {
         signal(SIGPIPE, SIG_IGN)
     }
 
-    /// Whether one that is to end the process came and was not taken.
+    /// Whether a termination signal has arrived and not been consumed.
     static var isStopPending: Bool {
         var set = sigset_t()
         sigpending(&set)
         return [SIGTERM, SIGINT].contains { sigismember(&set, $0) == 1 }
     }
 
-    /// The next of them.
+    /// Waits for the next of these signals.
     static func wait() -> Int32 {
         var set = set()
         var number: Int32 = 0

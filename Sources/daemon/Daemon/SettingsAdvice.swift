@@ -6,7 +6,7 @@ import Glibc
 import KVBase
 
 extension Settings {
-    /// For settings of which `declared` are known, a sentence for each that will hardly do as it is.
+    /// Returns a warning for each of the `declared` settings whose value is unlikely to work.
     func advice(_ declared: [Setting]) -> [String] {
         var advice: [String] = []
         for setting in declared {

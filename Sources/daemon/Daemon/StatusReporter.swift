@@ -7,13 +7,12 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// Tells systemd what goes on, from a thread of its own that does nothing else. Without systemd there
-/// is no thread, and nothing happens.
+/// Reports the daemon's status to systemd from a dedicated thread. Without systemd it does nothing.
 final class StatusReporter: Sendable {
-    /// By how much a start or a stop may go on after it made progress.
+    /// How much longer a start or stop may take after it has made progress.
     private static let grace = Nanoseconds.seconds(30)
     private static let period = Nanoseconds.seconds(1)
-    /// Bytes moved that count as progress: far more than this thread reads to look at itself.
+    /// The I/O that counts as progress, which is far more than this thread's own reads.
     private static let progressBytes: UInt64 = 256 << 10
 
     private enum Phase {
@@ -25,13 +24,13 @@ final class StatusReporter: Sendable {
     private struct State {
         var phase = Phase.starting
         var line: @Sendable () -> String = { "starting" }
-        /// Follows the line: what is to be known of the settings that were read last.
+        /// A note about the last reload, which is appended to the status line.
         var reloadNote = ""
         var sentenceAt = Instant.origin
     }
 
     private let state = Mutex(State())
-    /// Held while a line is sent, so that none that was made earlier comes behind the last one.
+    /// Held while a line is sent, so that no older line can follow the final one.
     private let hasFailed = Mutex(false)
 
     /// Throws when there can be no thread.
@@ -42,8 +41,8 @@ final class StatusReporter: Sendable {
 
     // MARK: Start
 
-    /// How far the start is. Told once a second at most, the newest sentence in any case; true when it
-    /// was told at once.
+    /// Reports startup progress at most once a second, never losing the newest sentence. Returns
+    /// true if it was sent at once.
     func startupAdvanced(_ sentence: String) -> Bool {
         let now = EventLoop.monotonicNow()
         let isDue = state.withLock { state in
@@ -67,9 +66,8 @@ final class StatusReporter: Sendable {
 
     // MARK: Reload
 
-    /// Runs `body` as a reload: it answers what the status line is to say of the settings from now on,
-    /// or nil. Before the end of
-    /// the start systemd is not told, or it would take the reload's end for the start's.
+    /// Runs `body` as a reload. It returns the new note for the status line, or nil. During startup
+    /// systemd is not notified, or it would mistake the end of the reload for readiness.
     func reload(_ body: () -> String?) {
         let isServing = state.withLock { state in
             if case .serving = state.phase { true } else { false }
@@ -116,7 +114,7 @@ final class StatusReporter: Sendable {
             told = status
             let counts = ProcessFiles.bytesMoved()
             switch state.withLock(\.phase) {
-            // What is read now is the state on the disks: nobody is served yet.
+            // Nothing is served yet, so all reads are of the state on disk.
             case .starting: extend(&moved, to: counts.readOrDisk)
             case .serving: moved = Moved()
             case .stopping: extend(&moved, to: counts.disk)
@@ -126,14 +124,14 @@ final class StatusReporter: Sendable {
         }
     }
 
-    /// What had been moved at the last look that found progress in this phase.
+    /// The I/O count at the last check that found progress in this phase.
     private struct Moved {
         var bytes: UInt64 = 0
         var looks = 0
     }
 
-    /// A start that reads or a stop that writes its state is no hang. What the first second brings is
-    /// the program itself being read.
+    /// Extends the timeout while a start reads or a stop writes its state. The first second's reads
+    /// are those of the program itself, and do not count.
     private func extend(_ moved: inout Moved, to bytes: UInt64) {
         moved.looks += 1
         guard moved.looks <= 2 || bytes >= moved.bytes + Self.progressBytes else { return }

@@ -11,7 +11,7 @@ import Threads
 import Trust
 import WireProtocol
 
-/// Used on the loop's thread.
+/// Collects a daemon's telemetry and sends it to controllers. It is used on the loop's thread.
 public final class TelemetryReporter {
     /// Early, so that a daemon that has just started is not unknown for a whole interval.
     public static let firstReportDelay = Nanoseconds.milliseconds(100)

@@ -3,8 +3,8 @@
 import KVBase
 import Synchronization
 
-/// A number that only rises. Safe on every thread; an update is one atomic addition, which costs
-/// most when several threads share one counter, so the hot path gives each thread its own.
+/// A number that only increases. Safe on every thread; an update is one atomic addition, which
+/// costs most when several threads share one counter, so the hot path gives each thread its own.
 public final class Counter: Sendable {
     private let count = Atomic<UInt64>(0)
     init() {}
@@ -27,7 +27,7 @@ public final class Gauge: Sendable {
 /// longer: `requests` unless told otherwise, the same on every node. Safe on every thread; an
 /// observation adds to one bucket and to the sum, and the buckets are cumulated when they are read.
 public final class DurationHistogram: Sendable {
-    /// Where the buckets begin: what is measured, by how long it takes.
+    /// The range of durations that the buckets cover.
     public enum Scale: Sendable {
         /// From 100 µs to 6.5536 s.
         case requests
@@ -90,7 +90,7 @@ public final class DurationHistogram: Sendable {
     }
 }
 
-/// Whether the series that depend on it are told at all. Off at first. Safe on every thread.
+/// Controls whether the series that depend on it are exported. It starts off, and is thread-safe.
 public final class MetricsSwitch: Sendable {
     private let state = Atomic<Bool>(false)
     public init() {}

@@ -37,7 +37,7 @@ public final class MetricsRegistry: Sendable {
         case counter(Counter)
         case gauge(Gauge)
         case histogram(DurationHistogram)
-        /// A series that is left out while the closure answers nil.
+        /// A series that is left out while the closure returns nil.
         case number(@Sendable () -> Double?)
     }
 
@@ -88,7 +88,7 @@ public final class MetricsRegistry: Sendable {
     }
 
     /// A gauge that is computed at the scrape, on the scraping thread. The series is left out
-    /// whenever `value` answers nil.
+    /// whenever `value` returns nil.
     public func gauge(
         _ name: String, _ help: String, _ labels: MetricLabel...,
         value: @escaping @Sendable () -> Double?
@@ -118,7 +118,7 @@ public final class MetricsRegistry: Sendable {
         return histogram
     }
 
-    /// A constant 1 whose labels carry the news. `name` ends with `_info`.
+    /// Registers a constant 1 whose labels carry the information. `name` ends with `_info`.
     public func info(_ name: String, _ help: String, _ labels: MetricLabel...) {
         precondition(
             name.hasSuffix("_info"), "\(name): names of constant metrics must end with _info")
@@ -188,6 +188,5 @@ public final class MetricsRegistry: Sendable {
             "metric \(name) is already registered with these labels and a different type")
     }
 
-    /// The names of all families, in the order of registration.
     public var familyNames: [String] { families.withLock { $0.map(\.name) } }
 }

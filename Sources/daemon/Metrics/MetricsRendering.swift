@@ -6,7 +6,7 @@ import Synchronization
 
 /// A text format for Prometheus.
 public enum MetricsFormat: Sendable {
-    /// Exposition format 0.0.4, which everybody reads.
+    /// Exposition format 0.0.4, which all scrapers read.
     case text
     /// OpenMetrics 1.0: counters are described without `_total`, and the page ends with `# EOF`.
     case openMetrics
@@ -18,8 +18,8 @@ public enum MetricsFormat: Sendable {
         }
     }
 
-    /// The format to answer with, from the `Accept` field of the request. OpenMetrics only for who
-    /// asks for it and likes it at least as much as plain text.
+    /// Chooses the format from the request's `Accept` field. OpenMetrics is used only if the client
+    /// prefers it at least as much as plain text.
     public static func negotiated(accept: String?) -> MetricsFormat {
         var openMetrics = 0.0
         var text = 0.0

@@ -12,7 +12,7 @@ public enum StartupExitCode: Int32, Sendable {
     case storage = 65
 }
 
-/// One or more problems; each message says where the value stands and what is wrong with it.
+/// One or more problems; each message says where the value came from and what is wrong with it.
 public struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
     public var messages: [String]
     public var exitCode: StartupExitCode

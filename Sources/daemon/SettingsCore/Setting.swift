@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// A setting: its name in every source, its kind, its default. `name` is `section.key`, in lower
-/// case with hyphens; it is `key` under `[section]` in the file, `PROGRAM_SECTION_KEY` in the
-/// environment and `--section-key` on the command line.
+/// The declaration of a setting. `name` is `section.key`, in lower case with hyphens; it is `key`
+/// under `[section]` in the file, `PROGRAM_SECTION_KEY` in the environment and `--section-key` on
+/// the command line.
 public struct Setting: Sendable {
     public enum Kind: Sendable {
         case string
@@ -20,9 +20,8 @@ public struct Setting: Sendable {
         case path
         /// One of these words.
         case choice([String])
-        /// Values apart by commas; in the file the key may also stand several times.
+        /// Comma-separated values. In the file, the key may also be repeated.
         case list
-        /// A list of addresses.
         case addressList
     }
 
@@ -38,8 +37,7 @@ public struct Setting: Sendable {
     /// May also be a credential: the file that is named like the setting in the directory
     /// `CREDENTIALS_DIRECTORY`. A path is that of the file, another value its content.
     public let isCredential: Bool
-    /// A running program follows when it reads its settings again; otherwise they take effect at its
-    /// next start.
+    /// Whether a reload applies the setting. Otherwise it takes effect at the next start.
     public let reloads: Bool
     /// One sentence.
     public let help: String

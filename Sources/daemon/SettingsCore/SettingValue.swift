@@ -10,8 +10,8 @@ public enum SettingValue: Hashable, Sendable {
     case boolean(Bool)
     case list([String])
 
-    /// Reads `text` as `kind` wants it. Throws `invalidRequest` with the reason alone; the caller
-    /// knows where the value stands.
+    /// Parses `text` as `kind`. Throws `invalidRequest` with only the reason, to which the caller
+    /// adds where the value came from.
     public static func parse(_ text: String, as kind: Setting.Kind) throws(DatabaseError)
         -> SettingValue
     {
@@ -111,7 +111,7 @@ public enum SettingValue: Hashable, Sendable {
 
     static func isAddress(_ text: String) -> Bool { (try? checkAddress(text)) != nil }
 
-    /// The shape alone; whether the host exists shows when it is used.
+    /// Checks only the syntax. Whether the host exists shows when it is used.
     private static func checkAddress(_ text: String) throws(DatabaseError) {
         guard !text.contains(where: { $0.isWhitespace || $0 == ";" }) else {
             throw refuse(

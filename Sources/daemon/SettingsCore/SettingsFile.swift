@@ -2,23 +2,23 @@
 
 import KVBase
 
-/// Sections, `key = value`, and remarks behind `#` or `;`, on lines of their own or behind a space. A list
-/// may go on in indented lines, in lines that begin with `- `, and behind a line that ends in `\`.
+/// A parsed settings file: sections, `key = value` lines, and comments after `#` or `;`. A list may
+/// continue in indented lines, in lines that begin with `- `, and after a final `\`.
 public struct SettingsFile {
     /// One line with a value.
     public struct Entry {
-        /// `section.key`, in small letters.
+        /// The name as `section.key`, in lower case.
         public let name: String
-        /// As it stands in the line.
+        /// The key as it is written in the line.
         public let key: String
-        /// What stands behind the `=`, white space included.
+        /// The text after the `=`, including white space.
         public let written: Substring
         public let line: Int
     }
 
     public private(set) var entries: [Entry] = []
     public private(set) var former = LegacySettingsSyntax()
-    /// What is not as it should be, and has no effect.
+    /// Warnings about lines that are irregular and have no effect.
     public private(set) var warnings: [String] = []
 
     public init(_ content: Bytes, path: String, settings: [Setting]) throws(ConfigurationError) {

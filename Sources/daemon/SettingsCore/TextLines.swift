@@ -26,7 +26,7 @@ public enum TextLines {
             start = place + 1
             let isRemark = line.first { $0 != 0x20 && $0 != 0x09 }.map { $0 == 0x23 || $0 == 0x3B }
             guard !line.contains(0), let text = String(validating: line, as: UTF8.self) else {
-                // What nobody reads may be in whatever code.
+                // Comments may have any encoding.
                 guard isRemark == true else {
                     throw InvalidEncoding(line: lines.count + 1)
                 }
@@ -38,7 +38,7 @@ public enum TextLines {
         return lines
     }
 
-    /// Without the mark that may stand in front; UTF-16 is known by it, or by its first letter.
+    /// Converts to UTF-8 without a byte order mark. UTF-16 is detected by that or its first letter.
     private static func utf8(_ content: Bytes) -> Bytes {
         if content.starts(with: [0xEF, 0xBB, 0xBF]) { return Bytes(content.dropFirst(3)) }
         guard content.count >= 2, content.count % 2 == 0 else { return content }
@@ -58,7 +58,7 @@ public enum TextLines {
         return Bytes((text.first == "\u{FEFF}" ? String(text.dropFirst()) : text).utf8)
     }
 
-    /// With plain spaces for those that do not break, and without what nobody sees.
+    /// Replaces non-breaking spaces with plain ones, and removes invisible characters.
     public static func plain(_ line: String) -> String {
         guard !line.utf8.allSatisfy({ $0 < 0x80 }) else { return line }
         var plain = String.UnicodeScalarView()

@@ -1,12 +1,12 @@
 // What stands behind the `=` in a settings file, taken apart.
 
-/// A value with its quotes and its remark. Quotes go around the whole value or one element of a list; within
-/// them `#` and `;` are letters like others.
+/// A value with its quotes and its trailing comment. Quotes enclose the whole value or one list
+/// element, and make `#` and `;` ordinary characters.
 public struct WrittenValue {
     public private(set) var text = ""
-    /// What is taken for a remark, with its sign.
+    /// The text that is read as a comment, including its `#` or `;`.
     public private(set) var remark: Substring?
-    /// A quote is not closed, or text stands behind it.
+    /// Whether a quote is unclosed, or followed by text.
     public private(set) var hasStrayQuote = false
 
     private static let closings: [Character: [Character]] = [
@@ -17,7 +17,7 @@ public struct WrittenValue {
     public init(_ written: Substring, of setting: Setting) {
         var rest = written.trimmed
         if setting.isList, Self.beginsArray(rest) { rest = rest.dropFirst().trimmed }
-        // In front of all `#` begins a remark only when it stands alone: `#1` is a value.
+        // At the start of a value, `#` begins a comment only if it stands alone: `#1` is a value.
         var isBehindSpace =
             rest.first == ";" && written.first?.isWhitespace == true
             || rest.dropFirst().first?.isWhitespace != false
@@ -56,7 +56,7 @@ public struct WrittenValue {
         while text.count > keptCount, text.last?.isWhitespace == true { text.removeLast() }
     }
 
-    /// What stands behind a `;` is a remark, and yet there is nothing in it but elements of the list.
+    /// Whether the comment after a `;` consists only of what look like further list elements.
     public func hidesElements(of setting: Setting) -> Bool {
         guard setting.isList, let remark, remark.first == ";" else { return false }
         let words = remark.split { $0.isWhitespace || ",;".contains($0) }
@@ -69,14 +69,14 @@ public struct WrittenValue {
         return next == "," || isList && next == "]" || SettingsFile.remarkSigns.contains(next)
     }
 
-    /// Whether the element at the end of `text` is one as `[fd00::1` so far.
+    /// Whether the last element of `text` has an unclosed bracket, as in `[fd00::1`.
     private var hasOpenBracket: Bool {
         let element = text.reversed().prefix { $0 != "," }
         return element.count { $0 == "[" } > element.count { $0 == "]" }
     }
 
-    /// Whether `character`, which `rest` follows, stands for a comma: white space or a semicolon in front of
-    /// what can only be another element, and what people put at the end of a line.
+    /// Whether `character`, followed by `rest`, separates elements like a comma: white space or a
+    /// semicolon before what can only be another element, or punctuation at the end of a line.
     private static func parts(
         _ character: Character, _ rest: Substring, _ setting: Setting
     ) -> Bool {
@@ -86,7 +86,7 @@ public struct WrittenValue {
         return setting.isElement(next.prefix { !$0.isWhitespace && !",;".contains($0) })
     }
 
-    /// `[a, b]`, as TOML and YAML have it, and neither `[fd00::1]:7300` nor one without its port.
+    /// Whether the text starts an array such as `[a, b]`, rather than an IPv6 address.
     private static func beginsArray(_ text: Substring) -> Bool {
         guard text.first == "[" else { return false }
         let inside = text.dropFirst().prefix { $0 != "]" }

@@ -33,7 +33,7 @@ public final class Log: Sendable {
     private let format: Format
     private let descriptor: Int32
     private let pieceBytes: Int
-    /// Tells whether the journal takes messages; nil where it is not asked to.
+    /// A socket that shows whether the journal can accept messages. Nil if the journal is not used.
     private let journalProbe: Int32?
     private let levelMax: Atomic<UInt8>
     private let burstMax: Atomic<Int>
@@ -46,14 +46,14 @@ public final class Log: Sendable {
         let leftOut = Atomic<UInt64>(0)
     }
 
-    /// Messages that one place in the sources may write in ten seconds, unless told otherwise.
+    /// Messages that one call site may write in ten seconds, by default.
     public static let burstDefault = 200
 
     /// Where the journal takes messages with fields.
     private static let journalSocket = "/run/systemd/journal/socket"
 
-    /// Writes to `descriptor`, standard error unless told otherwise. Where there is no journal that
-    /// was asked for, as lines of JSON: its library would drop every message without a word.
+    /// Writes to `descriptor`, by default standard error. If the requested journal is missing, it
+    /// writes JSON lines, because the journal's library would silently drop every message.
     public convenience init(
         program: String, format: Format = .automatic, level: LogLevel = .info,
         burst: Int = burstDefault, descriptor: Int32 = STDERR_FILENO
@@ -94,14 +94,13 @@ public final class Log: Sendable {
         }
     }
 
-    /// Messages of lesser weight than this are dropped. May change at any time.
+    /// Less severe messages are dropped. The level may change at any time.
     public var level: LogLevel {
         get { LogLevel(rawValue: levelMax.load(ordering: .relaxed))! }
         set { levelMax.store(newValue.rawValue, ordering: .relaxed) }
     }
 
-    /// Messages that one place in the sources may write in ten seconds; 0 is no limit. May change at
-    /// any time.
+    /// Messages that one call site may write in ten seconds; 0 is no limit. May change at any time.
     public var burst: Int {
         get { burstMax.load(ordering: .relaxed) }
         set { burstMax.store(newValue, ordering: .relaxed) }
@@ -112,7 +111,7 @@ public final class Log: Sendable {
         counts[Self.index(level)].count.load(ordering: .relaxed)
     }
 
-    /// Messages of this level that the rate limit left out so far, or that nobody took.
+    /// The number of messages of this level that were rate-limited or could not be written.
     public func countLeftOut(_ level: LogLevel) -> UInt64 {
         counts[Self.index(level)].leftOut.load(ordering: .relaxed)
     }
@@ -122,9 +121,8 @@ public final class Log: Sendable {
         ComponentLog(log: self, component: name)
     }
 
-    /// Writes one message; fields are built only if it is written. A place in the sources that writes
-    /// more than `burst` in ten seconds is held back, and what was left out is told with its next
-    /// message.
+    /// Writes one message, and builds its fields only then. A call site that exceeds `burst` in ten
+    /// seconds is suppressed, and its next message reports how many were dropped.
     public func write(
         _ level: LogLevel, component: String, _ message: @autoclosure () -> String,
         _ fields: @autoclosure () -> [LogField] = [], event: LogEvent? = nil,
@@ -172,11 +170,11 @@ public final class Log: Sendable {
         if !isTaken { own.leftOut.wrappingAdd(1, ordering: .relaxed) }
     }
 
-    /// False when nobody takes it: no reason to stop serving.
+    /// Returns false if the line could not be written, which is no reason to stop serving.
     private func writeLine(_ line: Bytes) -> Bool {
         var offset = 0
         while offset < line.count {
-            // The rest of a long line is worth a moment.
+            // Once a line is begun, wait briefly to write the rest.
             guard LogRoom.isThere(at: descriptor, within: offset == 0 ? 0 : 100) else {
                 return false
             }
@@ -212,7 +210,7 @@ extension Log {
     }
 }
 
-/// A log with the name of a part of the program. A value: hand it around.
+/// A log that is bound to one component's name. It is a cheap value to pass around.
 public struct ComponentLog: Sendable {
     public let log: Log
     public let component: String

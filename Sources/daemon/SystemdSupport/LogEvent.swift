@@ -54,7 +54,7 @@ public struct LogEvent: Sendable {
     /// A controller admitted the node to the cluster.
     public static let nodeAdmitted = LogEvent(
         name: "node_admitted", id: "155474099c8a4f3ba8451efeac338dd7")
-    /// The daemon has no certificate yet, and its cluster takes nobody without.
+    /// The daemon has no certificate yet, and its cluster requires one.
     public static let admissionWaits = LogEvent(
         name: "admission_waits", id: "f2478f20aae8419f9c700f17161f006e")
     /// The daemon has its first certificate, or a new one.
@@ -63,10 +63,10 @@ public struct LogEvent: Sendable {
     /// The connection of a node or router to a controller broke.
     public static let controllerLost = LogEvent(
         name: "controller_lost", id: "e3a6fa6686ad4a3eb45d47868e620866")
-    /// This controller began to act.
+    /// This controller became active.
     public static let controllerActs = LogEvent(
         name: "controller_acts", id: "9cac1c50fde24ddbb9baa73312859553")
-    /// This controller acts no more.
+    /// This controller is no longer active.
     public static let controllerStandsBy = LogEvent(
         name: "controller_stands_by", id: "8e9879b356e346309ab17eb568e158a9")
     /// The active controller decided something.

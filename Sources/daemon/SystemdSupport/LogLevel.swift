@@ -8,9 +8,9 @@ public enum LogLevel: UInt8, Sendable, CaseIterable, Comparable {
     case warning = 4
     /// A rare event that an operator should see: a leader change, a disk given up.
     case notice = 5
-    /// Ordinary life.
+    /// A normal event.
     case info = 6
-    /// For those who read the source.
+    /// Detail for developers.
     case debug = 7
 
     public static func < (left: LogLevel, right: LogLevel) -> Bool {

@@ -4,19 +4,19 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// Lets `burst` messages of each place in the sources through in ten seconds, and counts the rest.
-/// Safe on every thread.
+/// Lets `burst` messages of each call site through in ten seconds, and counts the rest. Safe on
+/// every thread.
 final class LogLimiter: Sendable {
     enum Verdict: Equatable {
         case write
-        /// The first of `leftOut` messages that came before were left out.
+        /// Write the message, and report that `leftOut` earlier ones were dropped.
         case writeAfter(leftOut: UInt64)
-        /// The burst is used up with this one.
+        /// Drop the message, which is the first beyond the burst.
         case leaveOutFirst
         case leaveOut
     }
 
-    /// A place in the sources that writes messages; there are as many as the program has.
+    /// A call site that writes messages. Their number is bounded by the program's source.
     struct Site: Hashable, Sendable {
         let file: UInt
         let line: UInt

@@ -52,8 +52,9 @@ public struct LogRecord: Sendable {
         return line
     }
 
-    /// Fields as the journal knows them: `KV_COMPONENT=`, `KV_` and the key in capitals; an event has
-    /// its `MESSAGE_ID=` and `KV_EVENT=`. journalctl shows people the message alone, so that has them too.
+    /// Fields as the journal knows them: `KV_COMPONENT=`, `KV_` and the key in capitals; an event
+    /// has its `MESSAGE_ID=` and `KV_EVENT=`. The message repeats the fields, since journalctl
+    /// shows only that.
     var journalEntry: [String] {
         var parts = [
             "MESSAGE=\(words)", "PRIORITY=\(level.rawValue)", "SYSLOG_IDENTIFIER=\(program)",

@@ -1,12 +1,12 @@
-// Whether whoever takes the log takes more of it.
+// Checks whether the log's destination can accept more without blocking.
 
 import Glibc
 import KVBase
 
-/// The log driver of a container may stand still, and so may a journal whose disk hangs. Whoever writes, be it an
-/// event loop, must not: what finds no room is left out.
+/// A container's log driver may stall, and so may a journal whose disk hangs. Writers, which
+/// include event loops, must not block, so messages that do not fit are dropped.
 enum LogRoom {
-    /// What a pipe or a socket with room takes at once. A file takes a line whole, among those of other threads.
+    /// The bytes that a writable pipe or socket accepts at once. A file accepts a whole line.
     static func pieceBytes(of descriptor: Int32) -> Int {
         var status = stat()
         let isFile = fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
@@ -18,8 +18,8 @@ enum LogRoom {
         return poll(&state, 1, milliseconds) != 0
     }
 
-    /// A socket that never sends, connected to the one at `path`: it has room while the queue of that one does. Nil
-    /// when there can be none.
+    /// Connects a socket to `path` that never sends, and is writable while that socket's queue has
+    /// space. Nil on failure.
     static func probe(of path: String) -> Int32? {
         var target = sockaddr_un()
         target.sun_family = sa_family_t(AF_UNIX)

@@ -6,7 +6,7 @@
 import Glibc
 import KVBase
 
-/// Where to tell the service manager something. Safe on every thread; lives as long as the process.
+/// The socket for notifying the service manager. It is thread-safe, and never closed.
 struct NotifySocket: Sendable {
     private let descriptor: Int32
     private let address: Bytes
@@ -29,8 +29,8 @@ struct NotifySocket: Sendable {
         address = name
     }
 
-    /// Sends one message. Waits while the service manager's queue is full, as it is for a moment
-    /// when it starts itself again; a message that cannot be sent is lost.
+    /// Sends one message. Waits while the service manager's queue is full, as while it re-executes
+    /// itself; a message that cannot be sent is lost.
     func send(_ message: String) {
         var target = sockaddr_un()
         target.sun_family = sa_family_t(AF_UNIX)

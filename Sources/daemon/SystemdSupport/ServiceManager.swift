@@ -5,7 +5,7 @@ import CSystemd
 import Glibc
 import KVBase
 
-/// Every call does nothing when the process was not started by systemd. Safe on every thread.
+/// The thread-safe interface to systemd. Calls do nothing if systemd did not start the process.
 public enum ServiceManager {
     private static let handed = ServiceEnvironment.take()
 
@@ -14,8 +14,7 @@ public enum ServiceManager {
     /// any thread exists.
     public static func adopt() { _ = handed }
 
-    /// Puts back into the environment what `adopt` took, but for sockets: for the same program that
-    /// starts over in this process.
+    /// Restores the environment that `adopt` removed, except for sockets, before a re-execution.
     public static func handBack() {
         if let path = handed.socketPath { setenv("NOTIFY_SOCKET", path, 1) }
         if let interval = handed.watchdogInterval {
@@ -24,7 +23,7 @@ public enum ServiceManager {
         }
     }
 
-    /// Whether someone listens.
+    /// Whether a service manager is listening.
     public static var isPresent: Bool { handed.socket != nil }
 
     /// Start-up is over, or a reload is.

@@ -2,8 +2,9 @@
 
 import KVBase
 
-/// Times are kept on a timeline of milliseconds that starts at the wall clock and then follows the monotonic clock.
-/// Controllers thus agree on the steps, and a change of any wall clock affects no rate.
+/// The telemetry of all daemons. Times are kept on a timeline of milliseconds that starts at the
+/// wall clock and then follows the monotonic clock. Controllers thus agree on the steps, and a
+/// change of any wall clock affects no rate.
 public struct ClusterTelemetry: Sendable {
     /// Further daemons are ignored until others expire.
     public static let daemonsMax = 4_096
@@ -138,7 +139,7 @@ public struct ClusterTelemetry: Sendable {
 
     // MARK: History
 
-    /// Of all disks, summed over nodes. Nil in the first half hour, and without growth.
+    /// The growth of all nodes' disks. Nil in the first half hour, and without growth.
     public var diskBytesPerDay: UInt64? { growth.bytesPerDay }
 
     /// How long `freeBytes` last at the recent growth of all disks. Nil in the first half hour, and if it is more

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// A node and a router may have the same name.
+/// Identifies a daemon by kind and name, since a node and a router may share a name.
 public struct DaemonName: Hashable, Sendable {
     public enum Kind: Hashable, Sendable { case node, router }
 
@@ -26,7 +26,7 @@ public struct DaemonSample: Hashable, Sendable {
 
     public var daemon: DaemonName
     public var report: TelemetryReport
-    /// Since the end of the report's interval.
+    /// The time since the end of the report's interval.
     public var age: Nanoseconds
 
     public init(daemon: DaemonName, report: TelemetryReport, age: Nanoseconds = .zero) {

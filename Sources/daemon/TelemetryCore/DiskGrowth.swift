@@ -6,7 +6,7 @@ import KVBase
 struct DiskGrowth: Sendable {
     private static let sampleMillis = 300_000
     private static let dayMillis = 86_400_000
-    /// Half an hour.
+    /// The number of samples that cover half an hour.
     private static let samplesMin = 7
 
     /// Wraps around; only differences are used.

@@ -15,7 +15,7 @@ public struct TelemetryReport: Hashable, Sendable {
     public var uptime: Nanoseconds
     public var duration: Nanoseconds
     public var traffic = Traffic()
-    /// Of all threads.
+    /// The CPU time of all threads.
     public var cpuTime = Nanoseconds.zero
     public var residentBytes: UInt64?
     public var memory: MemoryState?
@@ -35,7 +35,7 @@ public struct TelemetryReport: Hashable, Sendable {
 
     /// One per working data directory.
     public var fileSystems: [FileSystemUsage] = []
-    /// Copied for repairs and shard moves.
+    /// The bytes copied for repairs and shard moves.
     public var copiedBytes: UInt64 = 0
     /// Between the process and its storage devices, so without reads from the page cache. Nil from release 0.4.
     public var diskTraffic: DiskTraffic?

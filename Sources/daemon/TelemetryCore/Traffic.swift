@@ -3,7 +3,7 @@
 import KVBase
 
 public struct Traffic: Hashable, Sendable {
-    /// Including those that failed.
+    /// The number of requests, including those that failed.
     public private(set) var requests: UInt64
     /// Failures that are the cluster's fault: not client mistakes or exceeded quotas. At most `requests`.
     public private(set) var errors: UInt64

@@ -8,8 +8,8 @@ typealias Field = YAMLNode.Entry
 /// Each accessor returns nil or nothing for a field that is absent, or that it has reported.
 final class FieldReader {
     private static let problemsMax = 50
-    /// Others may not: an empty `key` or `disks` would silently turn off encryption, or select the
-    /// root disk.
+    /// Other keys may not be empty: that would silently turn off encryption or select the root
+    /// disk.
     private static let mayBeEmpty = ["zone", "settings", "cluster"] + SettingsDecoder.roles
 
     private(set) var problems: [Problem] = []

@@ -4,7 +4,7 @@ import KVBase
 
 struct TopologyDecoder {
     let reader: FieldReader
-    /// Of the file: empty, or with a trailing slash.
+    /// The directory of the topology file: empty, or with a trailing slash.
     let directory: String
     let home: String?
 

@@ -8,7 +8,7 @@ public struct TopologyError: Error, Equatable, Sendable, CustomStringConvertible
         }
 
         public let kind: Kind
-        /// From 1. Nil if it concerns the file as a whole.
+        /// The line number, from 1. Nil if the problem concerns the file as a whole.
         public let line: Int?
         public let message: String
     }

@@ -28,7 +28,7 @@ struct YAMLNode {
 struct YAMLParser {
     private static let depthMax = 16
     private static let scalarBytesMax = 4_096
-    /// Of the document with all aliases expanded: the bytes of its scalars, and 8 per node.
+    /// The size limit of the document with aliases expanded: its scalars' bytes, plus 8 per node.
     private static let sizeMax = 4 << 20
 
     private let parser: UnsafeMutablePointer<yaml_parser_t>

@@ -46,7 +46,6 @@ struct EtcdKeepAliveAnswer: EtcdMessage {
 }
 
 struct EtcdHeader: Hashable, Sendable {
-    /// The ID of the etcd cluster.
     var cluster: UInt64
     /// The revision of the whole store, other applications' keys included.
     var revision: UInt64

@@ -5,14 +5,14 @@ import KVBase
 /// One request to etcd, or a few that belong together.
 enum EtcdCall: Sendable {
     case load(known: UInt64?)
-    /// Reads the head: whatever was there before is seen by then.
+    /// Reads the head, after which all earlier mutations are visible.
     case confirm
-    /// The same, if etcd has room for a record.
+    /// Like `confirm`, but also tests that etcd has space for a record.
     case probe
     case write(EtcdTransaction)
-    /// Puts a part of a large transaction where it waits.
+    /// Stages one part of a large transaction.
     case stage(EtcdTransaction)
-    /// Puts a part of a large transaction into its places; `head` is what the head becomes.
+    /// Applies one staged part of a large transaction to its keys, and sets the head to `head`.
     case place(EtcdTransaction, head: EtcdHead)
     case sweep(EtcdTransaction)
     case grant(seconds: UInt64)
@@ -70,8 +70,8 @@ extension EtcdGateway {
         try call(EtcdPath.transaction, EtcdRequest.transaction(transaction), patience: patience)
     }
 
-    /// A new lease and the seconds that etcd grants it, at least those asked for. An answer that is lost
-    /// leaves a lease that ends by itself.
+    /// Returns a new lease and its lifetime, which is at least `seconds`. If the response is lost,
+    /// the lease just expires.
     func grant(
         seconds: UInt64, patience: Duration? = nil
     ) throws(EtcdFailure) -> (id: UInt64, seconds: UInt64) {
@@ -92,7 +92,7 @@ extension EtcdGateway {
         return lease.seconds
     }
 
-    /// Ends a lease; one that has ended already is as good.
+    /// Revokes a lease. It is no error if the lease has already ended.
     func revoke(_ lease: UInt64, patience: Duration? = nil) throws(EtcdFailure) {
         do throws(EtcdFailure) {
             let _: EtcdAcknowledgement = try call(

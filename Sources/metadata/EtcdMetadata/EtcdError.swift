@@ -31,14 +31,14 @@ struct EtcdError: Error, Hashable {
         case elsewhere
         /// Ask again with a new token.
         case newToken
-        /// None will: an operator has to see to it.
+        /// No retry can succeed, so an operator must act.
         case none
     }
 
     var remedy: Remedy
-    /// gRPC's; 0 when there is none.
+    /// The gRPC status code, or 0 if there is none.
     var code: UInt64 = 0
-    /// With the endpoint.
+    /// The error message, which names the endpoint.
     var message: String
     /// The response to a login before `etcdctl auth enable`.
     private(set) var isAuthDisabled = false
@@ -49,9 +49,9 @@ struct EtcdError: Error, Hashable {
         " (if etcd is running, check that this URL serves its JSON gateway: see its options"
         + " enable-grpc-gateway and listen-client-http-urls)"
 
-    /// gRPC codes that speak of one member at one time: cancelled (it stops), unknown, deadline
-    /// exceeded, resource exhausted (too many requests), failed precondition (a learner), aborted,
-    /// internal, unavailable.
+    /// The gRPC codes for a transient fault of one member: cancelled, unknown, deadline exceeded,
+    /// resource exhausted (too many requests), failed precondition (a learner), aborted, internal
+    /// and unavailable.
     private static let passing: Set<UInt64> = [1, 2, 4, 8, 9, 10, 13, 14]
     private static let unauthenticated: UInt64 = 16
     /// These come as invalid arguments: the token is outdated, or missing.
@@ -59,19 +59,19 @@ struct EtcdError: Error, Hashable {
         "etcdserver: revision of auth store is old", "etcdserver: user name is empty",
     ]
     private static let authDisabled = "etcdserver: authentication is not enabled"
-    /// Comes as an exhausted resource, as too many requests do, and lasts until an operator has made room.
+    /// This has the same code as too many requests, but lasts until an operator frees space.
     private static let full = "etcdserver: mvcc: database space exceeded"
-    /// This member knows the new one; the next endpoint may be the one that is gone.
+    /// The member knows the new leader, while the next endpoint may be the failed one.
     private static let leaderChanged = "etcdserver: leader changed"
     private static let textMax = 200
 
-    /// No answer at all.
+    /// Wraps a failure to get any response.
     init(_ error: DatabaseError) {
         remedy = .elsewhere
         message = error.message
     }
 
-    /// An answer that is no success.
+    /// Wraps an unsuccessful response.
     init(_ answer: HTTPResponse, from endpoint: String) {
         if let error = try? EtcdStatus(parsing: answer.body) {
             self = EtcdError(error, status: answer.status, from: endpoint)
@@ -82,11 +82,10 @@ struct EtcdError: Error, Hashable {
         let text = lines.first.map { ": " + $0.prefix(Self.textMax) } ?? ""
         message = "\(endpoint): HTTP status \(answer.status)\(text)"
         if answer.status == 404 { message += Self.gatewayAdvice }
-        // What stands before one endpoint (a proxy, a member with other certificates) says nothing about the others.
+        // A refusal by one endpoint's proxy or certificates says nothing about the other endpoints.
         remedy = answer.status == 401 ? .newToken : .elsewhere
     }
 
-    /// `status` is the HTTP status.
     init(_ error: EtcdStatus, status: Int, from endpoint: String) {
         let (code, text) = (error.code, error.text)
         self.code = code
@@ -103,15 +102,15 @@ struct EtcdError: Error, Hashable {
     }
 }
 
-/// Why a request has no answer.
+/// Why a request to etcd failed.
 enum EtcdFailure: Error, Hashable, Sendable {
-    /// No endpoint answered, or only with "try again": whether it was carried out is not known.
+    /// No endpoint gave a final response, so the outcome is unknown.
     case unavailable(String)
     /// Not carried out. The code is gRPC's.
     case refused(code: UInt64, String)
 
     static let notFound: UInt64 = 5
-    /// Etcd has no room for what is to be stored; whatever else has this code passes.
+    /// The code for a full etcd. Other errors with this code are transient.
     static let full: UInt64 = 8
     /// A revision that cannot be read: compacted, in the future, or too far back for a watch.
     static let outOfRange: UInt64 = 11

@@ -5,8 +5,8 @@ import HTTPClient
 import KVBase
 import Synchronization
 
-/// Calls block; used by several threads. Every request may be sent more than once, so each must be one
-/// that does not mind: comparisons see to that.
+/// A blocking, thread-safe client of etcd's JSON gateway. Any request may be sent more than once,
+/// so mutations use comparisons to stay idempotent.
 final class EtcdGateway: Sendable {
     private struct State {
         var endpoint = 0
@@ -19,7 +19,7 @@ final class EtcdGateway: Sendable {
     }
 
     private static let answerBytesMax = 256 << 20
-    /// Of what may be work for an etcd that has much to do: a page of a range, or a login.
+    /// The timeout of requests that may be slow on a busy etcd: a page of a range, or a login.
     private static let workTimeout = Duration.seconds(10)
 
     private let settings: EtcdSettings
@@ -38,10 +38,10 @@ final class EtcdGateway: Sendable {
         client = try HTTPClient(security)
     }
 
-    /// Ends what runs; everything later fails.
+    /// Aborts running requests, and fails all later ones.
     func close() { ending.abort() }
 
-    /// Asks until there is an answer or `patience` is over; by default the settings' own.
+    /// Retries until there is a response or `patience`, by default that of the settings, runs out.
     func call<Message: EtcdMessage>(
         _ path: String, _ body: Bytes, patience: Duration? = nil
     ) throws(EtcdFailure) -> Message {
@@ -72,8 +72,8 @@ final class EtcdGateway: Sendable {
         }
     }
 
-    /// Gives each line of a stream to `receive` until that says no, the stream ends or `abort` is used.
-    /// One attempt at the endpoint in use; says why it ended.
+    /// Passes each line of a stream to `receive` until that returns false, the stream ends or it is
+    /// aborted. Makes one attempt at the current endpoint, and returns why it ended.
     func stream<Message: EtcdMessage>(
         _ path: String, _ body: Bytes, abort: HTTPAbort,
         receive: @escaping (Message) -> Bool
@@ -108,12 +108,12 @@ final class EtcdGateway: Sendable {
         }
     }
 
-    /// The endpoint in use is not good: the next one is asked from now on.
+    /// Switches to the next endpoint, because the current one is faulty.
     func moveOn() { moveOn(from: state.withLock { $0.endpoint }) }
 
     // MARK: Helpers
 
-    /// Sees to it that the next request does what the error asks for.
+    /// Applies the error's remedy, such as another endpoint or token, to the next request.
     private func heed(_ error: EtcdError, at endpoint: Int) -> EtcdFailure {
         switch error.remedy {
         case .again, .none: break
@@ -195,7 +195,8 @@ final class EtcdGateway: Sendable {
         let needed: Duration =
             switch path {
             case EtcdPath.range: Self.workTimeout
-            // etcd hashes the password also for who has given up: logins that are repeated at one pace keep each other late.
+            // Etcd hashes the password even after a client gave up, so logins repeated at a fixed
+            // rate delay each other.
             case EtcdPath.authenticate:
                 min(state.withLock { $0.failedLogins[endpoint] ?? .zero } * 2, Self.workTimeout)
             default: .zero
@@ -251,7 +252,7 @@ private final class LineSplitter<Message: EtcdMessage> {
     private let endpoint: String
     private var line: Bytes = []
     private(set) var broken: EtcdFailure?
-    /// In place of a line's result.
+    /// The error that a line contained instead of a result.
     private(set) var error: EtcdError?
 
     init(endpoint: String) { self.endpoint = endpoint }

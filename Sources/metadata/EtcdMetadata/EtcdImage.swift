@@ -3,15 +3,14 @@
 import KVBase
 import MetadataCore
 
-/// What a mirror begins with.
+/// A full read of the metadata in etcd, from which a mirror starts.
 struct EtcdImage: Sendable {
-    /// The etcd revision that it shows; a watch goes on behind it.
+    /// The etcd revision of the image, after which a watch continues.
     var revision: UInt64 = 0
-    /// Of the etcd cluster.
     var cluster: UInt64 = 0
     var head = EtcdHead()
     var headModRevision: UInt64 = 0
-    /// Nil when it is known already: the head has the sequence that was asked about.
+    /// Nil if the caller already has this state, as the head's sequence number shows.
     var state: RevisionedState?
     var leases: [LeaseID: EtcdLease] = [:]
     var alive: Set<LeaseID> = []
@@ -26,15 +25,15 @@ struct EtcdImageReader {
     let layout: EtcdLayout
     /// The mutation whose state the caller holds; nil when it holds none.
     let known: UInt64?
-    /// The move whose metadata is read though it does not count yet; nil for metadata that does.
+    /// The migration whose staged metadata is read, or nil for committed metadata.
     let incoming: UInt64?
 
-    /// Whoever asks waits for all pages, so one that is late is not given up early.
+    /// The caller needs all pages, so a slow one is not abandoned early.
     private static let patience = Duration.seconds(30)
     private static let pageRecordsMax = 2_000
     private static let pageBytesWanted = 8 << 20
 
-    /// A failure of the code `outOfRange`: etcd was compacted while it was read; start over.
+    /// Throws `outOfRange` if etcd was compacted during the read, which must then start over.
     func read() throws(EtcdFailure) -> EtcdImage {
         do throws(DatabaseError) {
             return try readImage()
@@ -44,7 +43,7 @@ struct EtcdImageReader {
         }
     }
 
-    /// What etcd refused, to be told apart from what could not be read.
+    /// Records etcd's refusals, to distinguish them from unreadable data.
     private let refusals = Refusals()
     private final class Refusals { var last: EtcdFailure? }
     private var refusal: EtcdFailure? { refusals.last }
@@ -196,14 +195,14 @@ struct EtcdImageReader {
     }
 }
 
-/// Where the next page is looked for. Etcd (3.4 and 3.5) walks its index of a whole range for every page of
-/// it, so pages of one long range take time with the square of its length: each page asks for about as much
-/// of the keys as it will hold, as told by how dense they were before.
+/// The key range for the next page. Etcd 3.4 and 3.5 scan the index of the whole range for each
+/// page, which is quadratic. Each page therefore requests only about as many keys as it will hold,
+/// judging by their density so far.
 struct EtcdWindow {
     private let prefix: Bytes
     private let end: Bytes
     private var from: Bytes
-    /// How far a window reaches, counted in the 16 bytes behind the prefix as a number; nil: to the end.
+    /// The window's width, reading the 16 bytes after the prefix as a number. Nil is unbounded.
     private var width: UInt128?
     private var isDone = false
 
@@ -216,14 +215,14 @@ struct EtcdWindow {
     /// Nil when everything was asked for.
     var range: (from: Bytes, end: Bytes)? { isDone ? nil : (from, windowEnd ?? end) }
 
-    /// Nil: the end of all.
+    /// The end of the window, or nil if it reaches the end of the range.
     private var windowEnd: Bytes? {
         guard let width else { return nil }
         let (sum, overflows) = number(of: from).addingReportingOverflow(width)
         return overflows ? nil : prefix + withUnsafeBytes(of: sum.bigEndian) { Bytes($0) }
     }
 
-    /// `keys`: what the page held, which was asked for with `limit`.
+    /// Moves the window past `keys`, the page that was requested with `limit`.
     mutating func advance(_ keys: [Bytes], hasMore: Bool, limit: Int) {
         if hasMore, let first = keys.first, let last = keys.last {
             // As many again.

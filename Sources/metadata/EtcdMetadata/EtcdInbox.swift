@@ -2,7 +2,7 @@
 
 import Synchronization
 
-/// In order.
+/// An ordered queue of events from other threads.
 final class EtcdInbox<Event: Sendable>: Sendable {
     private let events = Mutex<[Event]>([])
     private let wake: @Sendable () -> Void

@@ -50,7 +50,7 @@ struct EtcdLayout: Hashable, Sendable {
         case part(writer: UInt64, sequence: UInt64, index: Int)
         case controller(String)
         case election
-        /// Not of this layout: somebody else's, or of a later version.
+        /// A key that is not part of this layout: another program's, or a later release's.
         case foreign
     }
 
@@ -89,17 +89,16 @@ struct EtcdLayout: Hashable, Sendable {
     }
 }
 
-/// Where the store stands. Every mutation compares the etcd revision of this key and writes it
-/// again, so mutations follow each other one by one.
+/// The store's current position. Every mutation compares this key's etcd revision and rewrites it,
+/// which serializes all mutations.
 struct EtcdHead: Hashable, Sendable {
     private static let version: UInt8 = 1
-    /// With a `FormatVersionMarker` behind the rest, by which programs that know level 1 only cannot read it.
+    /// This version appends a `FormatVersionMarker`, which the first release cannot read.
     private static let markedVersion: UInt8 = 2
 
-    /// In front of a head that does not count yet: the id of the move that brings the metadata 8, cluster 8.
+    /// Marks a head staged by a migration. The migration id (8), cluster (8) and head follow.
     static let incomingVersion: UInt8 = 254
-    /// In place of a head when the metadata has left: the `MetadataMove` follows. Nothing follows where
-    /// version 0.1 wrote it.
+    /// Replaces the head once the metadata has moved. The `MetadataMove` follows, except from 0.1.
     static let movedVersion: UInt8 = 255
 
     /// What the key holds.
@@ -138,14 +137,13 @@ struct EtcdHead: Hashable, Sendable {
         }
     }
 
-    /// Of the newest mutation; numbered from 1 without a gap.
+    /// The number of the newest mutation. Mutations are numbered consecutively from 1.
     var sequence: UInt64 = 0
-    /// Who made it: a random number of each store that is opened.
+    /// The random id of the store instance that made the mutation.
     var writer: UInt64 = 0
     var revision: Revision = .none
     var leaseHighest: LeaseID = .none
-    /// The newest mutation is a large one whose parts are not all in their places yet: how many there
-    /// are, and which is next.
+    /// Set while the newest mutation is a large one whose parts are not all applied yet.
     var staged: Staged?
     /// The marker of the finalized format version. Nil at version 1.
     var mark: FormatVersionMarker?
@@ -272,9 +270,9 @@ struct EtcdLease: Hashable, Sendable {
     }
 }
 
-/// Changes of a large transaction, as the logs of the other forms encode them.
+/// Encodes part of a large transaction, in the same way as the other backends' logs.
 enum EtcdPart {
-    /// What one request to etcd holds of changes: etcd takes 128 operations (`--max-txn-ops`), and as many
+    /// The most changes in one request. Etcd accepts 128 operations (`--max-txn-ops`), and as many
     /// bytes as one record may have.
     static let changesMax = 96
     static let bytesMax = Limits.etcdRecordBytesMax
@@ -315,7 +313,7 @@ enum EtcdPart {
                 + " MiB, so a record can have at most \(bytesMax) bytes")
     }
 
-    /// Cuts changes into what a request holds each, in order.
+    /// Divides changes, in order, into parts that each fit one request.
     static func cut(_ changes: [MetadataChange]) -> [[MetadataChange]] {
         var parts: [[MetadataChange]] = []
         var bytes = 0

@@ -8,20 +8,20 @@ import MetadataCore
 import MetadataStore
 import Threads
 
-/// Every mutation is one etcd transaction that compares the revision of the head (`EtcdHead`) and
-/// writes it again, so mutations of all stores on a prefix follow each other one by one, each under
-/// the next revision of the store's own, and every store's copy applies the same ones.
+/// The metadata store in etcd. Each mutation is an etcd transaction that compares and rewrites the
+/// head (`EtcdHead`). That serializes the mutations of all stores on a prefix, and every store's
+/// copy applies the same sequence.
 ///
-/// A failure `.unavailable` was surely not carried out; `.unknownOutcome` may have been. Neither is
-/// final: the store answers again when etcd does.
+/// After `.unavailable` a request was certainly not executed; after `.unknownOutcome` it may have
+/// been. Neither is permanent: the store recovers when etcd does.
 public final class EtcdMetadataStore: MetadataStore {
     /// Which mutations this store may make.
     public enum Fence: Hashable, Sendable {
-        /// All: nobody is elected.
+        /// All mutations are allowed, because there is no election.
         case open
-        /// None.
+        /// No mutation is allowed.
         case closed
-        /// Those that etcd takes while the election key has this create revision.
+        /// Mutations succeed only while the election key has this create revision.
         case held(UInt64)
     }
 
@@ -44,16 +44,16 @@ public final class EtcdMetadataStore: MetadataStore {
     private let news: EtcdInbox<(UInt64, EtcdWatchUpdate)>
     private let clock: () -> Instant
 
-    /// Something below changed: `isLoaded`, `outage`, `controllers`, `election`, `fence`.
+    /// Called when `isLoaded`, `outage`, `controllers`, `election` or `fence` has changed.
     public var onChange: () -> Void = {}
     public var fence: Fence
     /// Set once the store has failed for good: the metadata in etcd cannot be read, or went back.
     public private(set) var failure: DatabaseError?
     /// The failure is that etcd holds another history than the one that was seen: an older one, or none.
     public private(set) var isHistoryLost = false
-    /// Why etcd does not answer; nil while it does.
+    /// Why etcd does not respond, or nil while it does.
     public private(set) var outage: String?
-    /// It answers, but stores nothing more.
+    /// Whether etcd responds but is out of space.
     private(set) var isFull = false
     public private(set) var isLoaded = false
     var mirror: EtcdMirror
@@ -61,27 +61,27 @@ public final class EtcdMetadataStore: MetadataStore {
 
     var waiting: [EtcdWork.Request] = []
     var work: EtcdWork?
-    /// The one request on its way.
+    /// The one request in flight.
     var calling: EtcdCall?
     /// The newest mutation that was known when it was sent.
     private(set) var sequenceAtCall: UInt64 = 0
     /// The mutation that the copy must reach before anything goes on.
     var awaited: UInt64 = 0
-    /// The newest mutation that somebody else has seen.
+    /// The newest mutation that the caller has observed outside this store.
     private var polled: UInt64 = 0
     private var lagsSince: Instant?
     private var needsLoad = false
-    /// Somebody saw an older head than this copy has.
+    /// Whether the caller observed an older head than this copy has.
     var isDoubted = false
     /// Requests that the store makes by itself wait until then.
     private var retryAt = Instant.origin
     private var following: UInt64 = 0
-    /// Leases whose end is on its way.
+    /// The leases that are being revoked.
     var ending: Set<LeaseID> = []
     private var isChanged = false
     private var isClosed = false
 
-    /// Answers and events on their way out, in order.
+    /// The responses and events that wait to be delivered, in order.
     private var ready: [() -> Void] = []
     private var watches: [Watch] = []
     private var watchesIssued: UInt64 = 0
@@ -106,7 +106,7 @@ public final class EtcdMetadataStore: MetadataStore {
         self.clock = clock
     }
 
-    /// Ends the threads. What waits is not answered.
+    /// Ends the threads. Pending requests get no response.
     public func close() {
         guard !isClosed else { return }
         isClosed = true
@@ -117,25 +117,24 @@ public final class EtcdMetadataStore: MetadataStore {
 
     // MARK: The copy
 
-    /// As far as this store has seen it.
+    /// The state as far as this store has seen it.
     public var state: RevisionedState { mirror.state }
     /// Controllers with a session, by name.
     public var controllers: [EtcdControllerEntry] { mirror.controllers }
-    /// Who may act, and the create revision of the election key.
     public var election: (place: EtcdControllerEntry, createRevision: UInt64)? {
         mirror.election.map { ($0.place, $0.createRevision) }
     }
 
-    /// Tells of a mutation that was seen to be there: the watch has to come to it.
+    /// Reports a mutation that is known to exist, and that the watch must therefore reach.
     public func expect(sequence: UInt64) { polled = max(polled, sequence) }
 
     /// The newest mutation of the copy.
     public var sequence: UInt64 { mirror.head.sequence }
 
-    /// Somebody saw that etcd holds less than this copy: it is looked at.
+    /// Schedules a check, because etcd was seen to hold less than this copy.
     public func doubt() { isDoubted = true }
 
-    /// The metadata in etcd is not the one that it should be: nothing is answered any more but this.
+    /// Fails the store permanently, because etcd holds the wrong metadata.
     public func abandon(_ reason: String) {
         isHistoryLost = true
         fence = .closed
@@ -184,7 +183,7 @@ public final class EtcdMetadataStore: MetadataStore {
 
     public func cancel(_ watch: WatchID) { watches.removeAll { $0.id == watch } }
 
-    /// The history is this copy's own; etcd's is not touched.
+    /// Compacts only this copy's history, not that of etcd.
     public func compact(below revision: Revision) { mirror.compact(below: revision) }
 
     /// `now` plays no part: the lease is etcd's, which keeps it by its own clock.
@@ -286,7 +285,7 @@ public final class EtcdMetadataStore: MetadataStore {
         calling = nil
         switch result {
         case .success(let answer):
-            // Of a full one only what it stores tells that it has room again.
+            // Only a successful write shows that a full etcd has space again.
             if outage != nil, !isFull || call.needsRoom {
                 (outage, isFull) = (nil, false)
                 isChanged = true
@@ -307,7 +306,7 @@ public final class EtcdMetadataStore: MetadataStore {
         }
     }
 
-    /// Etcd does not answer: whoever waits is told.
+    /// Fails the pending requests, because etcd does not respond.
     private func unreachable(_ message: String) {
         statistics.failures += 1
         retryAt = clock() + Self.retryPause
@@ -326,7 +325,7 @@ public final class EtcdMetadataStore: MetadataStore {
         let error = DatabaseError(.unavailable, "etcd does not answer: \(message)")
         for request in waiting { finish(request, .failed(error)) }
         waiting.removeAll()
-        // Nothing is to be caught up with for nobody.
+        // No request is left that needs the copy to catch up.
         awaited = 0
     }
 
@@ -368,12 +367,12 @@ public final class EtcdMetadataStore: MetadataStore {
                 headModRevision: image.headModRevision))
     }
 
-    /// `isThere`: etcd has a head at all.
+    /// `isThere` says whether etcd has a head at all.
     func wentBack(_ head: EtcdHead, isThere: Bool) {
         abandon(isThere ? mirror.wentBack(to: head) : mirror.deleted)
     }
 
-    /// Nothing is answered from now on but this.
+    /// Fails all current and future requests with this error.
     func fail(_ error: DatabaseError) {
         guard failure == nil else { return }
         failure = error
@@ -394,7 +393,7 @@ public final class EtcdMetadataStore: MetadataStore {
         case .interrupted: statistics.interruptions += 1
         case .needsReload: needsLoad = true
         case .replaced(let record):
-            // Of a prefix that was empty, nothing can be lost.
+            // An empty prefix had nothing to lose.
             guard mirror.head.sequence != 0 else {
                 needsLoad = true
                 return
@@ -435,7 +434,7 @@ public final class EtcdMetadataStore: MetadataStore {
 
     // MARK: Answers
 
-    /// Lets an etcd lease go that stands for nothing any more. If that fails it ends by itself.
+    /// Revokes an etcd lease that is no longer used. If that fails, the lease just expires.
     func forget(_ lease: UInt64) {
         worker.submit { [gateway] in try? gateway.revoke(lease) }
     }
@@ -453,10 +452,10 @@ public struct EtcdStatistics: Hashable, Sendable {
     public var requests: UInt64 = 0
     /// Requests that no endpoint answered in time.
     public var failures: UInt64 = 0
-    /// Whole images read: one at the start, and one whenever etcd was compacted before the watch came on.
+    /// The full reads: one at the start, and one whenever compaction overtook the watch.
     public var images: UInt64 = 0
     /// Watches that broke and were taken up again.
     public var interruptions: UInt64 = 0
-    /// Transactions that another store's came before.
+    /// The transactions that lost a race against another store's.
     public var conflicts: UInt64 = 0
 }

@@ -3,7 +3,8 @@
 import KVBase
 import MetadataCore
 
-/// Pure: no I/O, no clock. The invariant: `state` is what the mutations 1...`head.sequence` add up to.
+/// A local copy of the metadata in etcd, without I/O or clocks. Invariant: `state` is the result of
+/// the mutations 1...`head.sequence`.
 struct EtcdMirror {
     private(set) var state = RevisionedState()
     private(set) var head = EtcdHead()
@@ -20,7 +21,7 @@ struct EtcdMirror {
     private(set) var election: EtcdElectionRecord?
     /// The newest mutation made by this store's own writer number.
     private(set) var ownSequence: UInt64 = 0
-    /// Why what is in etcd does not follow from what the copy is made of. Nothing is right from then on.
+    /// Why the contents of etcd do not continue this copy, which is invalid from then on.
     private(set) var loss: String?
     let layout: EtcdLayout
     let writer: UInt64
@@ -32,7 +33,7 @@ struct EtcdMirror {
         var parts: [Int: Bytes]
     }
 
-    /// Parts of mutations that nobody finished; more than a few are never under way.
+    /// Bounds the parts kept of unfinished mutations, of which only a few are ever in progress.
     private static let partSetsMax = 16
 
     init(layout: EtcdLayout, writer: UInt64) {
@@ -40,12 +41,12 @@ struct EtcdMirror {
         self.writer = writer
     }
 
-    /// Leases of which nobody keeps the etcd lease alive any more.
+    /// The leases whose etcd lease has expired.
     var endedLeases: [LeaseID] { state.leases.map(\.id).filter { !alive.contains($0) } }
 
     // MARK: Whole images
 
-    /// Takes an image over. True when mutations lie between the copy and the image: their events are lost.
+    /// Adopts an image. Returns true if it skips mutations, whose events are then lost.
     mutating func take(_ image: EtcdImage) -> Bool {
         let isReplaced = image.state != nil
         if let state = image.state { self.state = state }
@@ -62,7 +63,7 @@ struct EtcdMirror {
 
     // MARK: Mutations
 
-    /// Applies the mutation that makes `new` of the head; the event when it made a revision.
+    /// Applies the mutation that leads to the head `new`. Returns its event if it made a revision.
     mutating func apply(
         _ mutation: MetadataMutation, lease: EtcdLease?, head new: EtcdHead,
         modRevision: UInt64
@@ -90,19 +91,19 @@ struct EtcdMirror {
         return event
     }
 
-    /// The parts that were just put for the mutation that comes next.
+    /// Keeps the parts that were just staged for the next mutation.
     mutating func hold(_ set: PartSet) {
         parts.removeAll { $0.writer == set.writer && $0.sequence == set.sequence }
         parts.append(set)
         if parts.count > Self.partSetsMax { parts.removeFirst() }
     }
 
-    /// Nothing is known any more of mutations that nobody finished.
+    /// Forgets the parts of unfinished mutations.
     mutating func dropParts() { parts.removeAll() }
 
     mutating func compact(below revision: Revision) { state.compact(below: revision) }
 
-    /// A head that was read. The same mutation may have been put further in its places.
+    /// Records a head that was read. It may show more parts of the same mutation as applied.
     mutating func observe(_ new: EtcdHead, modRevision: UInt64) {
         guard new.sequence == head.sequence, modRevision > headModRevision else { return }
         head = new
@@ -129,14 +130,14 @@ struct EtcdMirror {
 
     // MARK: Another history
 
-    /// What to say when there is no head any more.
+    /// The error message for a head that has been deleted.
     var deleted: String {
         "the metadata in etcd under prefix \(String(decoding: layout.prefix, as: UTF8.self))"
             + " was deleted; it was last seen at mutation \(head.sequence), revision"
             + " \(state.revision.rawValue)"
     }
 
-    /// What to say of a head that cannot follow the one that the copy knows.
+    /// The error message for a head that cannot follow the one that the copy knows.
     func wentBack(to other: EtcdHead) -> String {
         let known = "mutation \(head.sequence), revision \(state.revision.rawValue)"
         let found = "mutation \(other.sequence), revision \(other.revision.rawValue)"
@@ -166,7 +167,7 @@ struct EtcdMirror {
         return made
     }
 
-    /// What stands beside the mutations.
+    /// Applies an event for a key that is not part of the mutations.
     private mutating func takeAside(_ place: EtcdLayout.Place, _ event: EtcdEvent) {
         switch place {
         case .alive(let id):
@@ -204,7 +205,7 @@ struct EtcdMirror {
     ) throws(DatabaseError) -> MetadataEvent? {
         guard let written = group.last(where: { $0.0 == .head })?.1 else { return nil }
         guard !written.isDeletion else {
-            // A deletion that the copy began behind is none of its history.
+            // A deletion from before the copy began is not part of its history.
             if revision > headModRevision, headModRevision != 0 { loss = deleted }
             return nil
         }
@@ -271,10 +272,10 @@ struct EtcdMirror {
     }
 }
 
-/// Who holds the election key.
+/// The holder of the election key.
 struct EtcdElectionRecord: Hashable, Sendable {
     var place: EtcdControllerEntry
-    /// Names one holding: later transactions compare it.
+    /// Identifies one tenure of the election key. Later transactions compare it.
     var createRevision: UInt64
     var lease: UInt64
 

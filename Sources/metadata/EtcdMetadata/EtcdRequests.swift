@@ -13,7 +13,7 @@ enum EtcdPath {
     static let authenticate = "/v3/auth/authenticate"
 }
 
-/// Equality only: nothing else is needed here. Zero: there is no such key.
+/// A test for equality, which is all that is needed. Zero means that the key does not exist.
 enum EtcdComparison: Hashable, Sendable {
     case modRevision(key: Bytes, UInt64)
     case createRevision(key: Bytes, UInt64)
@@ -33,7 +33,7 @@ struct EtcdTransaction: Hashable, Sendable {
     var failure: [EtcdOperation] = []
 }
 
-/// Makes the bodies.
+/// Builds the JSON bodies of requests to etcd.
 enum EtcdRequest {
     static func transaction(_ transaction: EtcdTransaction) -> Bytes {
         var json = JSONObject()
@@ -89,7 +89,6 @@ enum EtcdRequest {
         return json.end()
     }
 
-    /// A key as it was at `revision`.
     static func get(key: Bytes, at revision: UInt64) -> Bytes {
         var json = JSONObject()
         json.base64("key", key)
@@ -126,7 +125,7 @@ enum EtcdRequest {
         return json.end()
     }
 
-    /// The first key behind all keys that start with `prefix`; a zero byte: there is none behind.
+    /// Returns the first key after all keys with `prefix`, or a zero byte if there is none.
     static func end(of prefix: Bytes) -> Bytes {
         var end = prefix
         while let last = end.popLast() {

@@ -1,4 +1,4 @@
-// A controller's presence in etcd: a lease, the key that names it, and the election of who acts.
+// A controller's presence in etcd: its lease, its entry, and the election of the active one.
 //
 // As in etcd's own recipe for elections (client/v3/concurrency), the holder of the election key is elected
 // for as long as its lease lives. Deviation: all candidates put one key, so who is next is left to chance.
@@ -7,11 +7,11 @@ import KVBase
 import Synchronization
 import Threads
 
-/// Owned by one thread; a worker's thread asks etcd.
+/// A controller's lease and candidacy in etcd. One thread owns it, and a worker calls etcd.
 public final class EtcdSession {
     private struct Beat: Sendable {
         var lease: UInt64 = 0
-        /// What etcd says the lease has, counted from before it was asked.
+        /// The lease's remaining time according to etcd, counted from before the request.
         var seconds: UInt64 = 0
         var isNamed = false
         /// Another process has the name.
@@ -19,7 +19,7 @@ public final class EtcdSession {
         var election: EtcdElectionRecord?
         /// The newest mutation that was there.
         var sequence: UInt64 = 0
-        /// Why this is not all.
+        /// Why the keep-alive did not complete.
         var failure: String?
     }
 
@@ -32,14 +32,14 @@ public final class EtcdSession {
     private var beganAt = Instant.origin
     private var isNamed = false
     private var isClosed = false
-    /// Of a process before this one on the same data: it is surely gone.
+    /// The lease of an earlier process on the same data, which has certainly exited.
     private var earlier: UInt64
 
-    /// The last beat has not brought its answer yet.
+    /// Whether a keep-alive is in flight.
     public private(set) var isBeating = false
-    /// 0 while there is none.
+    /// The session's etcd lease, or 0 while there is none.
     public private(set) var lease: UInt64 = 0
-    /// Until then nobody else can be elected in place of this session.
+    /// No other controller can be elected in place of this session before this time.
     public private(set) var validUntil = Instant.origin
     /// The create revision of the election key, when this session holds it.
     public private(set) var holding: UInt64?
@@ -47,12 +47,13 @@ public final class EtcdSession {
     public private(set) var isNameTaken = false
     /// The newest mutation of the store that was seen.
     public private(set) var sequence: UInt64 = 0
-    /// The last beat found less in etcd than was known when it began.
+    /// Whether the last keep-alive found less in etcd than was known when it began.
     public private(set) var isBehind = false
     private var known: UInt64 = 0
-    /// Answers in a row that came when half of the session was over.
+    /// The consecutive responses that arrived after half of the session had elapsed.
     private var lateBeats = 0
-    /// As behind an outage, the session may end before the next answer. Where etcd is always so slow, waiting gains nothing.
+    /// Whether the session may end before the next response, as after an outage. If etcd is always
+    /// this slow, waiting gains nothing.
     public var isNearlyOver: Bool { lateBeats == 1 }
 
     /// `wake` is called on any thread when there is something for `flush` to take.
@@ -72,8 +73,8 @@ public final class EtcdSession {
         inbox = EtcdInbox(wake: wake)
     }
 
-    /// Keeps the session alive and looks at the election; `campaigns`: stands for it when nobody holds it.
-    /// Call a few times per length of a session. `known`: the newest mutation that is known.
+    /// Renews the session and checks the election; with `campaigns`, it claims a vacant one. Call
+    /// it a few times per session length. `known` is the newest known mutation.
     public func beat(now: Instant, known: UInt64, campaigns: Bool) {
         guard !isBeating, !isClosed else { return }
         isBeating = true
@@ -93,7 +94,7 @@ public final class EtcdSession {
         }
     }
 
-    /// Takes what the last beat brought.
+    /// Applies the result of the last keep-alive.
     public func flush(now: Instant) {
         for beat in inbox.take() {
             isBeating = false
@@ -123,7 +124,7 @@ public final class EtcdSession {
         validUntil = .origin
         isClosed = true
         worker.submit { [gateway] in try? gateway.revoke(ended, patience: .seconds(1)) }
-        // Behind it: nothing that was asked before may go on after the end.
+        // Close the gateway last, so that no earlier request continues after the end.
         worker.submit { [gateway] in gateway.close() }
     }
 

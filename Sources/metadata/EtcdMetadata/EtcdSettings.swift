@@ -6,7 +6,7 @@ import KVBase
 public struct EtcdSettings: Sendable {
     /// `http://HOST:PORT` or `https://HOST:PORT`, at least one.
     public var endpoints: [String]
-    /// In front of every key; one per Rangekeeper cluster.
+    /// The prefix of every key, which is unique to a Rangekeeper cluster.
     public var prefix: String
     /// PEM files: the authority that etcd's certificate is checked against, the client's certificate
     /// and its key.

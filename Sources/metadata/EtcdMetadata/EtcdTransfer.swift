@@ -3,7 +3,8 @@
 import KVBase
 import MetadataCore
 
-/// Calls block. Every step compares the head, so nothing of it mixes with what somebody else does meanwhile.
+/// Moves metadata into or out of etcd. Calls block, and every step compares the head, so that it
+/// cannot interleave with other writers.
 public struct EtcdTransfer: Sendable {
     private let gateway: EtcdGateway
     private let layout: EtcdLayout
@@ -15,7 +16,7 @@ public struct EtcdTransfer: Sendable {
         prefix = settings.prefix
     }
 
-    /// With the slash that ends the prefix: `prod` alone would take the cluster below `prod2/` with it.
+    /// The command includes the prefix's final slash, or deleting `prod` would delete `prod2/` too.
     public var deleteCommand: String {
         "etcdctl del --prefix " + (prefix.hasPrefix("-") ? "-- " : "")
             + Shell.quote(String(decoding: layout.prefix, as: UTF8.self))
@@ -24,12 +25,12 @@ public struct EtcdTransfer: Sendable {
     /// Ends a call under way; everything later fails.
     public func close() { gateway.close() }
 
-    /// What stands below the prefix.
+    /// What is stored under the prefix.
     public enum Content: Hashable, Sendable {
         case nothing
-        /// Brought by the move `id`, and not valid yet.
+        /// Metadata staged by the migration `id`, which is not valid yet.
         case incoming(id: UInt64, cluster: UInt64)
-        /// Nil where nobody noted where to.
+        /// The metadata has moved away. Nil if the destination was not recorded.
         case moved(MetadataMove?)
         case metadata(revision: Revision)
     }
@@ -44,8 +45,7 @@ public struct EtcdTransfer: Sendable {
         }
     }
 
-    /// Throws `.newer` when a later version wrote what stands below the prefix. An etcd that does not answer soon
-    /// tells nothing.
+    /// Throws `.newer` if a later release wrote the data. A slow or silent etcd passes the check.
     public static func refuseNewer(_ settings: EtcdSettings) throws(DatabaseError) {
         var hasty = settings
         (hasty.attemptTimeout, hasty.patience) = (.seconds(1), .seconds(2))
@@ -65,8 +65,8 @@ public struct EtcdTransfer: Sendable {
 
     // MARK: Into etcd
 
-    /// Whether the metadata of `cluster` may come here: throws `.refused` when there is anything that could
-    /// be needed, and what etcd says when it cannot be read and written. `name` names who tries.
+    /// Checks that the metadata of `cluster` may move here. Throws `.refused` if the prefix holds
+    /// anything of value, or etcd's error if it cannot be read and written. `name` is the caller's.
     public func check(cluster: UInt64, name: String) throws(DatabaseError) {
         try checkEmpty(try head(), cluster)
         let key = layout.prefix + Bytes("trial/\(name)".utf8)
@@ -101,8 +101,9 @@ public struct EtcdTransfer: Sendable {
         }
     }
 
-    /// Puts `state` below the prefix, where there must be none, as what the move `id` brings; it does not count
-    /// until `complete`. What an earlier attempt left is removed. `progress` is told how many records there are.
+    /// Stages `state` under an empty prefix for the migration `id`, removing what an earlier
+    /// attempt left. It becomes valid with `complete`. `progress` gets the number of records
+    /// stored.
     public func bring(
         _ state: RevisionedState, id: UInt64, cluster: UInt64, progress: (Int) -> Void = { _ in }
     ) throws(DatabaseError) {
@@ -160,15 +161,15 @@ public struct EtcdTransfer: Sendable {
         }
     }
 
-    /// What the move `id` has brought so far.
+    /// Reads what the migration `id` has staged so far.
     private func read(id: UInt64) throws(DatabaseError) -> RevisionedState {
         try failing { () throws(EtcdFailure) in
             try EtcdImageReader(gateway: gateway, layout: layout, known: nil, incoming: id).read()
         }.state ?? RevisionedState()
     }
 
-    /// Makes what the move `id` brought valid. For whoever knows that the old store is closed by that move;
-    /// may be done by several. Throws `.refused` when something else is there.
+    /// Makes the staged metadata valid. Call only once the migration `id` has closed the old store;
+    /// several controllers may do so. Throws `.refused` if the prefix holds something else.
     public func complete(id: UInt64) throws(DatabaseError) {
         let (record, _) = try head()
         guard let record, case .incoming(id, _, let head) = try EtcdHead.Mark(record.value) else {
@@ -184,9 +185,9 @@ public struct EtcdTransfer: Sendable {
 
     // MARK: Out of etcd
 
-    /// Closes the metadata below the prefix with the last mutation, that of `move`, which made `records`:
-    /// nothing changes it any more. Throws `.refused` when it is not as it was when the state to move was read, or the controller
-    /// whose election that is was deposed; any other failure may have happened after the fact.
+    /// Closes the metadata for good with a last mutation, which writes `records` for `move`. Throws
+    /// `.refused` if the state changed since it was read, or the elected controller was deposed.
+    /// After any other failure, the mutation may have succeeded.
     public func close(
         with records: [MetadataRecord], move: MetadataMove, election: UInt64
     ) throws(DatabaseError) {
@@ -238,8 +239,8 @@ public struct EtcdTransfer: Sendable {
         return (record, places)
     }
 
-    /// One transaction while the head is as it was; answers the etcd revision of the head. It may be sent
-    /// twice: its own outcome is no objection.
+    /// Runs one transaction if the head is unchanged, and returns the head's new etcd revision. It
+    /// is safe to resend, since its own effect is not a conflict.
     private func step(
         _ operations: [EtcdOperation], head: UInt64, and others: [EtcdComparison] = []
     ) throws(DatabaseError) -> UInt64 {

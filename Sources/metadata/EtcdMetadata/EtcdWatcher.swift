@@ -14,12 +14,11 @@ enum EtcdWatchUpdate: Sendable {
     /// The missed revisions are compacted, or too large to receive. The watcher waits for `start`.
     case needsReload
     case interrupted(String)
-    /// Etcd's history is not the one that was followed; the head that is there now, if any. The watcher has
-    /// ended.
+    /// Etcd has a different history, with this head if any. The watcher has ended.
     case replaced(EtcdRecord?)
 }
 
-/// The place up to which a history is known.
+/// The position up to which etcd's history is known.
 struct EtcdAnchor: Sendable {
     /// Everything up to this etcd revision was seen.
     var revision: UInt64
@@ -42,13 +41,13 @@ struct EtcdAnchor: Sendable {
 
 final class EtcdWatcher: Sendable {
     private static let pauseMicroseconds: useconds_t = 100_000
-    /// Lines that the owner has not taken yet before the watcher waits for it.
+    /// The most lines that may wait for the owner before the watcher blocks.
     private static let backlogMax = 4_096
 
     private struct State {
         var isClosed = false
         var abort = HTTPAbort()
-        /// Rises with every start, so that what an earlier one says is not taken for a later one's.
+        /// Increases with every start, so that updates from an earlier one can be ignored.
         var generation: UInt64 = 0
     }
 
@@ -58,7 +57,7 @@ final class EtcdWatcher: Sendable {
     private let state = Mutex(State())
     private let worker: WorkerThread
 
-    /// News come with the number that `start` returned.
+    /// Updates are tagged with the number that `start` returned.
     init(
         gateway: EtcdGateway, layout: EtcdLayout, inbox: EtcdInbox<(UInt64, EtcdWatchUpdate)>
     ) throws(DatabaseError) {
@@ -68,7 +67,7 @@ final class EtcdWatcher: Sendable {
         worker = try WorkerThread(name: "etcd-watch")
     }
 
-    /// Follows what comes behind `anchor`, in place of what was followed before.
+    /// Watches the events after `anchor`, replacing any earlier watch.
     func start(behind anchor: EtcdAnchor) -> UInt64 {
         let generation = state.withLock { state in
             state.generation += 1
@@ -79,7 +78,7 @@ final class EtcdWatcher: Sendable {
         return generation
     }
 
-    /// Goes on at another endpoint from where it stands.
+    /// Continues from the current position at another endpoint.
     func reconnect() {
         gateway.moveOn()
         state.withLock { $0.abort.abort() }
@@ -143,8 +142,8 @@ final class EtcdWatcher: Sendable {
         }
     }
 
-    /// Whether etcd holds the history that was followed: a server that was restored from an older backup, or
-    /// that stands in another's place, knows the head of that time as something else. Nil: no answer.
+    /// Checks that etcd still has the history that was followed: a restored or replaced server has
+    /// a different head at that revision. Returns nil if etcd does not respond.
     private func examine(_ anchor: EtcdAnchor) -> EtcdWatchUpdate? {
         let request = EtcdRequest.get(key: layout.head, at: anchor.revision)
         do throws(EtcdFailure) {

@@ -11,7 +11,7 @@ struct EtcdWork {
         case read((Result<Void, MetadataError>) -> Void)
         case grant(Nanoseconds, EtcdMetadataStore.Completion<LeaseID>)
         case keepAlive(LeaseID, EtcdMetadataStore.Completion<Void>)
-        /// Nil: nobody asked; its time has passed.
+        /// The completion is nil if the lease expired rather than being revoked on request.
         case revoke(LeaseID, EtcdMetadataStore.Completion<Void>?)
 
         func fail(_ error: MetadataError) {
@@ -31,7 +31,7 @@ struct EtcdWork {
     /// The etcd lease of a grant.
     var granted: UInt64 = 0
     var plan: EtcdPlan?
-    /// The mutation that was sent and may be there: it is settled by whose the mutation of this number is.
+    /// The number of a mutation that was sent. Its outcome shows in which writer got that number.
     var sent: UInt64?
 
     init(_ request: Request) { self.request = request }
@@ -43,7 +43,7 @@ struct EtcdPlan {
     var lease: EtcdLease?
     var base: UInt64
     var head: EtcdHead
-    /// Of a large one.
+    /// The parts of a large mutation.
     var parts: [[MetadataChange]] = []
     var staged = 0
     var transaction = EtcdTransaction()
@@ -94,7 +94,7 @@ extension EtcdMetadataStore {
         }
     }
 
-    /// Goes on once the copy is known to be new enough.
+    /// Runs `body` once the copy is known to be new enough.
     private func confirmed(_ body: () -> Void) {
         if work?.isConfirmed == true { body() } else { call(.confirm) }
     }
@@ -105,7 +105,7 @@ extension EtcdMetadataStore {
         finish(work.request, error)
     }
 
-    /// Answers from the copy, in which the mutation is the newest one or further ones followed by now.
+    /// Responds from the copy, which now includes the mutation and possibly later ones.
     private func succeeded(_ request: EtcdWork.Request) {
         let revision = work?.plan?.head.revision ?? mirror.state.revision
         let lease = work?.plan?.head.leaseHighest ?? .none
@@ -196,7 +196,7 @@ extension EtcdMetadataStore {
         return plan
     }
 
-    /// `operations` when the head is as this copy knows it and the election as the fence wants it.
+    /// Makes `operations` conditional on the known head, and on the fence's election.
     private func guarded(_ operations: [EtcdOperation]) -> EtcdTransaction {
         var comparisons: [EtcdComparison] = [
             .modRevision(key: layout.head, mirror.headModRevision)
@@ -238,7 +238,7 @@ extension EtcdMetadataStore {
             failure: [.get(key: layout.head), .get(key: layout.election)])
     }
 
-    /// Puts the next part of the newest mutation into its places. Any store may: all do the same.
+    /// Applies the next staged part of the newest mutation. Any store may, with the same result.
     private func place() {
         guard let staged = mirror.head.staged else { return }
         let changes: [MetadataChange]
@@ -267,7 +267,7 @@ extension EtcdMetadataStore {
         call(.place(guarded(operations), head: head))
     }
 
-    /// With nothing else to do.
+    /// Does cleanup work while no request is pending.
     func tidy() {
         if outage != nil {
             // Whether etcd is back.
@@ -280,11 +280,11 @@ extension EtcdMetadataStore {
         guard fence != .closed else { return }
         if mirror.head.staged != nil { return place() }
         guard case .held = fence, !mirror.parts.isEmpty else { return }
-        // Of mutations that were never finished, by controllers that may not finish them any more.
+        // Delete the parts of mutations that deposed controllers never finished.
         call(.sweep(guarded([.deletePrefix(layout.part)])))
     }
 
-    /// Ends leases that nobody keeps alive.
+    /// Ends the leases whose etcd lease has expired.
     func endLeases() {
         guard fence != .closed else { return }
         for lease in mirror.endedLeases where !ending.contains(lease) {
@@ -354,7 +354,7 @@ extension EtcdMetadataStore {
         }
     }
 
-    /// A comparison failed: another head, or another controller is elected.
+    /// Handles a failed comparison: the head has changed, or another controller is elected.
     private func deposed(_ answer: EtcdTransactionAnswer) {
         if case .held(let revision) = fence {
             let held = answer.records.dropFirst().first?.first?.createRevision ?? 0
@@ -369,7 +369,6 @@ extension EtcdMetadataStore {
         see(answer.records.first?.first)
     }
 
-    /// The head as it is in etcd.
     private func see(_ record: EtcdRecord?) {
         guard let record else {
             if sequenceAtCall != 0 { wentBack(EtcdHead(), isThere: false) }
@@ -391,7 +390,7 @@ extension EtcdMetadataStore {
         }
     }
 
-    /// Etcd will not have the request.
+    /// Handles a request that etcd has refused.
     func refused(_ code: UInt64, _ message: String) {
         guard work != nil else { return }
         failed(.failed(DatabaseError(.refused, "etcd refused the request: \(message)")))

@@ -1,18 +1,18 @@
-// Who the controllers are: names and addresses, replicated beside the metadata itself.
+// The controllers' names and addresses, which are replicated with the metadata.
 
 import KVBase
 
 /// One controller of the metadata group, whether it votes already or not.
 public struct ControllerMember: Hashable, Sendable {
-    /// Issued once and never again, so that a controller that lost its disk comes back as another.
+    /// Never reused, so a controller that lost its disk returns as a new replica.
     public var replica: ReplicaID
     /// Unique among the members.
     public var name: String
     /// `host:port` where the others reach it.
     public var address: String
-    /// Its disk knows `replica` durably. From then on no empty controller is given this id.
+    /// Whether its disk has stored `replica`. From then on, no empty controller is given this id.
     public var isJoined: Bool
-    /// On its way out of the group.
+    /// Whether the controller is being removed from the group.
     public var isLeaving: Bool
 
     public init(
@@ -45,7 +45,7 @@ public struct ControllerRoster: Hashable, Sendable {
         members.first { $0.name == name }
     }
 
-    /// Adds a member under a new id, or answers the id that exactly this member has already.
+    /// Adds a member under a new id, or returns the id of an identical existing member.
     public mutating func admit(name: String, address: String) throws(DatabaseError) -> ReplicaID {
         if let known = member(named: name) {
             guard known.address == address, !known.isLeaving else {

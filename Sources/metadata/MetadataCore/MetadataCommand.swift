@@ -11,7 +11,7 @@ public enum MetadataCommand: Hashable, Sendable {
     case endLease(LeaseID)
     /// A new controller under a new replica id.
     case admit(name: String, address: String)
-    /// The controller's disk holds its identity.
+    /// Records that the controller's disk holds its identity.
     case joined(ReplicaID)
     /// The controller listens elsewhere now.
     case moved(ReplicaID, address: String)
@@ -21,7 +21,7 @@ public enum MetadataCommand: Hashable, Sendable {
     case forget(ReplicaID)
 }
 
-/// What a command that was carried out answers.
+/// The result of a command that succeeded.
 public enum MetadataAnswer: Hashable, Sendable {
     case revision(Revision)
     case lease(LeaseID)

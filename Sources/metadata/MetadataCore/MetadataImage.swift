@@ -23,8 +23,8 @@ public struct MetadataImage: Sendable {
         self.state = state
     }
 
-    /// The first image of a group that one controller founds, perhaps upon an older state. `replica` is
-    /// its id; the others get those that follow.
+    /// The first image of a group that one controller founds, possibly from an older state.
+    /// `replica` is the founder's id, and later members get the following ones.
     public init(
         founder: String, address: String, state: RevisionedState, replica: ReplicaID = ReplicaID(1)
     ) {
@@ -41,8 +41,7 @@ public struct MetadataImage: Sendable {
         try roster.admit(name: name, address: address)
     }
 
-    /// This image with other voters, all of which count as joined: for a group whose members are made
-    /// together.
+    /// Returns this image with other voters, all counted as joined, for a group created at once.
     public func with(voters: [Member]) -> MetadataImage {
         var image = self
         image.membership = Membership(voters: voters)
@@ -59,7 +58,7 @@ public struct MetadataImage: Sendable {
         state.encode(into: &writer)
     }
 
-    /// Leases run again from `now`.
+    /// Decodes an image. Its leases restart at `now`.
     public init(from reader: inout ByteReader, now: Instant) throws(DatabaseError) {
         position = LogPosition(index: try reader.read(), term: try reader.read())
         membership = try Membership(from: &reader)
@@ -67,7 +66,7 @@ public struct MetadataImage: Sendable {
         state = try RevisionedState(from: &reader, now: now)
     }
 
-    /// Carries a command out: its answer, and the event when it made a revision.
+    /// Applies a command, and returns its result and the event if it made a revision.
     mutating func apply(_ command: MetadataCommand, now: Instant) -> (
         Result<MetadataAnswer, MetadataError>, MetadataEvent?
     ) {

@@ -7,7 +7,7 @@ public struct MetadataMigration {
     public enum Phase: String, Sendable {
         /// Every reachable controller tests the target. Nothing has changed yet.
         case check
-        /// The controller stops acting but keeps its leadership, so the metadata cannot change.
+        /// The controller goes inactive but keeps its leadership, so the metadata cannot change.
         case freeze
         /// The state and the marker are staged in the target and verified. The backup catches up.
         case copy
@@ -17,7 +17,7 @@ public struct MetadataMigration {
 
     public struct Target: Sendable {
         public let backend: MetadataBackendKind
-        /// Of etcd, whether it is the source or the target.
+        /// The endpoints of etcd, whether it is the source or the target.
         public let endpoints: [String]
         public let prefix: String
 
@@ -29,7 +29,7 @@ public struct MetadataMigration {
     public struct Participant: Hashable, Sendable {
         public let name: String
         public let address: String
-        /// According to the old backend.
+        /// Whether the old backend considers the controller reachable.
         public let isReachable: Bool
 
         public init(name: String, address: String, isReachable: Bool = true) {
@@ -105,7 +105,7 @@ public struct MetadataMigration {
     private var peers: [Participant] = []
     private var objections: [String] = []
     private var pendingReplies = 0
-    /// At the freeze. If it changes, another controller may have acted.
+    /// The leadership at the freeze. If it changes, another controller may have been active.
     private var leadership: UInt64?
     private var marker: Marker?
     private var digest: String?

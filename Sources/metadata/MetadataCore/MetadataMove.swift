@@ -6,16 +6,15 @@ import ReplicationCore
 
 /// The two metadata backends.
 public enum MetadataBackendKind: UInt8, Sendable, CustomStringConvertible {
-    /// Among the controllers.
+    /// The controllers replicate the metadata among themselves.
     case embedded = 1
     case etcd = 2
 
     public var description: String { self == .etcd ? "etcd" : "embedded" }
 }
 
-/// Where the metadata lives since its last move. The old store gets this record by its last mutation, and
-/// is closed by it; the new one holds it from the beginning, under the same revision. A store that is
-/// named by its own record is open.
+/// The record of the metadata's last migration. It is the old store's last mutation and closes it.
+/// The new store has it from the start, at the same revision, and is open because it is named.
 public struct MetadataMove: Hashable, Sendable {
     /// A controller of the group that keeps the metadata from now on.
     public struct Member: Hashable, Sendable {
@@ -31,24 +30,24 @@ public struct MetadataMove: Hashable, Sendable {
         }
     }
 
-    /// Under which both stores hold it.
+    /// The key of this record in both stores.
     public static let key = Bytes("controller/home".utf8)
     private static let version: UInt8 = 1
 
     /// Generated per attempt, to distinguish it from the remains of earlier ones.
     public var id: UInt64
     public var to: MetadataBackendKind
-    /// Of the record itself: the last one of the old store.
+    /// The revision of this record, which is the last one of the old store.
     public var revision: Revision
     public var cluster: UInt64
     /// Wall clock in milliseconds since 1970.
     public var at: UInt64
-    /// Who asked for it.
+    /// The caller who requested the migration.
     public var caller: String
-    /// Of etcd, the new store or the old one.
+    /// The endpoints of etcd, whether it is the new store or the old one.
     public var endpoints: [String]
     public var prefix: String
-    /// To embedded: the controllers that hold a copy; else none.
+    /// For a move to the embedded backend, the controllers that hold a copy. Otherwise empty.
     public var members: [Member]
 
     public init(
@@ -122,7 +121,7 @@ extension RevisionedState {
         return try MetadataMove(record.value)
     }
 
-    /// Whether the metadata has left a store of this form, so that nothing may change it there.
+    /// Whether the metadata has moved out of this kind of backend, which must then not be changed.
     func hasLeft(_ form: MetadataBackendKind) -> Bool {
         guard let record = get(MetadataMove.key), record.value.count > 1 else { return false }
         return record.value[1] != form.rawValue
@@ -130,7 +129,7 @@ extension RevisionedState {
 }
 
 extension MetadataImage {
-    /// The first image, the same at each of them, of a group of `members` that all hold it from the beginning.
+    /// The identical first image of all `members` of a group that a migration creates.
     public init(
         members: [MetadataMove.Member], state: RevisionedState
     ) throws(DatabaseError) {
@@ -157,15 +156,15 @@ extension MetadataImage {
 
 /// What a controller does at startup, given the last migration it knows of.
 public enum MetadataStartAction: Hashable, Sendable {
-    /// Nothing ever moved: as the settings say.
+    /// The metadata never moved, so the settings decide.
     case configured
     /// The metadata is in etcd below the move's prefix.
     case etcd(MetadataMove)
-    /// This controller's copy of the group that the move made is, or is to be made, its own.
+    /// Use this controller's copy of the group that the migration created, adopting it if needed.
     case embedded(MetadataMove, adopts: Bool)
 
-    /// `hasGroup`: there is a copy of a group in use; `hasIncoming`: one that was made ready for this move.
-    /// Throws what to change when the settings name another place, or there is no copy.
+    /// `hasGroup` means that a group's copy is in use, and `hasIncoming` that one was staged for
+    /// this move. Throws advice if the settings name another location, or if there is no copy.
     public static func find(
         _ move: MetadataMove?, configured: MetadataBackendKind, prefix: String, name: String,
         hasGroup: Bool, hasIncoming: Bool
@@ -203,8 +202,8 @@ public enum MetadataStartAction: Hashable, Sendable {
         }
     }
 
-    /// Whether the settings name metadata in etcd below another prefix than that which it moves to. Settings that do
-    /// not name etcd contradict nothing: what the move says is followed.
+    /// Whether the settings name an etcd prefix other than the migration's target. Settings that do
+    /// not name etcd contradict nothing.
     private static func contradicts(
         _ target: String, configured: MetadataBackendKind, prefix: String
     ) -> Bool {
@@ -230,7 +229,7 @@ public enum MetadataStartAction: Hashable, Sendable {
         return "it is configured with etcd.endpoints = \(own.joined(separator: ",")); \(advice)"
     }
 
-    /// What to change in the settings so that they name the place that the move left; nil when they do.
+    /// Returns advice if the settings do not name the metadata's current location.
     public static func objection(
         to configured: MetadataBackendKind, after move: MetadataMove?
     ) -> String? {

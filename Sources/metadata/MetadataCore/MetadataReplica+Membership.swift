@@ -6,10 +6,10 @@
 import KVBase
 import ReplicationCore
 
-/// What the leader has under way to change who belongs to the group.
+/// The leader's membership change in progress.
 struct MembershipWork: Sendable {
     static let interval = Nanoseconds.milliseconds(100)
-    /// After a refusal of the core.
+    /// The pause after the Raft core has refused a change.
     static let pause = Nanoseconds.milliseconds(500)
     /// A learner this close to the end becomes a voter.
     static let lagMax: UInt64 = 64
@@ -28,7 +28,7 @@ struct MembershipWork: Sendable {
 }
 
 extension MetadataReplica {
-    /// The leader's view of a member: how far behind, and whether it answered lately.
+    /// The leader's view of a member: how far behind it is, and whether it responded recently.
     public func progress(of replica: ReplicaID, now: Instant) -> (lag: UInt64, isLive: Bool)? {
         if replica == id { return (0, true) }
         guard let found = core.progress.first(where: { $0.member.replica == replica }) else {
@@ -79,7 +79,7 @@ extension MetadataReplica {
             .changeMembership(change, token: memberships.token), now: now, into: &effects)
     }
 
-    /// Why a controller must not be dismissed now; nil when it may. The leader's word.
+    /// Why a controller must not be removed now, or nil. Only the leader can judge that.
     public func objection(toDismissing name: String, now: Instant) -> DatabaseError? {
         guard let member = image.roster.member(named: name) else {
             let names = image.roster.members.map(\.name).joined(separator: ", ")

@@ -1,24 +1,24 @@
 // One controller's copy of the metadata: the replication core, the state that its log adds up to, and
 // the requests that wait.
 //
-// Deterministic like the core below it: events in, effects out, time an argument. Comparisons are made
-// when an entry is applied, so every copy decides alike; who asked is answered by the leader alone.
+// Deterministic like the core below it: events in, effects out, time an argument. Comparisons are
+// made when an entry is applied, so every copy decides alike; only the leader responds to requests.
 
 import KVBase
 import ReplicationCore
 
 public enum MetadataReplicaEvent: Sendable {
-    /// For the replication core. Snapshots come by `installed`, never by this.
+    /// An event for the Raft core. Snapshots arrive through `installed` instead.
     case replication(Event)
     /// Requests in order; each is answered once, in this order, among reads and keep-alives too.
     case submit([(token: UInt64, command: MetadataCommand)])
-    /// Answered `.done` when the state shows everything that was submitted before it, and everything
-    /// that any leader had answered before the read was asked for.
+    /// Completes with `.done` once the state includes everything submitted before it, and
+    /// everything that any leader acknowledged before it was requested.
     case read(token: UInt64)
     case keepAlive(token: UInt64, LeaseID)
     /// An image from a leader is durable here and replaces the state.
     case installed(MetadataImage, from: ReplicaID)
-    /// A new controller has written down that it is this replica.
+    /// A new controller has durably recorded that it is this replica.
     case welcomed(ReplicaID)
 }
 
@@ -28,12 +28,12 @@ public struct MetadataEffects: Sendable {
     public var messages: [(to: ReplicaID, message: Message)] = []
     /// Followers that need an image: send one, then `.snapshotSent`.
     public var snapshotsNeeded: [ReplicaID] = []
-    /// Of revisions that were applied now.
+    /// The events of the revisions that this step applied.
     public var events: [MetadataEvent] = []
     public var answers: [(token: UInt64, result: Result<MetadataAnswer, MetadataError>)] = []
     /// The state was replaced as a whole: there are no events for what changed.
     public var isStateReplaced = false
-    /// Controllers to be told their replica id. Only ever asked for while no other leader can exist.
+    /// The controllers to send their replica id. Set only while no other leader can exist.
     public var welcomes: [ControllerMember] = []
     /// Role, term, known leader or `isServing` changed.
     public var roleChanged = false
@@ -46,17 +46,17 @@ public struct MetadataEffects: Sendable {
 public struct MetadataReplica: Sendable {
     /// The one group of controllers.
     public static let group = GroupID(1)
-    /// Requests that wait.
+    /// The most requests that may be pending.
     public static let pendingMax = 100_000
-    /// After so long without an entry that is applied, those that wait stand.
+    /// If no entry is applied for this long while some wait, the replica counts as stalled.
     private static let standstillMax = Nanoseconds.seconds(2)
 
     enum Wait: Sendable {
         case unproposed(Bytes)
         case entry(LogIndex, Term)
-        /// Not asked for at the core yet.
+        /// The read has not been passed to the Raft core yet.
         case unasked
-        /// Asked; must see at least this index.
+        /// The read was passed to the core, and must see at least this index.
         case asked(LogIndex)
         /// May be answered once this is applied.
         case readable(LogIndex)
@@ -75,7 +75,7 @@ public struct MetadataReplica: Sendable {
     /// The term that `pending` belongs to; none when this replica does not lead.
     var leadingTerm = Term.none
     var servingTerm = Term.none
-    /// Leases whose end is on its way through the log.
+    /// The leases whose end has been proposed but not applied.
     var endingLeases: [LeaseID] = []
     var memberships = MembershipWork()
     /// The newest entry that was applied, and since when none has followed it though some wait.
@@ -92,12 +92,12 @@ public struct MetadataReplica: Sendable {
             group: Self.group, id: id, tuning: tuning, restored: restored, seed: seed, now: now)
     }
 
-    /// Times for controllers. Nobody nominates here, so the wait for a leader is short; the pre-vote
-    /// and the voters' promises keep a late heartbeat from costing a healthy leader its term.
+    /// Raft timeouts for controllers. There are no nominations, so the election timeout is short.
+    /// Pre-votes and promises keep a late heartbeat from deposing a healthy leader.
     public static var tuning: Tuning {
         var tuning = Tuning()
         tuning.fallbackElectionTimeout = .milliseconds(400)
-        // Nobody would stand before a whole promise is over.
+        // Brief leases gain nothing, since no voter campaigns before a full promise ends.
         tuning.briefLeaseDuration = tuning.leaseDuration
         return tuning
     }
@@ -107,13 +107,13 @@ public struct MetadataReplica: Sendable {
     /// Leads, and has applied everything that earlier leaders committed.
     public var isServing: Bool { isLeader && servingTerm == core.term }
 
-    /// Whether at `now` no other leader can exist, so that this replica's word is the cluster's.
+    /// Whether no other leader can exist at `now`, so that this replica speaks for the cluster.
     public func isAlone(at now: Instant) -> Bool { isServing && core.canServeReads(at: now) }
 
-    /// Whether nothing that was logged is applied here any more: it is not durable here, or on no majority.
+    /// Whether applying has stalled, because entries are not durable here or on a majority.
     public func stands(at now: Instant) -> Bool { now - newest.at > Self.standstillMax }
 
-    /// Forgets history for watches; nobody else's matter.
+    /// Discards history kept for watches. This is local to the replica.
     public mutating func compactHistory(below revision: Revision) {
         image.state.compact(below: revision)
     }
@@ -127,7 +127,7 @@ public struct MetadataReplica: Sendable {
         case .replication(let event):
             run(event, now: now, into: &effects)
             noteApplied(now: now)
-            // The others store what this leader's disk does not take: it can answer nobody, and one of them can.
+            // The followers store what this leader's disk does not, so one of them should lead.
             if isLeader, stands(at: now), core.commit > newest.applied {
                 run(.stepDown, now: now, into: &effects)
             }
@@ -204,7 +204,7 @@ public struct MetadataReplica: Sendable {
         return .success(.done)
     }
 
-    /// What a request that was surely not carried out is answered.
+    /// The error for a request that was certainly not executed.
     var notLeading: DatabaseError {
         guard let leader = image.roster[core.leader] else {
             return DatabaseError(.unavailable, "this controller does not lead the metadata group")
@@ -289,7 +289,7 @@ public struct MetadataReplica: Sendable {
 
     // MARK: Leading
 
-    /// Brings the requests that wait in step with the core: proposes, reads, fails, answers.
+    /// Advances the pending requests after a step of the core: proposes, reads, fails or responds.
     private mutating func settle(now: Instant, into effects: inout MetadataEffects) {
         if leadingTerm != .none, !isLeader || leadingTerm != core.term { failAll() }
         if isLeader {
@@ -335,7 +335,7 @@ public struct MetadataReplica: Sendable {
         }
     }
 
-    /// Commands of the replica's own, which nobody waits for.
+    /// Proposes the replica's own commands, for which no request waits.
     mutating func propose(
         _ commands: [MetadataCommand], now: Instant, into effects: inout MetadataEffects
     ) {
@@ -343,7 +343,7 @@ public struct MetadataReplica: Sendable {
         run(.propose(commands.map { $0.encoded() }), now: now, into: &effects)
     }
 
-    /// The entries got these places. Those of the replica's own are proposed when nobody waits.
+    /// Records the entries' log positions. Own commands are proposed only while no request waits.
     private mutating func logged(_ proposed: (term: Term, first: LogIndex, count: Int)) {
         var index = proposed.first
         for place in pending.indices where pending[place].isUnproposed {
@@ -365,7 +365,7 @@ public struct MetadataReplica: Sendable {
             refusal == .notReady ? .unasked : .ended(.failure(.failed(notLeading)))
     }
 
-    /// Answers from the front as far as answers are there.
+    /// Delivers the responses that are ready, in order of submission.
     private mutating func deliver(into effects: inout MetadataEffects) {
         var count = 0
         scan: while count < pending.count {

@@ -24,7 +24,7 @@ extension RevisionedState {
         }
     }
 
-    /// Leases run again from `now`.
+    /// Decodes a state. Its leases restart at `now`.
     public init(from reader: inout ByteReader, now: Instant) throws(DatabaseError) {
         let revision: Revision = try reader.read()
         let leaseHighest: LeaseID = try reader.read()

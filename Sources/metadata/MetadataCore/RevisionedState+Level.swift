@@ -3,7 +3,7 @@
 import KVBase
 
 extension RevisionedState {
-    /// Nil at level 1.
+    /// Nil at format version 1.
     public var levelMark: FormatVersionMarker? {
         self.get(FormatVersionMarker.key).flatMap { try? FormatVersionMarker($0.value) }
     }

@@ -15,7 +15,7 @@ public struct RevisionedState: Sendable {
         public var keys: [Bytes]
     }
 
-    /// In front of each value: create revision, mod revision, lease.
+    /// The header before each value: create revision, mod revision and lease.
     private static let headerByteCount = 24
     /// Changes kept before the older half of the events is dropped.
     public static let historyChangesMax = 50_000
@@ -26,16 +26,15 @@ public struct RevisionedState: Sendable {
     public private(set) var leases: [Lease] = []
     public private(set) var leaseHighest: LeaseID = .none
     private(set) var history: [MetadataEvent] = []
-    /// In all events of `history`.
+    /// The number of changes in all events of `history`.
     private var historyChanges = 0
     /// The first revision a watch may start from.
     public private(set) var historyStart = Revision(1)
 
     public init() {}
 
-    /// The state of a snapshot: no history, leases running again from `now`. The state that a move
-    /// of the metadata brings begins with the event of its mark, so that whoever follows the old
-    /// store's events to their end can go on here.
+    /// Creates the state of a snapshot, without history and with leases restarted at `now`. After a
+    /// migration it begins with the marker's event, so that watchers of the old store can continue.
     public init(
         revision: Revision, records: [MetadataRecord], leases: [(LeaseID, Nanoseconds)],
         leaseHighest: LeaseID, now: Instant
@@ -124,7 +123,7 @@ public struct RevisionedState: Sendable {
         return nil
     }
 
-    /// Events from `from` on that touch `prefix`, cut to it.
+    /// Returns the events from `from` on that touch `prefix`, restricted to it.
     public func events(prefix: Bytes, from: Revision) throws(MetadataError) -> [MetadataEvent] {
         guard from >= historyStart else { throw .compacted(oldest: historyStart) }
         var low = 0
@@ -165,12 +164,11 @@ public struct RevisionedState: Sendable {
         return true
     }
 
-    /// Lets every lease run its whole time again, from `now`.
+    /// Restarts the full lifetime of every lease at `now`.
     public mutating func restartLeases(now: Instant) {
         for index in leases.indices { leases[index].deadline = now + leases[index].ttl }
     }
 
-    /// Whether there is such a lease.
     public func hasLease(_ lease: LeaseID) -> Bool { leaseIndex(lease) != nil }
 
     public mutating func compact(below: Revision) {

@@ -6,8 +6,9 @@ import Glibc
 import KVBase
 
 enum ChecksummedFile {
-    /// What `body` makes of the content, which it reads to the end. `magics`: of the versions that are known, the
-    /// newest last. Throws `.newer` for a later one, else `.malformed`; `place` is for the message of the former.
+    /// Decodes the content with `body`, which must read all of it. `magics` lists the known
+    /// versions, newest last. Throws `.newer`, naming `place`, for a later one, and otherwise
+    /// `.malformed`.
     static func decode<Value>(
         _ bytes: Bytes, at place: String, _ magics: [UInt64],
         _ body: (_ content: inout ByteReader, _ magic: UInt64) throws(DatabaseError) -> Value
@@ -32,7 +33,7 @@ enum ChecksummedFile {
         }
     }
 
-    /// The same for the file at `path`: what is not of a later version is damage, and named.
+    /// Like `decode` for the file at `path`, but reports malformed content as damage to that file.
     static func read<Value>(
         _ bytes: Bytes, from path: String, _ magics: [UInt64],
         _ body: (_ content: inout ByteReader, _ magic: UInt64) throws(DatabaseError) -> Value
@@ -45,8 +46,8 @@ enum ChecksummedFile {
         }
     }
 
-    /// Throws `.newer` when a later version wrote the file at `path`, which may be long: only then is all of it
-    /// read. Leaves damage to whoever reads it.
+    /// Throws `.newer` if a later release wrote the file at `path`. Only then is the whole file
+    /// read. Damage is left for its reader to report.
     static func refuseNewer(_ path: String, _ magics: [UInt64]) throws(DatabaseError) {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return }

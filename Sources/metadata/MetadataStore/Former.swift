@@ -14,14 +14,14 @@ import KVBase
 import MetadataCore
 import ReplicationCore
 
-/// Reads a directory; changes nothing.
+/// A read-only view of a metadata directory in the former format.
 struct FormerStore {
     private static let snapshotMagic: UInt64 = 0x3130_5041_4E53_4B52  // "RKSNAP01"
     private static let headerByteCount = 21
 
-    /// Leases run again from `now`.
+    /// The recovered state, whose leases restart at `now`.
     private(set) var state = RevisionedState()
-    /// Of the last mutation in `state`.
+    /// The sequence number of the last mutation in `state`.
     private var sequence: UInt64 = 0
 
     /// Throws `.storageFailed` that names file and offset when something is damaged or missing.
@@ -113,8 +113,8 @@ extension MetadataRaftFiles {
     /// Turns the directory `older` into the first replica of a group: its state becomes the first image. Nothing
     /// happens when it holds no store.
     ///
-    /// Only when the new form is durable, identity last, `older` is renamed to `older.converted`, so a
-    /// crash at any point leaves one of the two forms whole. Returns the identity when there is one.
+    /// `older` is renamed to `older.converted` only once the new format is durable, identity last,
+    /// so a crash leaves one of the two intact. Returns the identity if there is one.
     public func convert(
         older: String, name: String, address: String, now: Instant,
         cluster: (RevisionedState) throws(DatabaseError) -> UInt64

@@ -16,7 +16,7 @@ public struct MetadataRaftIdentity: Hashable, Sendable {
     /// The cluster's id.
     public var cluster: UInt64
     public var replica: ReplicaID
-    /// The controller's name when it was made.
+    /// The controller's name when the directory was created.
     public var name: String
     /// Nil at format version 1.
     public var mark: FormatVersionMarker?
@@ -46,11 +46,11 @@ public final class MetadataRaftFiles: Sendable {
     private let lock: DirectoryLock
     private let logStorage: any MetadataLogStorage
     private static let magic: UInt64 = 0x3130_4D55_5251_4B52  // "RKQRUM01"
-    /// With a mark, which programs that know level 1 only refuse by it.
+    /// The magic of an identity with a version marker, which programs of format version 1 refuse.
     private static let markedMagic: UInt64 = 0x3230_4D55_5251_4B52  // "RKQRUM02"
     private static let snapshotMagic: UInt64 = 0x3130_504E_5351_4B52  // "RKQSNP01"
 
-    /// Takes the directory, which is made when it is not there.
+    /// Locks the directory, and creates it if it is missing.
     public init(
         directory: String, logStorage: any MetadataLogStorage = MetadataLogFiles()
     ) throws(DatabaseError) {
@@ -66,7 +66,7 @@ public final class MetadataRaftFiles: Sendable {
         try Self.identity(in: directory)
     }
 
-    /// Reads it without taking the directory. Throws `.newer` when a later version wrote there.
+    /// Reads the identity without locking the directory. Throws `.newer` for a later release's.
     public static func identity(in directory: String) throws(DatabaseError) -> MetadataRaftIdentity?
     {
         let path = "\(directory)/identity"
@@ -106,9 +106,8 @@ public final class MetadataRaftFiles: Sendable {
         try DurableFile.replace(path("identity"), with: writer.take())
     }
 
-    /// Makes the directory that of a replica: of the founder with its first image, or of a new member
-    /// that knows nothing yet. A crash in between leaves a directory without identity. The level of the image is
-    /// marked.
+    /// Initializes the directory for a replica: the founder with its first image, or an empty new
+    /// member. A crash leaves it without an identity. The image's format version is marked.
     public func create(
         _ identity: MetadataRaftIdentity, image: MetadataImage?
     ) throws(DatabaseError) {
@@ -186,13 +185,13 @@ public final class MetadataRaftFiles: Sendable {
         try write(encoded: Self.encode(image), index: image.position.index)
     }
 
-    /// As `write`, of an image that was encoded before, by another controller perhaps.
+    /// Like `write`, for an image that is already encoded, possibly by another controller.
     public func write(encoded bytes: Bytes, index: LogIndex) throws(DatabaseError) -> Int {
         let temporary = path("snapshot.new")
         let descriptor = try createFile(temporary)
         defer {
             close(descriptor)
-            // It has its name by now, or takes the last room of a full disk.
+            // The file is renamed by now, or else would take the last space of a full disk.
             unlink(temporary)
         }
         try writeAll(descriptor, bytes, name: temporary)

@@ -20,8 +20,8 @@ public struct WatchID: Hashable, Comparable, Sendable {
 public protocol MetadataStore: AnyObject {
     typealias Completion<Value> = (Result<Value, MetadataError>) -> Void
 
-    /// Carries the transaction out and answers its revision. A transaction without changes answers
-    /// the present revision.
+    /// Commits the transaction, and returns its revision. An empty one returns the current
+    /// revision.
     func commit(_ transaction: MetadataTransaction, _ completion: @escaping Completion<Revision>)
 
     /// The record of `key`, nil when there is none.
@@ -49,6 +49,6 @@ public protocol MetadataStore: AnyObject {
     /// Expires leases whose time has passed. Call a few times per shortest ttl.
     func tick(now: Instant)
 
-    /// Sends on everything submitted so far. A local form makes it durable in one sync and answers.
+    /// Sends everything submitted so far. A local backend makes it durable with one sync.
     func flush()
 }

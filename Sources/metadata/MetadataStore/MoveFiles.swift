@@ -43,7 +43,7 @@ public struct MoveFiles: Sendable {
         try DurableFile.replace(home, with: writer.take())
     }
 
-    /// Puts the note aside, for metadata that is recreated in this directory.
+    /// Sets the migration record aside, because the metadata is being recreated in this directory.
     public func forget() throws(DatabaseError) {
         if access(home, F_OK) == 0 { try rename(home, aside(home + ".old")) }
     }
@@ -70,7 +70,7 @@ public struct MoveFiles: Sendable {
         try MetadataRaftFiles.refuseNewer(in: incoming(move))
     }
 
-    /// Brings the directory in step with the place; may be repeated after a crash at any point.
+    /// Brings the directory in line with `place`. It can be repeated after a crash at any point.
     public func settle(_ place: MetadataStartAction) throws(DatabaseError) {
         switch place {
         case .configured, .embedded(_, adopts: false): break
@@ -86,8 +86,8 @@ public struct MoveFiles: Sendable {
         try rename(quorum, aside(quorum + ".moved-\(move.revision)"))
     }
 
-    /// Makes this controller's copy of the group that `move` makes, from the state that it is to hold; reads it
-    /// back. Does not count before `note`.
+    /// Stages and verifies this controller's copy of the group that `move` creates, with `state`.
+    /// It takes effect only once the move is recorded.
     public func prepare(
         _ move: MetadataMove, name: String, state: RevisionedState
     ) throws(DatabaseError) -> RevisionedState {

@@ -7,7 +7,7 @@ import ReplicationCore
 
 /// Performs a replicated store's I/O. Called on the thread that owns the store.
 public protocol MetadataRaftOutlet: AnyObject {
-    /// To the disk; `RaftMetadataStore.handle(.replication(.persisted(...)))` answers.
+    /// Writes to disk. Completion arrives as `.replication(.persisted(...))` in `handle`.
     func persist(_ persist: Persist)
     func send(_ message: Message, to replica: ReplicaID)
     /// The follower needs the image: send it, then `.snapshotSent`.
@@ -16,12 +16,11 @@ public protocol MetadataRaftOutlet: AnyObject {
     func welcome(_ member: ControllerMember)
     /// Role, leader or readiness changed.
     func roleChanged()
-    /// The store failed for good.
     func storeFailed(_ error: DatabaseError)
 }
 
-/// Serves requests on the leader. On other replicas requests fail as unavailable, while watches
-/// continue to report locally applied changes.
+/// The embedded metadata store, which serves requests on the leader. On other replicas requests
+/// fail as unavailable, while watches continue to report locally applied changes.
 ///
 /// A request in flight when leadership is lost fails with `.unknownOutcome`. Unlike a disk failure,
 /// this is temporary: the store serves again when the replica regains leadership.
@@ -35,7 +34,7 @@ public final class RaftMetadataStore: MetadataStore {
     private var submitted: [(token: UInt64, command: MetadataCommand)] = []
     /// For look-up only.
     private var completions: [UInt64: (Result<MetadataAnswer, MetadataError>) -> Void] = [:]
-    /// Answers and events on their way out, in order.
+    /// The responses and events that wait to be delivered, in order.
     private var ready: [() -> Void] = []
     private let watches = WatchList()
     private var isDelivering = false
@@ -186,7 +185,7 @@ public final class RaftMetadataStore: MetadataStore {
         }
     }
 
-    /// Reads take their place behind what was submitted before.
+    /// Orders a read after everything that was submitted before it.
     private func read(_ completion: @escaping Completion<MetadataAnswer>) {
         guard let token = register(completion) else { return }
         submit()

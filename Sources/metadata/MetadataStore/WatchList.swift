@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Belongs to one store, on its thread. When an event may leave is the store's matter: it queues a call
-/// of `tell`, which does nothing once the watch has ended.
+/// The watches of one store, used on its thread. The store decides when to deliver an event, by
+/// queueing a call of `tell`, which does nothing once the watch has ended.
 public final class WatchList {
     public typealias Handler = (Result<MetadataEvent, MetadataError>) -> Void
 
@@ -27,7 +27,7 @@ public final class WatchList {
 
     public func cancel(_ id: WatchID) { watches.removeAll { $0.id == id } }
 
-    /// Who sees something of the event, and what, in the order in which they came.
+    /// Returns each watch's part of the event, in the order in which the watches were added.
     public func parts(of event: MetadataEvent) -> [(id: WatchID, event: MetadataEvent)] {
         watches.compactMap { watch in event.cut(to: watch.prefix).map { (watch.id, $0) } }
     }
@@ -37,7 +37,7 @@ public final class WatchList {
         watches.first { $0.id == id }?.handler(.success(event))
     }
 
-    /// Ends all: nobody is told of events any more. Their handlers, which are owed the reason.
+    /// Ends all watches, and returns their handlers, which must still be told the reason.
     public func end() -> [Handler] {
         defer { watches.removeAll() }
         return watches.map(\.handler)

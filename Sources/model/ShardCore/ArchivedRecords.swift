@@ -2,17 +2,16 @@
 
 import KVBase
 
-/// Records of a table as they were at a moment. Only their names: whoever reads them finds the objects that have them,
-/// and by whichever objects, the same records come out.
+/// Identifies a table's records in the backup at a recovery point. The reader finds the objects
+/// that contain them, and any choice of objects yields the same records.
 public struct ArchivedRecords: Hashable, Sendable {
-    /// The cluster that stored them.
+    /// The cluster that wrote the backup.
     public var cluster: UInt64
-    /// Of that cluster.
+    /// The table's id in that cluster.
     public var table: TableID
-    /// Of each key the highest version up to here counts.
+    /// The recovery point. For each key, the highest version up to this one is restored.
     public var moment: Sequencer
-    /// Only these of the users' keys. All, unless some of a HASH table's are wanted: a shard of a RANGE table has no
-    /// others.
+    /// Limits the user keys. Only HASH tables need this, since a RANGE shard has its own bounds.
     public var keys: KeyRange
 
     public init(cluster: UInt64, table: TableID, moment: Sequencer, keys: KeyRange = .all) {

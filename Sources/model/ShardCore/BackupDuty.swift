@@ -1,17 +1,17 @@
-// Who sends the changes of a group to the backup of the data: one node for each group, named by the
-// active controller.
+// Upload assignments: the active controller names one node per group to upload its changes to the
+// data backup.
 
 import KVBase
 
-/// The node's replica of this group sends what the group applies.
+/// Assigns a node's replica to upload the changes that its group applies.
 public struct BackupDuty: Hashable, Sendable {
     public var group: GroupID
-    /// Rises whenever somebody else gets the duty: of two that a replica hears of, the higher one counts.
+    /// Increases with each reassignment. A replica obeys the highest number that it has seen.
     public var number: UInt64
-    /// Stored up to this entry, as far as the controller has heard; `.none` for nothing. What is known to be stored
-    /// beyond that counts as well.
+    /// The last uploaded entry known to the controller, or `.none`. Later uploads that the node
+    /// knows of count as well.
     public var stored: LogIndex
-    /// Of that entry: a group that was re-formed may have another one at the same index.
+    /// That entry's term, since a quorum recovery may put another entry at the same index.
     public var storedTerm: Term
 
     public init(group: GroupID, number: UInt64, stored: LogIndex, storedTerm: Term) {

@@ -1,18 +1,19 @@
-// What nodes tell controllers of the backup of the data: how far each group is stored, and what is in the way.
+// Nodes' reports on the data backup: how far each group is uploaded, and what blocks uploads.
 
 import KVBase
 
-/// In every heartbeat of a node that has a place to store backups.
+/// The data backup status in every heartbeat of a node that has a backup destination.
 public struct BackupReport: Hashable, Sendable {
-    /// Of the groups whose changes this node sends.
+    /// One report for each group whose changes this node uploads.
     public var duties: [DutyReport]
-    /// Groups whose replica here lacks changes that are not stored: another one should get the duty, if there is one.
+    /// The groups whose replica here lacks changes that are not uploaded yet. Another replica
+    /// should upload, if there is one.
     public var lacking: [GroupID]
-    /// Why nothing can be stored now; empty when nothing is in the way.
+    /// Why nothing can be uploaded now, or empty.
     public var problem: String
-    /// Changes that wait here to be stored, by this node or another one.
+    /// The size of the changes held here until this node or another one uploads them.
     public var heldBytes: UInt64
-    /// Objects that wait on disk.
+    /// The size of the objects that wait on disk for their upload.
     public var spooledBytes: UInt64
 
     public init(
@@ -47,22 +48,21 @@ public struct BackupReport: Hashable, Sendable {
     }
 }
 
-/// How far the changes of one group are stored, by the node that has the duty.
+/// The upload progress of one group, from the node that is assigned to it.
 public struct DutyReport: Hashable, Sendable {
     public var group: GroupID
-    /// Of the duty (`BackupDuty.number`).
+    /// The `BackupDuty.number` of the assignment.
     public var number: UInt64
-    /// The last entry whose changes are stored, and its term; zero when nothing is yet.
+    /// The last uploaded entry and its term, or zero if there is none yet.
     public var stored: LogIndex
     public var storedTerm: Term
-    /// Complete up to this moment as far as the group goes; zero while that is not known.
+    /// The group's backup is complete up to this time. Zero while that is unknown.
     public var mark: Sequencer
-    /// For how long the oldest change that is not stored has been applied.
+    /// The time since the oldest change that is not uploaded yet was applied.
     public var lag: Nanoseconds
-    /// Changes up to here were lost before they were stored: only pages behind it repair that. Zero
-    /// for none.
+    /// Changes up to this index were lost before upload, which only later pages repair. Or zero.
     public var gap: LogIndex
-    /// Ranges that are to be copied again.
+    /// The number of ranges that must be copied again.
     public var pagesDue: UInt32
 
     public init(

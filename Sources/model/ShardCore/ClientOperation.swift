@@ -9,21 +9,21 @@ public enum OperationCode: UInt8, Sendable {
     case delete = 3
     /// A page of a sorted list; the value is an encoded `ListRequest`.
     case list = 4
-    /// Changes a field of a table by what is there; the value is an encoded `ValueUpdate`.
+    /// Changes a table field based on its current value; the value is an encoded `ValueUpdate`.
     case update = 5
-    /// The same for the record of a name; an encoded `RecordUpdate`.
+    /// Changes the record of a Redis key likewise; the value is an encoded `RecordUpdate`.
     case updateName = 6
-    /// Reads a record with its kind and deadline: the flags byte, and what lies behind it. The
-    /// value may name fields of an inline hash (`FieldNames` in ValueCore): then only those, and of
-    /// any other record no content.
+    /// Reads a record with its kind and expiry time: the flags byte and what follows it. If the
+    /// value names fields (`FieldNames` in ValueCore), only those fields of an inline hash are
+    /// returned, and no content of any other record.
     case look = 7
     /// Several operations that take effect at once, or none; an encoded `Transaction`.
     case transact = 8
-    /// Several looks at one position of the log, encoded and answered like a `Transaction`. Never logged.
+    /// Several `look` reads at one log position, encoded like a `Transaction`. Never logged.
     case lookMany = 9
     /// Redis commands that the leader evaluates; the value is an encoded `Program`. Its effects are logged, not itself.
     case execute = 10
-    /// The same for commands that change nothing, so it is safe to repeat.
+    /// Like `execute`, but for read-only commands, so it is safe to repeat.
     case query = 11
     /// Only in a log: writes a record that a program produced. The value is the flags byte and what follows it.
     case store = 12
@@ -33,7 +33,7 @@ public enum OperationCode: UInt8, Sendable {
     case wait = 14
     // From 16 on: what only a group's log holds (`LogCommand` and `ImportedRecord` in NodeCore).
 
-    /// Goes through the log.
+    /// Whether the operation goes through the log.
     @inlinable
     public var isWrite: Bool {
         switch self {
@@ -49,11 +49,11 @@ public enum OperationCode: UInt8, Sendable {
     @inlinable
     public var isEffect: Bool { self == .store || self == .result }
 
-    /// Most bytes of the value.
+    /// The largest allowed value, in bytes.
     var valueBytesMax: Int {
         switch self {
         case .list: Limits.listRequestBytesMax
-        // With what an update says besides the new value.
+        // An update needs space for its options besides the new value.
         case .update, .updateName, .store: Limits.valueBytesMax + (64 << 10)
         case .transact, .lookMany: Limits.atomicBytesMax
         // A pipeline ends after the command that takes it beyond 256 KiB.
@@ -64,55 +64,55 @@ public enum OperationCode: UInt8, Sendable {
 }
 
 public struct OperationFlags: OptionSet, Hashable, Sendable {
-    /// The low byte stands where the first release has all flags; it knows nothing of the high one.
+    /// The first release has all its flags in the low byte, and does not know the high byte.
     public var rawValue: UInt16
     public init(rawValue: UInt16) { self.rawValue = rawValue }
     /// Takes effect only when the record's sequencer is the expected one (`.zero`: no record).
     public static let conditional = OperationFlags(rawValue: 1)
-    /// The answer tells whether there was a record before (put, delete).
+    /// The response to a put or delete says whether a record existed before.
     public static let wantsPrevious = OperationFlags(rawValue: 2)
     /// Read by a quorum round instead of the lease.
     public static let quorumRead = OperationFlags(rawValue: 4)
-    /// The answer leaves the value out (get). Of a record with its kind and deadline, which a list then has too,
-    /// it leaves out all content but that of a claim.
+    /// The response to a get omits the value. Where records are returned with their kind and expiry
+    /// time, as also in lists, it omits all content except that of a claim.
     public static let withoutValue = OperationFlags(rawValue: 8)
     /// An imported record is a tombstone.
     public static let tombstone = OperationFlags(rawValue: 16)
-    /// What the former owner holds of the key was logged before this operation, or is older. Set by
-    /// the new owner's leader, never by a router.
+    /// The former owner's record for the key was logged before this operation, or is older. Only
+    /// the new owner's leader sets this, never a router.
     public static let previousImported = OperationFlags(rawValue: 32)
-    /// A `RequestNumber` stands behind the header.
+    /// A `RequestNumber` follows the header.
     public static let numbered = OperationFlags(rawValue: 64)
-    /// Any replica may answer with what it has, if that is not older than the value says (get). The answer then tells
-    /// how old it may be.
+    /// Any replica may serve this get if its data is no older than the operation's value allows.
+    /// The response then states how stale it may be.
     public static let stale = OperationFlags(rawValue: 256)
     /// The acknowledgements a write needs, if not a majority (`WriteAcks`).
     public static let acksLeader = OperationFlags(rawValue: 512)
     public static let acksAll = OperationFlags(rawValue: 1_024)
-    /// The look of a WATCH: for a missing key, the answer has a token of `AbsenceWatches` as its sequencer.
+    /// Marks the read of a WATCH. For a missing key, the response's sequencer is a token of
+    /// `AbsenceWatches`.
     public static let watches = OperationFlags(rawValue: 2_048)
     /// Within a transaction: if this write fails, the whole transaction fails with its error.
     public static let abortsOnError = OperationFlags(rawValue: 4_096)
     /// A claim that converts an inline hash: the new records keep the sequencer of the hash.
     public static let keepsSequencer = OperationFlags(rawValue: 8_192)
 
-    /// Those in the byte at `ClientOperation.flagsOffset`.
+    /// The flags in the byte at `ClientOperation.flagsOffset`.
     public var lowByte: UInt8 { UInt8(truncatingIfNeeded: rawValue) }
 }
 
-/// Names a write wherever it got to, so that the next leader of a group can tell what became of it when
-/// the last one does not answer.
+/// Identifies a write, so that the next leader can report its outcome if the previous leader does
+/// not respond.
 public struct RequestNumber: Hashable, Sendable {
     public static let byteCount = 16
-    /// Of `leaderTerm` in an operation's bytes.
     public static let leaderTermOffset = OperationEncoding.headerByteCount + 12
 
-    /// The router, as long as its process lives; drawn at random.
+    /// A random id of the router, valid for the life of its process.
     public var router: UInt64
     /// Increases with each operation of the router, and wraps around.
     public var serial: UInt32
-    /// The low half of the term in which the write may be logged. A leader of another one refuses it: once
-    /// there is a later term, it is known of each write whether it will ever take effect.
+    /// The low half of the only term in which the write may be logged. Other leaders refuse it, so
+    /// the write's outcome is certain once a later term has begun.
     public var leaderTerm: UInt32
 
     public init(router: UInt64, serial: UInt32, leaderTerm: UInt32) {
@@ -129,12 +129,12 @@ public struct RequestNumber: Hashable, Sendable {
 /// A zero-copy view of the encoding shared by client operations and all other commands in a group's
 /// log. Does not validate the code, and checks lengths only against the buffer.
 ///
-/// Layout, little-endian: group 4, shard 4, epoch 4, code 1, flags 1, flags of a record on its way 1, more flags 1,
-/// key length 4, value length 4, request number 16 (router 8, serial 4, leader's term 4; when numbered), expected
-/// sequencer 16 (when conditional), key, value.
+/// Layout, little-endian: group 4, shard 4, epoch 4, code 1, flags 1, flags of a migrating record
+/// 1, more flags 1, key length 4, value length 4, request number 16 (router 8, serial 4, leader's
+/// term 4; when numbered), expected sequencer 16 (when conditional), key, value.
 public struct OperationEncoding {
     public static let headerByteCount = 24
-    /// Where the flags of a record lie that is on its way to another group.
+    /// The offset of the flags of a record that is migrating to another group.
     public static let recordFlagsOffset = 14
 
     public var group: GroupID
@@ -146,7 +146,7 @@ public struct OperationEncoding {
     public var expected: Sequencer
     public var key: UnsafeRawBufferPointer
     public var value: UnsafeRawBufferPointer
-    /// All of it, header included.
+    /// The whole encoding, including the header.
     public var bytes: UnsafeRawBufferPointer
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -180,7 +180,6 @@ public struct ClientOperation {
     /// Where the low byte of the flags lies in an operation's bytes.
     public static let flagsOffset = 13
 
-    /// How many bytes of an operation with these flags stand in front of its key.
     public static func keyOffset(_ flags: OperationFlags) -> Int {
         headerByteCount + (flags.contains(.numbered) ? RequestNumber.byteCount : 0)
             + (flags.contains(.conditional) ? Sequencer.byteCount : 0)

@@ -4,8 +4,7 @@ import KVBase
 import QuorumCore
 
 extension Revision {
-    /// A revision of the cluster map as people read it, `1.17`: the controller term that made it, and
-    /// its number in that term.
+    /// Formats a map revision as `1.17`: the controller term, and the sequence number within it.
     public var ofMap: String { "\(rawValue >> 32).\(rawValue & 0xFFFF_FFFF)" }
 }
 
@@ -19,15 +18,15 @@ public struct ClusterMap: Sendable {
     public private(set) var groups = SortedRecords<GroupID, Group>()
     public private(set) var nodes = SortedRecords<NodeID, Node>()
     public private(set) var leaders = SortedRecords<GroupID, GroupLeader>()
-    /// Who holds the shards of quorum tables.
+    /// The owners of the shards of quorum tables.
     public private(set) var owners = SortedRecords<ShardID, QuorumPlacement>()
-    /// In byte order of their names.
+    /// The active tables, in byte order of their names.
     public private(set) var activeTables: [NamedTable] = []
-    /// Shards of tables that are not in `activeTables`: not there yet, not active, or not tiled.
+    /// The shards of tables that are unknown, not active, or not completely covered by shards.
     private var loose = SortedRecords<TableID, LooseShards>()
-    /// Tables that are being made, by their names. For look-up only.
+    /// The tables that are being created, by name. For look-up only.
     private var appearing: [Bytes: TableID] = [:]
-    /// An update of which not all pieces have come.
+    /// An update whose pieces have not all arrived.
     private var incoming: Incoming?
     private let scope: MapScope
 
@@ -40,19 +39,19 @@ public struct ClusterMap: Sendable {
         /// Where `key` lives.
         public func locate(key: UnsafeRawBufferPointer) -> ShardLocation {
             guard case .hash = table.partitioning else { return index.locate(key) }
-            // Shards are cut between virtual ranges only, so the key behind it does not count.
+            // Shards are split only between virtual ranges, so the rest of the key does not matter.
             let prefix = table.partitioning.virtualRange(of: key).bigEndian
             return withUnsafeBytes(of: prefix) { index.locate($0) }
         }
     }
 
-    /// The home of one key.
+    /// The shard, group and leader to which requests for one key go.
     public struct Route: Hashable, Sendable {
         public var table: TableID
         public var location: ShardLocation
-        /// Of a write that goes there.
+        /// The acknowledgements that a write on this route needs.
         public var acks: WriteAcks
-        /// By a leader (`Group.isLed`).
+        /// Whether the group is a Raft group (`Group.isLed`).
         public var isLed: Bool
 
         public init(
@@ -68,18 +67,18 @@ public struct ClusterMap: Sendable {
     private struct Incoming: Sendable {
         var update: MapUpdate
         var nextPiece: UInt32
-        /// Where the pieces of a whole map go; one element.
+        /// Collects the pieces of a whole map. The array has exactly one element.
         var map: [ClusterMap]
     }
 
-    /// Shards are left out of a map without them, though an update may hold them.
+    /// A map whose scope excludes shards ignores any that an update contains.
     public init(_ scope: MapScope = .whole) { self.scope = scope }
 
     // MARK: Updates
 
-    /// Takes over an update, which may come in pieces: it takes effect as one with the last. False
-    /// when it does not follow this map's revision, or leaves a table that its shards do not tile:
-    /// the caller asks for a full one.
+    /// Applies an update. One that comes in pieces takes effect with the last. Returns false if it
+    /// does not follow this map's revision or leaves a table's keys uncovered; the caller must then
+    /// request the whole map.
     public mutating func apply(_ update: MapUpdate) -> Bool {
         guard update.piece == 0, update.isLast else { return applyPiece(update) }
         if let incoming, update.to >= incoming.update.to { self.incoming = nil }
@@ -95,7 +94,7 @@ public struct ClusterMap: Sendable {
     }
 
     private mutating func applyPiece(_ piece: MapUpdate) -> Bool {
-        // Of two senders, the one that knows more counts.
+        // If two senders interleave, the one with the newer revision wins.
         if let incoming, piece.to < incoming.update.to { return true }
         if piece.piece == 0 {
             incoming = nil
@@ -139,7 +138,7 @@ public struct ClusterMap: Sendable {
         for leader in known.elements { observeLeader(leader) }
     }
 
-    /// Takes over changes as one; false when a table is left that its shards do not tile.
+    /// Applies changes atomically. Returns false if some table's shards no longer tile its keys.
     private mutating func take(_ changes: [MapChange]) -> Bool {
         var touched: [(table: TableID, place: Int)] = []
         for (place, change) in changes.enumerated() {
@@ -197,12 +196,11 @@ public struct ClusterMap: Sendable {
 
     // MARK: Look-up
 
-    /// The active table of that name.
     public func table(named name: UnsafeRawBufferPointer) -> NamedTable? {
         activeTables.place(named: name).map { activeTables[$0] }
     }
 
-    /// Whether a table of that name is being made.
+    /// Whether a table of that name is being created.
     public func isAppearing(named name: UnsafeRawBufferPointer) -> Bool {
         !appearing.isEmpty && appearing[Bytes(name)] != nil
     }
@@ -214,7 +212,6 @@ public struct ClusterMap: Sendable {
         activeTables.route(tableNamed: name, key: key)
     }
 
-    /// Shards of active tables.
     public var shardCount: Int { activeTables.reduce(0) { $0 + $1.index.count } }
 
     public func leader(of group: GroupID) -> GroupLeader? { leaders[group] }
@@ -247,7 +244,7 @@ public struct ClusterMap: Sendable {
         if appearing[name] == table.id { appearing[name] = nil }
     }
 
-    /// Takes over changes of one table's shards; false when they leave an active table untiled.
+    /// Applies changes to one table's shards. Returns false if they no longer tile an active table.
     private mutating func take(_ changes: [ShardChange], of id: TableID) -> Bool {
         let table = tables[id]
         if let place = table.flatMap({ placeOfActive($0) }) {
@@ -276,7 +273,7 @@ public struct ClusterMap: Sendable {
         return true
     }
 
-    /// Where the table is in `activeTables`, if it is.
+    /// Returns the table's index in `activeTables`, or nil.
     private func placeOfActive(_ table: Table) -> Int? {
         let place = Bytes(table.name.utf8).withUnsafeBytes { activeTables.place(named: $0) }
         guard let place, activeTables[place].table.id == table.id else { return nil }
@@ -285,7 +282,7 @@ public struct ClusterMap: Sendable {
 }
 
 extension [ClusterMap.NamedTable] {
-    /// As `ClusterMap.route`: what a router asks once per operation, without a copy of the map.
+    /// Like `ClusterMap.route`, but avoids copying the map, as routers call it for each operation.
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?
     {

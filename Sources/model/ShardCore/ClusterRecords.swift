@@ -13,7 +13,7 @@ public struct Shard: Hashable, Sendable {
 
     public var id: ShardID
     public var table: TableID
-    /// Of routed keys (see `Partitioning`).
+    /// The shard's range of routed keys; see `Partitioning`.
     public var range: KeyRange
     public var group: GroupID
     public var epoch: Epoch
@@ -88,11 +88,12 @@ public struct Group: Hashable, Sendable {
     /// The voters, in order of replica id.
     public var placements: [Placement]
     public var state: State
-    /// Its replicas follow a leader. Else they have the shards of tables without one, and these say who of them is an
-    /// owner (`MapChange.owners`); `placements` tell where they all are. Everybody tells the two kinds of groups by this.
+    /// Whether this is a Raft group, whose replicas follow a leader. Otherwise it holds quorum
+    /// tables: each shard names its owners (`MapChange.owners`), and `placements` lists all
+    /// replicas.
     public var isLed: Bool
 
-    /// In the byte of the state: the group is not led.
+    /// Set in the encoded state of a quorum group.
     private static let unledFlag: UInt8 = 128
 
     public init(
@@ -138,7 +139,7 @@ public struct Node: Hashable, Sendable {
     public var adminAddress: String
     /// Failure domain; groups spread over zones where zones are given. May be empty.
     public var zone: String
-    /// Holds no replica and waits in the spare pool.
+    /// Whether the node holds no replica and waits in the spare pool.
     public var isSpare: Bool
     /// Number of its data directories.
     public var diskCount: UInt8
@@ -177,11 +178,11 @@ public struct Node: Hashable, Sendable {
     }
 }
 
-/// Who leads a group, as last heard. Not durable: the higher term wins.
+/// A group's last known leader. It is not durable, and the higher term wins.
 public struct GroupLeader: Hashable, Sendable {
     public var group: GroupID
     public var term: Term
-    /// `.none`: the leader of that term is known to be gone.
+    /// `.none` means that the leader of this term is known to be gone.
     public var node: NodeID
 
     public init(group: GroupID, term: Term, node: NodeID) {

@@ -9,7 +9,7 @@ public struct CollectionReport: Hashable, Sendable {
 
         public let key: Bytes
         public let isTruncated: Bool
-        /// The first defect, in words.
+        /// Describes the first defect.
         public let problem: String
 
         public init(_ key: Bytes, problem: String) {
@@ -33,10 +33,10 @@ public struct CollectionReport: Hashable, Sendable {
 
     public static let listedKeysMax = 100
 
-    /// Includes the damaged ones.
+    /// The number of collections checked, including the damaged ones.
     public private(set) var checkedCount: UInt64 = 0
     public private(set) var damagedCount: UInt64 = 0
-    /// The first `listedKeysMax` of them.
+    /// The first `listedKeysMax` damaged keys.
     public private(set) var damagedKeys: [DamagedKey] = []
 
     public init() {}

@@ -10,7 +10,7 @@ public struct Colocation: Hashable, Sendable {
     public var set: UInt32
     /// An operator declared the set, so all its shards belong in one group. Otherwise a router saw a transaction.
     public var isDeclared = false
-    /// Who sent that transaction; empty for a declared set.
+    /// The client that sent the transaction, or empty for a declared set.
     public var client = ""
     /// A transaction was refused because a rule had separated its keys, and they are not together again yet.
     public var awaitsReunion = false
@@ -50,14 +50,14 @@ public enum TransactionScope: UInt8, Sendable, CaseIterable, CustomStringConvert
 /// A router's report that a transaction needed records of two shards in one group. The shards are equal if it named
 /// several keys of one shard, which a split could separate.
 public struct TransactionLink: Hashable, Sendable {
-    /// Of one report.
+    /// The most links in one report.
     public static let countMax = 256
 
     public var first: ShardID
     public var second: ShardID
     /// The shards were in different groups.
     public var isRefused: Bool
-    /// For operators. At most `Colocation.clientBytesMax` bytes.
+    /// The client's name for operators, at most `Colocation.clientBytesMax` bytes long.
     public var client: String
 
     public init(first: ShardID, second: ShardID, isRefused: Bool, client: String) {

@@ -1,6 +1,7 @@
 // The CPU time of copying or verifying records, expressed in bytes.
 
-/// An estimate rather than a measurement: it is deterministic, and it includes the work of the copy's other end.
+/// The CPU cost of a copy. It is estimated rather than measured, so it is deterministic and
+/// includes the work of the copy's other end.
 public enum CopyCost {
     /// A smaller record takes about as much CPU time as one of this size.
     public static let recordBytesMin: UInt64 = 512

@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Database 0 is the table `_keys`, and database N the table `_dbN`. Only database 0 contains tables, and claims on
-/// their names. The others need format version 6.
+/// A Redis database number. Database 0 is the table `_keys`, and database N the table `_dbN`. Only
+/// database 0 contains tables, and claims on their names. The others need format version 6.
 public struct DatabaseID: Hashable, Sendable, CustomStringConvertible {
     public static let count = 16
     public static let all = (0..<count).map { DatabaseID($0)! }

@@ -1,11 +1,12 @@
-// What requests to some keys take up: told by nodes and routers for each shard, kept by controllers by keys and time.
+// The load on key ranges. Nodes and routers report it per shard, and controllers keep it by key and
+// time.
 
 import KVBase
 
 public struct Heat: Hashable, Sendable {
     public var reads: UInt64
     public var writes: UInt64
-    /// Of keys and values, received and sent.
+    /// The size of the keys and values that were received and sent.
     public var bytes: UInt64
     /// The CPU time of nodes, in microseconds.
     public var time: UInt64
@@ -34,7 +35,7 @@ public struct Heat: Hashable, Sendable {
 
     public var isNothing: Bool { self == Heat() }
 
-    // What is told may be wrong: a sum that is too large starts over, and ends nobody.
+    // Reported values may be wrong, so a sum that overflows wraps around instead of trapping.
 
     public static func += (left: inout Heat, right: Heat) {
         left.reads &+= right.reads
@@ -50,7 +51,7 @@ public struct Heat: Hashable, Sendable {
         left.time &-= right.time
     }
 
-    /// In `count` equal parts, and what is left over. Precondition: not 0.
+    /// Divides the load into `count` equal parts and a remainder. `count` must not be 0.
     public func shared(by count: UInt64) -> (part: Heat, rest: Heat) {
         (
             Heat(
@@ -63,7 +64,7 @@ public struct Heat: Hashable, Sendable {
     }
 }
 
-/// Of one shard, in the seconds that a node or a router counted last.
+/// The load of one shard in the last period that a node or router counted.
 public struct ShardHeat: Hashable, Sendable {
     static let byteCount = 28
 
@@ -91,11 +92,11 @@ public struct ShardHeat: Hashable, Sendable {
     }
 }
 
-/// What one client has asked of a router since that told it last.
+/// The load that one client has put on a router since the router's previous report.
 public struct ClientHeat: Hashable, Sendable {
-    /// Its name, or else its user.
+    /// The client's name, or else its user.
     public var name: String
-    /// Of shard `.none`: what there was no room for.
+    /// The load by shard. Shard `.none` collects what exceeded the limit on entries.
     public var shards: [ShardHeat]
 
     public init(name: String, shards: [ShardHeat]) {

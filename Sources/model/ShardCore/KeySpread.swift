@@ -2,19 +2,19 @@
 
 import KVBase
 
-/// A few routed keys, and how much of a weight (bytes of records, requests) lies below each. It tells
-/// about how much of it a cut would leave on either side.
+/// The distribution of a weight, such as bytes or requests, over a shard's keys, as a few
+/// quantiles. It estimates how a split would divide the weight.
 public struct KeySpread: Hashable, Sendable {
-    /// Shares are told in parts of so many.
+    /// The denominator of all shares.
     public static let whole: UInt64 = 1_000
-    /// The weight is parted in so many about equal parts.
+    /// The number of roughly equal parts into which the marks divide the weight.
     public static let parts: UInt64 = 4
     /// The number of parts for the load of a node's costliest shards, which may be cut several ways.
     public static let fineParts: UInt64 = 16
 
     public struct Mark: Hashable, Sendable {
         public var key: Bytes
-        /// Below `key`, of `whole`.
+        /// The share of the weight below `key`, out of `whole`.
         public var below: UInt16
 
         public init(key: Bytes, below: UInt16) {
@@ -23,13 +23,13 @@ public struct KeySpread: Hashable, Sendable {
         }
     }
 
-    /// In order of keys; the last one is the greatest key with any weight. Empty: nothing is known.
+    /// The marks in key order, ending with the greatest key that has any weight. Empty if unknown.
     public private(set) var marks: [Mark]
 
     public init(_ marks: [Mark] = []) { self.marks = marks }
 
-    /// Takes what of `candidates`, in order of keys, is nearest to equal parts, and `greatest`, the last
-    /// key that has any weight.
+    /// Keeps the sorted `candidates` that come closest to equal parts, and `greatest`, the last key
+    /// with any weight.
     public init(
         _ candidates: some Sequence<(key: Bytes, below: UInt64)>, greatest: Bytes, own: UInt64,
         of total: UInt64, parts: UInt64 = KeySpread.parts
@@ -52,7 +52,7 @@ public struct KeySpread: Hashable, Sendable {
         marks = chosen
     }
 
-    /// About how much lies below `cut`, of `whole`; nil when nothing is known.
+    /// Estimates the share below `cut`, out of `whole`. Nil if the distribution is unknown.
     public func below(_ cut: Bytes) -> UInt64? {
         guard let last = marks.last else { return nil }
         guard compareBytes(cut, last.key) <= 0 else { return Self.whole }
@@ -67,7 +67,7 @@ public struct KeySpread: Hashable, Sendable {
         return least
     }
 
-    /// As it is sent, about.
+    /// The approximate encoded size.
     public var byteCount: Int { marks.reduce(4) { $0 + 6 + $1.key.count } }
 
     func encode(into writer: inout ByteWriter) {
@@ -87,7 +87,7 @@ public struct KeySpread: Hashable, Sendable {
 }
 
 extension UInt64 {
-    /// So much of it as `part` is of `whole`, rounded down. `part` is at most `whole`.
+    /// Scales the value by `part / whole`, rounding down. `part` must not exceed `whole`.
     public func share(_ part: UInt64, of whole: UInt64 = KeySpread.whole) -> UInt64 {
         if part == whole { return self }
         return whole.dividingFullWidth(multipliedFullWidth(by: part)).quotient

@@ -18,11 +18,11 @@ public struct ListRequest: Hashable, Sendable {
     public var parts: [Part]
     /// First key of the page (the user's key, not the routed one).
     public var from: Bytes
-    /// Leaves `from` itself out: the cursor of a page before.
+    /// Excludes `from` itself, as when it is the cursor of the previous page.
     public var isFromExclusive: Bool
-    /// Exclusive; nil for no end.
+    /// The exclusive end of the range, or nil for no end.
     public var to: Bytes?
-    /// Most records, and most bytes of keys and values, in the page.
+    /// The page's limits on the number of records, and on the bytes of keys and values.
     public var limit: UInt32
     public var bytesMax: UInt32
     /// Only the number of records and the last key are wanted.
@@ -94,7 +94,7 @@ public struct ListedRecord: Hashable, Sendable {
     }
 }
 
-/// The answer to a `ListRequest`.
+/// The response to a `ListRequest`.
 public struct ListPage: Hashable, Sendable {
     /// Records found; equals `records.count` unless only the count was asked for.
     public var count: UInt32

@@ -21,7 +21,7 @@ public struct LoadCost: Hashable, Sendable {
     public static let zero = LoadCost(leader: 0, follower: 0)
 
     public var leader: UInt32
-    /// On each follower.
+    /// The cost on each follower.
     public var follower: UInt32
 
     public init(leader: UInt32, follower: UInt32) {
@@ -51,14 +51,14 @@ public struct LoadCost: Hashable, Sendable {
         follower = UInt32(clamping: applying / 1_000)
     }
 
-    /// Saturates.
+    /// Adds two costs, saturating instead of overflowing.
     public static func + (left: LoadCost, right: LoadCost) -> LoadCost {
         LoadCost(
             leader: UInt32(clamping: UInt64(left.leader) + UInt64(right.leader)),
             follower: UInt32(clamping: UInt64(left.follower) + UInt64(right.follower)))
     }
 
-    /// Stops at zero.
+    /// Subtracts a cost, stopping at zero.
     public static func - (left: LoadCost, right: LoadCost) -> LoadCost {
         LoadCost(
             leader: left.leader - min(left.leader, right.leader),

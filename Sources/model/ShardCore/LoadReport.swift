@@ -1,4 +1,4 @@
-// What nodes tell of the load on the groups they lead: the grounds for splits and moves.
+// Nodes' reports of the load on the groups that they lead, which drive splits and moves.
 
 import KVBase
 
@@ -34,9 +34,8 @@ public struct ShardLoad: Hashable, Sendable {
     public var median: Bytes?
     /// The routed key with the largest share of the samples, when one has a tenth or more.
     public var hottest: Bytes?
-    /// The share of `hottest`, in percent.
     public var hottestPercent: UInt8
-    /// Of the cost, according to the samples.
+    /// The distribution of the cost over the keys, according to the samples.
     public var spread: KeySpread
     public var cost: LoadCost
 
@@ -60,11 +59,11 @@ public struct ShardLoad: Hashable, Sendable {
     public var operations: UInt64 { UInt64(reads) + UInt64(writes) }
 }
 
-/// The load of everything a node leads. Replaces the node's report before.
+/// The load of everything that a node leads. It replaces the node's previous report.
 public struct LoadReport: Hashable, Sendable {
     /// A report names the busiest shards only, so that its size has a bound.
     public static let shardsMax = 64
-    /// Of these less is told, so there may be more.
+    /// Entries of `heat` are smaller than shard loads, so a report may have more of them.
     public static let heatMax = 1_024
     /// The spreads of this many of the costliest shards have `KeySpread.fineParts` parts.
     public static let fineSpreadsMax = 8
@@ -73,10 +72,10 @@ public struct LoadReport: Hashable, Sendable {
     public var groups: [GroupLoad]
     /// Costliest first; shards without a request are left out.
     public var shards: [ShardLoad]
-    /// Of the shards that took up most time, every ten seconds. Stands at the end of the heartbeat; nodes of 0.1
-    /// tell nothing of it.
+    /// The load of the busiest shards, sent every ten seconds at the end of the heartbeat. Nodes of
+    /// release 0.1 omit it.
     public var heat: [ShardHeat]
-    /// Nil below level 6.
+    /// Nil below format version 6.
     public var vitals: NodeVitals?
     /// Tables that recently served a transaction over several records. Reported below format version 6 too, because
     /// balancing does not wait for an upgrade to be finalized.
@@ -110,8 +109,8 @@ public struct LoadReport: Hashable, Sendable {
             || !shards.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
     }
 
-    /// The fields of level 6, at the end of the heartbeat: a cost for each group and shard, the vitals, and the
-    /// transactional tables.
+    /// Encodes the fields of format version 6 at the end of the heartbeat: a cost for each group
+    /// and shard, the vitals, and the transactional tables.
     func encodeCosts(into writer: inout ByteWriter) {
         for group in groups { group.cost.encode(into: &writer) }
         for shard in shards { shard.cost.encode(into: &writer) }

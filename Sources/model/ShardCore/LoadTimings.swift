@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// All times are in microseconds.
+/// The measured part of a load report. All times are in microseconds.
 public struct LoadTimings: Hashable, Sendable {
     /// The timed parts of the leader costs and heat times of the report, in the same order as those.
     public var groups: [UInt32] = []

@@ -1,4 +1,4 @@
-// What a controller tells a node of its past, so that a disk that was put back from an older copy is noticed.
+// A controller's reminder to a node of its past, which reveals a disk restored from an old copy.
 
 import KVBase
 

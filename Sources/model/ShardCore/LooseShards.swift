@@ -16,11 +16,11 @@ enum ShardChange {
     }
 }
 
-/// A log of shards set and removed, packed; the last word about an id counts.
+/// A packed log of added and removed shards, in which the last entry for an id wins.
 struct LooseShards: Sendable {
     private struct Entry: Sendable {
         var location: ShardLocation
-        /// Of the start key, which the end key follows.
+        /// The offset of the start key, which the end key follows.
         var keyOffset: Int
         var startCount: UInt32
         var endCount: UInt32
@@ -30,7 +30,7 @@ struct LooseShards: Sendable {
     private enum Kind: UInt8, Sendable {
         case removed
         case bounded
-        /// The last one of its table.
+        /// The shard is the last of its table, so it has no end key.
         case open
     }
 
@@ -39,7 +39,6 @@ struct LooseShards: Sendable {
 
     init() {}
 
-    /// What `index` holds.
     init(_ index: ShardIndex) {
         index.forEachRange { location, range in set(location, range) }
     }

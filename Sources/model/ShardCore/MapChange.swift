@@ -1,4 +1,4 @@
-// What controllers tell those who follow the cluster map.
+// The changes that controllers send to subscribers of the cluster map.
 
 import KVBase
 import QuorumCore
@@ -14,7 +14,7 @@ public enum MapChange: Hashable, Sendable {
     case node(Node)
     case nodeRemoved(NodeID)
     case leader(GroupLeader)
-    /// Who holds a shard of a quorum table. It goes with the shard.
+    /// Sets the owners of a quorum table's shard. They are removed together with the shard.
     case owners(ShardID, QuorumPlacement)
 
     public func encode(into writer: inout ByteWriter) {

@@ -5,13 +5,13 @@ import QuorumCore
 
 /// A step of the cluster map from one revision to a later one, or the whole map.
 public struct MapUpdate: Hashable, Sendable {
-    /// The whole map: forget everything else.
+    /// Whether this is the whole map, which replaces everything known before.
     public var isFull: Bool
-    /// The revision this step starts from; a follower at another revision asks for a full one.
+    /// The revision this step starts from; a subscriber at another revision asks for a full one.
     public var from: Revision
     public var to: Revision
-    /// What does not fit one frame comes in pieces, numbered from 0, alike in everything else; they
-    /// take effect as one, with the last.
+    /// An update that exceeds a frame is sent in pieces, numbered from 0. They take effect
+    /// together, with the last one.
     public var piece: UInt32
     public var isLast: Bool
     public var changes: [MapChange]
@@ -28,10 +28,10 @@ public struct MapUpdate: Hashable, Sendable {
         self.changes = changes
     }
 
-    /// A follower keeps the pieces of a step until the last has come, so their number is bounded.
+    /// A subscriber buffers the pieces of an update, so their number is bounded.
     static let stepPiecesMax: UInt32 = 64
 
-    /// The same in pieces that fit frames.
+    /// Divides the update into pieces that fit frames.
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [MapUpdate] {
         var cuts: [Int] = []
         var bytes = 0
@@ -72,10 +72,10 @@ public struct MapUpdate: Hashable, Sendable {
     }
 }
 
-/// What a follower of the map wants of it.
+/// The part of the map that a subscriber wants.
 public enum MapScope: UInt8, Sendable {
     case whole = 0
-    /// Tables, groups, leaders and nodes: what nodes need, which know their shards from their groups.
+    /// Tables, groups, leaders and nodes. Nodes learn their shards from their groups instead.
     case withoutShards = 1
 
     public func includes(_ change: MapChange) -> Bool {
@@ -87,7 +87,7 @@ public enum MapScope: UInt8, Sendable {
 }
 
 extension MapUpdate {
-    /// The same step as far as `scope` goes. It may be empty, and is a step all the same.
+    /// Filters the update to `scope`. Even an empty result advances the revision.
     public func limited(to scope: MapScope) -> MapUpdate {
         guard scope != .whole else { return self }
         var limited = self
@@ -102,13 +102,13 @@ public struct MapPieces {
     private var bytes = 0
     private let bytesMax: Int
 
-    /// Of the whole map at the revision `to`.
+    /// Starts the pieces of the whole map at revision `to`.
     public init(to: Revision, bytesMax: Int = Limits.pieceBytesMax) {
         piece = MapUpdate(isFull: true, from: .none, to: to, isLast: false, changes: [])
         self.bytesMax = bytesMax
     }
 
-    /// The next change; a piece that is full goes to `take`.
+    /// Adds a change, and passes each full piece to `take`.
     public mutating func add(_ change: MapChange, _ take: (MapUpdate) -> Void) {
         let size = change.encodedBytesMax
         if bytes > 0, bytes + size > bytesMax {
@@ -129,7 +129,7 @@ public struct MapPieces {
 }
 
 extension MapChange {
-    /// At least the bytes that `encode` writes.
+    /// An upper bound on the bytes that `encode` writes.
     var encodedBytesMax: Int {
         switch self {
         case .table(let table): (table.colocation == nil ? 64 : 256) + table.name.utf8.count

@@ -1,21 +1,21 @@
-// What nodes tell of shards on the move.
+// Nodes' reports on moving shards.
 
 import KVBase
 
-/// How far the copy of a shard has come, from the leader of the group that takes it over. In every
-/// heartbeat until the copy is finished.
+/// The progress of a shard copy. The target's leader sends it in every heartbeat until the copy is
+/// finished.
 public struct CopyReport: Hashable, Sendable {
     public var shard: ShardID
-    /// With which the group activated the shard.
+    /// The epoch at which the group activated the shard.
     public var epoch: Epoch
-    /// All records are here: the cursor reached the end.
+    /// Whether the copy has reached the end of the shard.
     public var isWhole: Bool
-    /// Copied since this node leads the copy, keys and values.
+    /// The size of the keys and values copied since this node began to lead the copy.
     public var bytes: UInt64
     public var records: UInt64
-    /// The copy rests because requests on the nodes involved take too long.
+    /// Whether the copy is paused because requests on the nodes involved take too long.
     public var isThrottled: Bool
-    /// Why a backup does not give the records, while it is tried again. Told with `NodeHeartbeat.backup`.
+    /// Why reading the backup keeps failing. Sent only with `NodeHeartbeat.backup`.
     public var problem = ""
 
     public init(
@@ -71,20 +71,20 @@ public struct SpaceShortage: Hashable, Sendable {
     }
 }
 
-/// What one replica holds of a shard at one place of the group's log, after a `verify` command. In
-/// every heartbeat until the shard has another epoch or the replica has forgotten it.
+/// A digest of one replica's records of a shard, at the log position of a `verify` command. It is
+/// in every heartbeat until the shard's epoch changes or the replica forgets it.
 public struct ShardDigest: Hashable, Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var shard: ShardID
     public var epoch: Epoch
-    /// Of the `verify` command: digests of the same index are comparable.
+    /// The log index of the `verify` command. Digests with the same index are comparable.
     public var index: LogIndex
-    /// Over keys, sequencers, tombstones and values in order of keys.
+    /// Covers keys, sequencers, tombstones and values, in key order.
     public var digest: UInt64
     public var records: UInt64
-    /// The highest sequencer that entries up to `index` were logged with, so the moment of a backup at which it has the
-    /// same records. Told with `NodeHeartbeat.backup`, zero where that is missing or the replica does not know it.
+    /// The highest sequencer logged up to `index`, which is the recovery point at which a backup
+    /// has the same records. Sent only with `NodeHeartbeat.backup`, and zero if unknown.
     public var floor = Sequencer.zero
     /// Nil unless the command was `inspect`.
     public var collections: CollectionReport?

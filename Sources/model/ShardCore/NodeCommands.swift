@@ -10,7 +10,6 @@ public struct NodeCommand: Hashable, Sendable {
         case createReplica(Group, ReplicaID)
         /// Stand for election in `term` (see `Event.nominate` of the replication core).
         case nominate(GroupID, ReplicaID, Term)
-        /// Hand the leadership to this replica.
         case transferLeadership(GroupID, to: ReplicaID)
         /// Put a shard into a group, or remove it with its data, through the group's log.
         case createShard(Shard, Partitioning)
@@ -27,38 +26,37 @@ public struct NodeCommand: Hashable, Sendable {
         case removeReplica(GroupID, ReplicaID, reason: String)
         /// Split, move or restore a shard, through the log of this group.
         case shard(GroupID, ShardCommand)
-        /// To the leader of a group that copies this shard: rest for `holdTime`. Not durable and not
-        /// replicated, so whoever wants the copy to rest repeats it.
+        /// To the leader of a group that copies this shard: pause for `holdTime`. It is neither
+        /// durable nor replicated, so the controller repeats it.
         case holdCopy(GroupID, ShardID)
-        /// To a replica of a group that lost its majority for good: go on with these alone, above the term.
-        /// Nodes of level 1 do not know it.
+        /// To a replica of a group that permanently lost its majority: continue with only these
+        /// voters, above the term. Format version 2.
         case reform(GroupID, ReplicaID, Term, voters: [Placement])
-        /// To a replica that its group went on without: keep everything, and take no part in anything. Not
-        /// durable, so the controller repeats it. Nodes of level 1 do not know it.
+        /// To a replica that was left out of a quorum recovery: keep all data, but stay inactive.
+        /// Not durable, so the controller repeats it. Format version 2.
         case setAside(GroupID, ReplicaID, reason: String)
-        /// To the group's leader: an operation on one record, as a client would send it. Nodes of level 1 do not know
-        /// it.
+        /// To the group's leader: an operation on one record, as from a client. Format version 2.
         case write(Bytes)
-        /// To the group's leader: log an empty batch, so that a backup is complete up to now as soon as that is stored.
-        /// Answered when it is committed. Nodes of level 3 do not know it.
+        /// To the group's leader: log an empty batch as a backup watermark, and respond when it is
+        /// committed. The backup is complete up to now once that is uploaded. Format version 4.
         case mark(GroupID)
-        /// To the node with the group's duty: what the backup has of these keys does not lead to
-        /// the present any more, so copy them again. Not durable. Nodes of level 3 do not know it.
+        /// To the group's uploading node: copy these keys again, because the backup can no longer
+        /// restore them up to the present. Not durable. Format version 4.
         case renewPages(GroupID, TableID, KeyRange)
-        /// To each replica that a placement names, or a former one named: hold this shard as it says. Who is not named any
-        /// more deletes it. `isFirst`: the replica was made with the table, so that it lacks nothing. Nodes of level 4 do
-        /// not know it.
+        /// To each replica in a shard's current or former placement: store this placement, or
+        /// delete the shard if no longer listed. `isFirst` means that the replica was created with
+        /// the table, and so lacks nothing. Format version 5.
         case hold(Shard, Partitioning, ReplicaID, QuorumPlacement, QuorumPolicy, isFirst: Bool)
-        /// To one owner of a shard without a leader that is being restored: for `holdTime`, go on giving its owners these
-        /// records; none of `awaited` may lack one. Not durable. Nodes of level 4 do not know it.
+        /// To one owner of a quorum shard being restored: keep sending these records to its owners
+        /// for `holdTime`. All of `awaited` must get each record. Not durable. Format version 5.
         case refill(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
-        /// To the group's leader: answer with the shards that the group holds now. Nodes of level 4 do not know it.
+        /// To the group's leader: respond with the group's current shards. Format version 5.
         case tellShards(GroupID)
-        /// To the group's leader: pause the copy to this member for `holdTime`. Not durable, so the controller repeats
-        /// it. Nodes of level 5 do not know it.
+        /// To the group's leader: pause the copy to this member for `holdTime`. Not durable, so the
+        /// controller repeats it. Format version 6.
         case holdFill(GroupID, ReplicaID)
-        /// To a new replica: the nodes that it should copy its group from. Not durable, so the controller repeats it.
-        /// Nodes of level 5 do not know it.
+        /// To a new replica: the nodes that it should copy its group from. Not durable, so the
+        /// controller repeats it. Format version 6.
         case fillFrom(GroupID, ReplicaID, sources: [NodeID])
         /// To the node that restores a shard: the backup to read. Not durable, so the controller repeats it. The
         /// outcome has the current read error, of which `storageFailed` is permanent. Format version 6.
@@ -74,7 +72,7 @@ public struct NodeCommand: Hashable, Sendable {
         case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID)
     }
 
-    /// How long one `holdCopy`, `holdFill` or `refill` holds.
+    /// How long one `holdCopy`, `holdFill` or `refill` stays in effect.
     public static let holdTime = Nanoseconds.seconds(3)
     public static let handoverCheckTime = Nanoseconds.milliseconds(500)
 
@@ -88,13 +86,13 @@ public struct NodeCommand: Hashable, Sendable {
     }
 }
 
-/// A controller's answer to a heartbeat, also sent in between when there is something to do.
+/// A controller's response to a heartbeat, also sent between heartbeats when there is work.
 public struct NodeCommands: Hashable, Sendable {
     public var controllerTerm: Term
     /// The newest heartbeat received.
     public var sequence: UInt64
     public var commands: [NodeCommand]
-    /// All duties of the node, in order of group. Nil: nothing is said of them, and it keeps those that it has.
+    /// All upload assignments of the node, in order of group. Nil leaves them unchanged.
     public var duties: [BackupDuty]?
     /// Time between uploads to the data backup; sent only with `duties`. Nil: one second.
     public var uploadInterval: Nanoseconds?
@@ -110,7 +108,7 @@ public struct NodeCommands: Hashable, Sendable {
         self.uploadInterval = uploadInterval
     }
 
-    /// The same in as many messages as it takes for each to fit a frame.
+    /// Divides the commands into as many messages as needed for each to fit a frame.
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [NodeCommands] {
         var pieces = [
             NodeCommands(
@@ -344,15 +342,15 @@ public struct NodeCommands: Hashable, Sendable {
     }
 }
 
-/// How commands ended. A `.notLeader` outcome means: ask the group's present leader.
+/// The result of a command. After `.notLeader`, ask the group's current leader.
 public struct CommandOutcome: Hashable, Sendable {
     public var id: UInt64
     public var controllerTerm: Term
-    /// Nil: done, durably.
+    /// Nil means that the command succeeded, durably.
     public var error: DatabaseError?
     /// After a fence: the highest sequencer that the group issued for the shard.
     public var floor: Sequencer
-    /// The answer to `tellShards`. It may fill a frame, so such an outcome has one to itself, with them behind it.
+    /// The response to `tellShards`. It may fill a frame, so the outcome is sent in its own.
     public var shards: [ShardHolding]?
 
     public init(
@@ -401,7 +399,7 @@ public struct CommandOutcome: Hashable, Sendable {
 }
 
 extension NodeCommand {
-    /// At least the bytes that it takes in a message.
+    /// An upper bound on its encoded size.
     var encodedBytesMax: Int {
         func bytes(_ range: KeyRange) -> Int { range.start.count + (range.end?.count ?? 0) }
         func bytes(_ placements: Int) -> Int { 64 + 9 * placements }

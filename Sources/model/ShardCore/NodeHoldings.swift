@@ -2,14 +2,14 @@
 
 import KVBase
 
-/// Where a group stands with a shard, without what only its replicas need.
+/// A shard's ownership state in a group, without the details that only replicas need.
 public enum ShardStanding: Hashable, Sendable {
-    /// Serves it alone.
+    /// The group is the shard's only owner.
     case owned
-    /// Frozen for `to`. Not `isWhole`: on the way back, with records here and there.
+    /// The shard is frozen for a move to `to`. During a rollback, the records may be incomplete.
     case fenced(to: GroupID, isWhole: Bool)
-    /// Serves it while records of `from` are still being copied. `.none`: it serves nobody yet, and its records come from a
-    /// backup.
+    /// The group serves the shard while copying its records from `from`. With `.none`, they come
+    /// from a backup and the shard does not serve yet.
     case importing(from: GroupID)
 }
 
@@ -28,7 +28,7 @@ public struct ShardHolding: Hashable, Sendable {
     /// Its records are still coming from a backup.
     public var isRestoring: Bool { standing == .importing(from: .none) }
 
-    /// The group that has those of its records which are not here; `.none` for a backup. Nil: all are here.
+    /// The group that has the missing records: `.none` for a backup, and nil if none are missing.
     public var partner: GroupID? {
         switch standing {
         case .owned, .fenced(_, isWhole: true): nil
@@ -36,7 +36,7 @@ public struct ShardHolding: Hashable, Sendable {
         }
     }
 
-    /// Answers requests.
+    /// Whether the group serves requests for the shard.
     public var isServing: Bool {
         if case .fenced = standing { return false }
         return true
@@ -76,17 +76,18 @@ public struct ReplicaHolding: Hashable, Sendable {
     public var replica: ReplicaID
     public var engine: EngineKind
     public var disk: UInt8
-    /// Leads and serves: its state is the group's.
+    /// Whether the replica is a serving leader, so that its state is that of the group.
     public var isServing: Bool
     public var term: Term
     public var applied: LogIndex
-    /// In force at `applied`; replica and node of each.
+    /// The voters as of `applied`. Only the replica and node of each are set.
     public var voters: [Placement]
     public var learners: [ReplicaID]
-    /// A change of the members is logged and not done.
+    /// Whether a membership change is logged but not finished.
     public var isChanging: Bool
     public var shards: [ShardHolding]
-    /// It looks like a group of one then. A last byte says so, to tools of level 5.
+    /// A quorum replica otherwise looks like a group of one. Tools of format version 5 read this
+    /// from a final byte.
     public var isLeaderless = false
 
     public init(
@@ -144,26 +145,26 @@ public struct ReplicaHolding: Hashable, Sendable {
     }
 }
 
-/// A node's own records. On the wire the head comes first, then each replica by itself.
+/// A node's inventory of its replicas. On the wire the head comes first, then each replica.
 public struct NodeHoldings: Hashable, Sendable {
     public var cluster: UInt64
-    /// As the node registers.
+    /// The node as it registers.
     public var node: Node
     /// The highest term of a controller that it obeyed since its start.
     public var controllerTerm: Term
-    /// A controller that acts answers it now.
+    /// Whether an active controller currently responds to the node.
     public var isControlled: Bool
-    /// The newest map that it saw, kept over restarts, without shards and leaders.
+    /// The revision of the newest map seen. It is kept across restarts, without shards and leaders.
     public var mapRevision: Revision
     public var nodes: [Node]
     public var tables: [Table]
-    /// Of these only while it runs.
+    /// The map's groups, which are known only while the node runs.
     public var groups: [Group]
     public var replicas: [ReplicaHolding] = []
-    /// What the node knows of the cluster's security: a `SecurityState`. Empty for nothing, and of a node or to a tool that
-    /// does not know level 3.
+    /// The node's encoded `SecurityState`. Empty if it has none, or if the node or the tool
+    /// predates format version 3.
     public var security: Bytes = []
-    /// At which it writes, as its hello says: it is not in the frame.
+    /// The format version that the node writes. It comes from its hello, not from this frame.
     public var level = FormatVersionRange.first.lowest
 
     public init(

@@ -6,7 +6,7 @@ import KVBase
 public struct NodeRegistration: Hashable, Sendable {
     /// From the identity file of the data directories; `.none` for a new or wiped node.
     public var node: NodeID
-    /// Likewise; 0 for a new node.
+    /// The cluster id from the identity file, or 0 for a new node.
     public var cluster: UInt64
     /// Random per process start.
     public var incarnation: UInt64
@@ -14,10 +14,10 @@ public struct NodeRegistration: Hashable, Sendable {
     public var rpcAddress: String
     public var adminAddress: String
     public var zone: String
-    /// Asked for by configuration; only heeded when the node is new.
+    /// Whether the node is configured as a spare. This is heeded only for a new node.
     public var isSpare: Bool
     public var diskPaths: [String]
-    /// Of its program, as the node's hello says: they are not in the frame.
+    /// The program's version and formats, which come from the node's hello, not from this frame.
     public var version = ""
     public var levels = FormatVersionRange.first
     /// Not sent: filled in by the controller that receives it.
@@ -25,9 +25,9 @@ public struct NodeRegistration: Hashable, Sendable {
 
     /// Where a controller sees a node.
     public struct Sighting: Hashable, Sendable {
-        /// Tells machines apart; empty for the controller's own.
+        /// Identifies the machine. Empty for the controller's own.
         public var machine: String
-        /// Where others reach that machine; nil while the controller does not know it of its own.
+        /// The host at which others reach the machine. Nil while the controller's own is unknown.
         public var host: String?
 
         public init(machine: String, host: String?) {
@@ -78,7 +78,7 @@ public struct NodeRegistration: Hashable, Sendable {
     }
 }
 
-/// The controller's answer: the identity to keep.
+/// The controller's response to a registration: the identity that the node must store.
 public struct NodeAdmission: Hashable, Sendable {
     public var node: NodeID
     public var cluster: UInt64
@@ -122,24 +122,24 @@ public struct DiskReport: Hashable, Sendable {
         case healthy = 1
         /// Probes take longer than the bound.
         case slow = 2
-        /// An error was seen that does not pass: final until the node restarts.
+        /// A permanent error occurred. The state lasts until the node restarts.
         case failed = 3
-        /// Clients may write nothing there but deletions.
+        /// The disk is full, so clients may only delete.
         case full = 4
     }
 
-    /// Of any number of bytes here: some file systems say that they are endless, and what counts with them
-    /// adds them up and multiplies them by a hundred.
+    /// Caps all sizes here, so that sums and percentages cannot overflow. Some file systems claim
+    /// to be unlimited.
     public static let bytesMax: UInt64 = 1 << 55
 
     public var path: String
     public var state: State
     /// Equal for directories of a node that share a file system; 0 when it is not known.
     public var fileSystem: UInt64
-    /// Of the file system.
+    /// The size of the file system.
     public var totalBytes: UInt64
     public var freeBytes: UInt64
-    /// In engine and log of this directory.
+    /// The size of this directory's engine and log.
     public var dataBytes: UInt64
     /// How long the newest probe took or has been waiting: an fsynced write through the log, and a
     /// read through the engine.
@@ -208,7 +208,7 @@ public struct ReplicaReport: Hashable, Sendable {
         case candidate = 2
         case leader = 3
         case learner = 4
-        /// Of a group that is not led: terms and places in the log are its own, and mean nothing to others.
+        /// The replica of a quorum group. Its terms and log indexes mean nothing to other replicas.
         case leaderless = 5
     }
 
@@ -225,7 +225,7 @@ public struct ReplicaReport: Hashable, Sendable {
     public var role: Role
     public var state: State
     public var term: Term
-    /// The last entry in its log: decides who may be nominated.
+    /// The last entry in its log, which decides who may be nominated.
     public var lastTerm: Term
     public var lastIndex: LogIndex
     public var commit: LogIndex
@@ -234,15 +234,14 @@ public struct ReplicaReport: Hashable, Sendable {
     public var leader: ReplicaID
     /// A leader that can serve: its own term's first entry is applied.
     public var isServing: Bool
-    /// Of a leader: who belongs to the group by the newest membership that is committed. Empty for
-    /// other roles.
+    /// A leader's newest committed membership. Empty for other roles.
     public var members: [MemberReport]
     /// Why it stopped, where its disk is not the reason.
     public var failure = ""
-    /// Set while it needs a copy of its group that does not fit. Only from level 6 on: older controllers would take
-    /// the heartbeat for one with a backup report.
+    /// Set while it needs a copy of its group that does not fit. Only from format version 6 on:
+    /// older controllers would take the heartbeat for one with a backup report.
     public var shortage: SpaceShortage?
-    /// Of a group that is not led: those that changed since the last heartbeat (all of them on a new connection).
+    /// For a quorum group, the shards changed since the last heartbeat, or all on a new connection.
     public var ranges: [RangeReport] = []
 
     public init(
@@ -268,15 +267,16 @@ public struct ReplicaReport: Hashable, Sendable {
 /// A shard of a quorum table, as one of its replicas sees it.
 public struct RangeReport: Hashable, Sendable {
     public var shard: ShardID
-    /// Of the placement that it has on disk.
+    /// The epoch of the placement that the replica has stored.
     public var epoch: Epoch
-    /// This replica has filled the placement's newcomer: the owners may be switched.
+    /// Whether this replica has copied its data to the joining owner, so that owners may switch.
     public var isFilled: Bool
-    /// Records that it keeps as a substitute.
+    /// The number of hints that the replica holds for owners.
     public var kept: UInt32
-    /// When the oldest delete came that it cannot let go yet, in nanoseconds since 1970; 0 for none.
+    /// The time of the oldest tombstone that cannot be purged yet, in Unix nanoseconds, or 0.
     public var oldestDelete: UInt64
-    /// Of who looks after the shard: who is away or does not answer, or was so and has not been compared since.
+    /// From the shard's anti-entropy worker: the replicas that are unreachable, or have not been
+    /// compared since they were.
     public var silent: [ReplicaID]
 
     public init(
@@ -321,7 +321,7 @@ public struct ShardReport: Hashable, Sendable {
     public var records: UInt64
     /// A routed key that halves the bytes; inside the shard and not its start. Nil when there is none.
     public var middle: Bytes?
-    /// Of the bytes.
+    /// The distribution of the bytes over the keys.
     public var spread: KeySpread
 
     public init(
@@ -353,25 +353,24 @@ public struct NodeHeartbeat: Hashable, Sendable {
     public var node: NodeID
     public var incarnation: UInt64
     public var sequence: UInt64
-    /// The revision of the map it follows.
     public var mapRevision: Revision
     /// Longest turn of its event loop since the last heartbeat.
     public var loopDelay: Nanoseconds
     public var disks: [DiskReport]
     public var replicas: [ReplicaReport]
-    /// Those whose figures changed since the last heartbeat (all of them on a new connection).
+    /// The shards whose figures changed since the last heartbeat, or all on a new connection.
     public var shards: [ShardReport]
-    /// About once a second.
+    /// Present about once a second.
     public var load: LoadReport?
     public var copies: [CopyReport]
     public var digests: [ShardDigest]
-    /// The closing of a level (`ControllerStanding.Levels`) for which all disks are marked; 0 for none.
+    /// The upgrade finalization (`ControllerStanding.Levels`) for which all disks are marked, or 0.
     public var marked: UInt64
-    /// Followers of the groups led here that do not answer; nil from nodes of 0.1, which do not tell.
+    /// The unresponsive followers of the groups led here. Nil from nodes of release 0.1.
     public var silentFollowers: [ReplicaID]?
-    /// Of the groups led here those that are furthest ahead, a few. Told by who tells of silent followers.
+    /// The few groups led here that are furthest ahead. Sent only with `silentFollowers`.
     public var datedAhead: [DatedAhead] = []
-    /// Nil from nodes that have no place for backups of the data, or that know none.
+    /// Nil from nodes that have no data backup destination, or do not support one.
     public var backup: BackupReport?
 
     public init(
@@ -406,7 +405,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
         writer.write(loopDelay.count)
         writer.write(list: disks) { writer, disk in
             writer.write(disk.path)
-            // Who does not read on to the end takes leaders off a full disk as off a slow one.
+            // An older reader sees a full disk as slow, and so still moves leaders off it.
             writer.write((disk.state == .full ? .slow : disk.state).rawValue)
             writer.write(disk.fileSystem)
             writer.write(disk.totalBytes)
@@ -443,7 +442,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
         load?.encode(into: &writer)
         writer.write(list: copies) { writer, copy in copy.encode(into: &writer) }
         writer.write(list: digests) { writer, digest in digest.encode(into: &writer) }
-        // The first release reads past what stands here, and sends nothing.
+        // The first release ignores the following fields, and does not send them.
         if marked != 0 || silentFollowers != nil { writer.write(marked) }
         guard let silentFollowers else { return }
         writer.write(list: silentFollowers) { writer, replica in writer.write(replica) }
@@ -618,12 +617,12 @@ public struct NodeHeartbeat: Hashable, Sendable {
 }
 
 extension ByteReader {
-    /// Bytes or records of a shard, or whatever has the bound `most`: sums over a cluster do not overflow.
+    /// Reads a byte or record count, bounded by `most` so that cluster-wide sums cannot overflow.
     mutating func readAmount(_ most: UInt64 = 1 << 44) throws(DatabaseError) -> UInt64 {
         min(try readUInt64(), most)
     }
 
-    /// A term, or a place in a log, that leaves room for the next ones.
+    /// Reads a term or log index, bounded so that incrementing it cannot overflow.
     fileprivate mutating func readCount<Count: IntegerIdentity>() throws(DatabaseError) -> Count
     where Count.RawValue == UInt64 {
         let count: Count = try read()

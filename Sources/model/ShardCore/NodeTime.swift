@@ -2,15 +2,16 @@
 
 import KVBase
 
-/// Nodes measure the time of most requests. Those to quorum tables, and plain reads and writes below format version 7,
-/// are only counted, and share the remaining CPU time by weight.
+/// The CPU time that requests take on nodes. Most are timed. Those to quorum tables, and plain
+/// reads and writes below format version 7, are only counted, and share the remaining CPU time by
+/// weight.
 public struct NodeTime: Hashable, Sendable {
     /// The weight of a write assumes this many replicas.
     private static let replicas: UInt64 = 3
 
-    /// In nanoseconds.
+    /// The measured time, in nanoseconds.
     public var timed: UInt64
-    /// Of the work that is not timed, on all replicas, in nominal nanoseconds.
+    /// The weight of the untimed work on all replicas, in nominal nanoseconds.
     public var weight: UInt64
 
     public init(timed: UInt64 = 0, weight: UInt64 = 0) {

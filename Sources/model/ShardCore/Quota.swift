@@ -79,7 +79,7 @@ public struct QuotaAmounts: Hashable, Sendable {
 
 public struct Quota: Hashable, Sendable {
     public var subject: QuotaSubject
-    /// Per second, over all routers; 0 means unlimited.
+    /// The limits per second, over all routers. 0 means unlimited.
     public var limits: QuotaAmounts
 
     public init(_ subject: QuotaSubject, _ limits: QuotaAmounts) {

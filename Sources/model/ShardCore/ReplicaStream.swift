@@ -3,12 +3,12 @@
 
 import KVBase
 
-/// Groups, tables and replicas have no such high numbers themselves.
+/// Marks the id of a stream. The ids of groups, tables and replicas never reach this bit.
 private let streamBit: UInt32 = 1 << 31
 
 extension GroupID {
     public init(streamOf replica: ReplicaID) { self.init(streamBit | replica.rawValue) }
-    /// The same of the table.
+    /// Converts a stream's table id to its group id.
     public init(stream: TableID) { self.init(stream.rawValue) }
 
     public var isStream: Bool { rawValue & streamBit != 0 }
@@ -25,8 +25,8 @@ extension ReplicaID {
     public init(stream: TableID) { self.init(stream.rawValue & ~streamBit) }
 }
 
-/// Keys in a stream: table 4 (big-endian) | virtual range 2, and behind it nothing for the agreed floor of the range, or
-/// 1 | user's key.
+/// Keys in a stream are the table (4 bytes, big-endian) and the virtual range (2 bytes). That alone
+/// is the key of the range's agreed floor; a record adds the byte 1 and the user's key.
 public enum StreamKey {
     private static let markOffset = 6
 
@@ -34,25 +34,26 @@ public enum StreamKey {
         withUnsafeBytes(of: table.rawValue.bigEndian) { Bytes($0) }
     }
 
-    /// All of a virtual range, whose routed keys are `range`.
+    /// Returns all stream keys of the virtual range whose routed keys are `range`.
     public static func range(_ table: TableID, _ range: KeyRange) -> KeyRange {
         KeyRange(
             start: prefix(table) + range.start,
             end: range.end.map { prefix(table) + $0 } ?? prefix(TableID(table.rawValue + 1)))
     }
 
-    /// Of the agreed floor of the virtual range that has a routed key or a bound of such keys: the lowest key in it.
+    /// Returns the key of the agreed floor of the virtual range that contains a routed key or
+    /// bound. It is the lowest stream key of that range.
     public static func ofFloor(_ table: TableID, _ routedKey: Bytes) -> Bytes {
         ofFloor(prefix(table) + routedKey)
     }
 
-    /// The same for a key or a bound in a stream.
+    /// Returns the key of the agreed floor for a stream key or bound.
     public static func ofFloor(_ key: Bytes) -> Bytes {
         // The first virtual range begins with the lowest key that there is.
         Bytes((key + [0, 0]).prefix(markOffset))
     }
 
-    /// Of a record. `stored`: table 4 (big-endian) | routed key, as engines have it.
+    /// Converts an engine key, which is the table (4 bytes) and the routed key, to a stream key.
     public static func ofRecord(_ stored: UnsafeRawBufferPointer) -> Bytes {
         var key = Bytes()
         key.reserveCapacity(stored.count + 1)
@@ -62,14 +63,14 @@ public enum StreamKey {
         return key
     }
 
-    /// The other way round, for a record's key or a bound of keys.
+    /// Converts a record's stream key, or a bound, back to an engine key.
     public static func stored(_ key: Bytes) -> Bytes {
         var stored = key
         if stored.count > markOffset { stored.remove(at: markOffset) }
         return stored
     }
 
-    /// Nil: it is the key of a floor.
+    /// Returns nil for the key of a floor.
     public static func routedKey(_ key: Bytes) -> Bytes? {
         key.count > markOffset ? Bytes(stored(key)[4...]) : nil
     }

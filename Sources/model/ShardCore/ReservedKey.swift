@@ -5,9 +5,9 @@
 import KVBase
 
 public enum ReservedKey {
-    /// Not valid UTF-8, and not a likely integer.
+    /// This prefix is not valid UTF-8, and is an unlikely integer, so user keys rarely have it.
     public static let prefix: Bytes = [0xFF, 0xFE, 0xC1, 0x52, 0x4B, 0x9D, 0xF5, 0x06]
-    /// Has the stored scripts. No collection has this ID.
+    /// The owner ID of stored scripts. No collection has this ID.
     public static let scriptOwner: UInt64 = 0
 
     private static let prefixWord: UInt64 = 0xFFFE_C152_4B9D_F506
@@ -42,7 +42,6 @@ public enum ReservedKey {
         return owner == scriptOwner ? nil : (number, owner, slot)
     }
 
-    /// All reserved keys.
     public static var range: KeyRange {
         KeyRange(start: prefix, end: prefix.dropLast() + [prefix.last! + 1])
     }

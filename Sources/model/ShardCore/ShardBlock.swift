@@ -27,19 +27,19 @@ struct ShardBlock: Sendable {
         var location: ShardLocation
     }
 
-    /// A block is cut when it grows above either; one with a single shard may hold any key.
+    /// A block is split when it exceeds either limit, unless it has only one shard.
     static let entriesMax = 128
     static let keyBytesMax = 16 << 10
-    /// Blocks below this are united with a neighbour.
+    /// A block with fewer entries is merged with a neighbour.
     static let entriesMin = 32
     private static let entriesPerWord = 8
 
     private(set) var entries: [Entry] = []
     private(set) var keys: Bytes = []
-    /// Of every eighth start key the `KeyWord` behind the common bytes.
+    /// For every eighth start key, the `KeyWord` that follows the common prefix.
     private var words: [UInt64] = []
-    /// Bytes that all start keys have in common; so `keys` begins with them. An empty key, which
-    /// the first shard of a table has, does not count.
+    /// The length of the prefix that all start keys share, and with which `keys` therefore begins.
+    /// The empty start key of a table's first shard does not count.
     private var commonBytes = 0
 
     init(reservingEntries count: Int, keyBytes: Int) {
@@ -141,7 +141,7 @@ struct ShardBlock: Sendable {
         }
     }
 
-    /// The same shards in sealed blocks of permitted size and exact allocation.
+    /// Divides the shards into sealed blocks of permitted size, allocated exactly.
     func cut() -> [ShardBlock] {
         let pieces = min(
             max(
@@ -166,8 +166,8 @@ struct ShardBlock: Sendable {
 
 /// Eight bytes of a key as a number that is ordered as they are.
 enum KeyWord {
-    /// The bytes from `offset` on, zeros behind the end of the key. Of two keys that are alike before
-    /// `offset`, the one with the lower word is the lower one; equal words say nothing.
+    /// The bytes from `offset` on, padded with zeros. If two keys agree before `offset`, the one
+    /// with the lower word is lower. Equal words decide nothing.
     @inline(__always)
     static func of(_ key: UnsafeRawBufferPointer, at offset: Int) -> UInt64 {
         if key.count >= offset + 8 {

@@ -17,29 +17,28 @@ public enum ShardCommand: Hashable, Sendable {
     /// still to be copied; `.none` when there are none. `floor`: the highest sequencer that the
     /// former owner issued.
     case activate(Shard, Partitioning, from: GroupID, floor: Sequencer)
-    /// Every record of the former owner below routed key `to` (nil: all) is here, given that this
-    /// already held up to `from`.
+    /// Advances the copy's cursor from `from` to the routed key `to` (nil for the end): all of the
+    /// former owner's records below it have arrived.
     case advance(ShardID, Epoch, from: Bytes, to: Bytes?)
     /// The copy is complete and verified: the shard is owned like any other, with the next epoch.
     case finish(ShardID, Epoch)
-    /// The former owner, fenced two epochs below this one, gives the shard up with its records: the
-    /// new owner has finished. No dual read is answered from here on.
+    /// The former owner, fenced two epochs below this one, deletes the shard, because the new owner
+    /// has finished. It serves no more dual reads.
     case release(ShardID, Epoch)
-    /// The group, which does not hold the shard, will not take it with this epoch or one below: a
-    /// move is given up before its activation.
+    /// The group, which does not hold the shard, refuses to accept it at this epoch or a lower one.
+    /// This abandons a move before its activation.
     case decline(ShardID, Epoch)
-    /// Every replica digests what it holds of the shard at this place of the log and reports it.
+    /// Every replica computes a digest of the shard at this log position, and reports it.
     case verify(ShardID, Epoch)
-    /// The shard, of this epoch, takes in its right neighbour `with` of epoch `at`, which is owned by
-    /// the same group: it has the epoch above both, the neighbour is given up through that epoch. No
-    /// record moves.
+    /// The shard absorbs its right neighbour `with`, of epoch `at`, in the same group. Its new
+    /// epoch is above both, and the neighbour is given up through that epoch. No record moves.
     case merge(ShardID, Epoch, with: ShardID, at: Epoch)
-    /// The group takes the shard over with the shard's epoch, and its records from a backup. Until `finish` it serves
-    /// nobody. Logged from level 4 on.
+    /// The group takes over the shard at the shard's epoch, with records from a backup. It serves
+    /// no requests until `finish`. Format version 4.
     case restore(Shard, Partitioning, from: ArchivedRecords)
-    /// The group owns the shard as the map has it, with whatever records it holds of these keys under lower epochs: a
-    /// revival has lost the commands in between. What it holds beside them is frozen, behind them under the id `next`,
-    /// that of the map's shard which begins there. Logged from level 5 on.
+    /// After a quorum recovery lost commands, the group owns the shard as the map has it, with any
+    /// records of these keys from lower epochs. Its records outside the range are frozen, those
+    /// above it under `next`, the id of the map's next shard. Format version 5.
     case adopt(Shard, Partitioning, next: ShardID)
     /// Raises all shards that the group owns of the table to this epoch, so that requests routed by an older
     /// map are rejected. Format version 6.
@@ -84,7 +83,7 @@ public enum ShardCommand: Hashable, Sendable {
         }
     }
 
-    /// The level of the cluster from which on a log may hold it.
+    /// The lowest format version at which the command may be logged.
     public var level: FormatVersion {
         switch self {
         case .restore: .dataBackup
@@ -211,11 +210,11 @@ public enum ShardCommand: Hashable, Sendable {
 }
 
 extension KeyRange {
-    /// Of its bounds.
+    /// The total size of the range's bounds.
     public var byteCount: Int { start.count + (end?.count ?? 0) }
 
-    /// Why a cluster at `level` takes no shard with these bounds, or nil: some command about it would be too
-    /// long for a group's log, or some record for the metadata, which takes records of `recordBytesMax`.
+    /// Why these bounds are too long at format version `level`, or nil: a command would exceed a
+    /// group's log entry, or a metadata record would exceed `recordBytesMax`.
     public func objection(at level: FormatVersion, recordBytesMax: Int = .max) -> DatabaseError? {
         let bytes = byteCount
         if bytes + Self.commandBytes > Limits.shardCommandBytesMax(at: level) {
@@ -232,7 +231,7 @@ extension KeyRange {
         )
     }
 
-    /// What commands hold besides the bounds, at most; and records, with the words about an operation.
+    /// The most bytes besides the bounds in a command, and in a record with an operation's texts.
     private static let commandBytes = 256
     private static let recordBytes = 16 << 10
 }

@@ -6,8 +6,8 @@
 import KVBase
 
 extension ShardIndex {
-    /// Takes over `changes`; the last word about an id counts. False, with nothing changed, when
-    /// the shards would not tile afterwards.
+    /// Applies `changes`, of which the last for each id wins. Returns false, changing nothing, if
+    /// the shards would no longer tile the table.
     mutating func apply(_ changes: [ShardChange]) -> Bool {
         let words = Self.lastWords(changes)
         let ids = words.map(\.id)
@@ -44,8 +44,8 @@ extension ShardIndex {
         return words
     }
 
-    /// Takes neighbouring shards off the beginning of `rest`; nil when they do not fit what is there.
-    /// `ids` are those that may be replaced; those that will be are added to `replaced`.
+    /// Removes a run of adjacent shards from the start of `rest`, or returns nil if they do not fit
+    /// the index. `ids` may be replaced, and those that will be are added to `replaced`.
     private func nextRun(
         _ rest: inout ArraySlice<Shard>, _ ids: [ShardID], _ replaced: inout [ShardID]
     ) -> ArraySlice<Shard>? {
@@ -82,7 +82,7 @@ extension ShardIndex {
         return shards
     }
 
-    /// Puts neighbouring shards in the place of those whose ranges they cover.
+    /// Replaces the shards whose ranges a run of adjacent shards covers.
     private mutating func put(_ run: ArraySlice<Shard>) {
         guard let head = run.first, let tail = run.last else { return }
         // Looked for again: the run before this one may have moved them to another block.
@@ -118,7 +118,7 @@ extension ShardIndex {
         return low < sorted.count && sorted[low] == id
     }
 
-    /// Of two sorted lists: what only the first holds.
+    /// Returns the elements of `all` that are not in `some`. Both must be sorted.
     private static func difference(_ all: [ShardID], _ some: [ShardID]) -> [ShardID] {
         var result: [ShardID] = []
         var place = 0
@@ -129,8 +129,7 @@ extension ShardIndex {
         return result
     }
 
-    /// Walks all shards: asked only about ids that were known once and are in no place where they
-    /// should be.
+    /// Scans all shards, so it is called only for known ids that are not where they were expected.
     private func contains(anyOf ids: [ShardID]) -> Bool {
         guard !ids.isEmpty else { return false }
         return blocks.contains { block in

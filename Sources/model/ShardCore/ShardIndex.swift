@@ -10,20 +10,19 @@ import KVBase
 /// Invariant: starts rise; the first is empty; each shard ends where the next starts, the last at
 /// the end of the key space. So the shards tile the table.
 public struct ShardIndex: Sendable {
-    /// The place of a shard; valid until the index changes.
+    /// The position of a shard, valid until the index changes.
     struct Position: Hashable, Sendable {
         var block: Int
         var slot: Int
     }
 
     private(set) var blocks: [ShardBlock] = []
-    /// Bytes that the first keys of all blocks but the first have in common: keys of one table
-    /// often begin alike.
+    /// The length of the prefix shared by the first keys of all blocks but the first.
     private var commonBytes = 0
-    /// Per block, the `KeyWord` of its first key behind the common bytes.
+    /// For each block, the `KeyWord` of its first key after the common prefix.
     private var fences: [UInt64] = []
     public private(set) var count = 0
-    /// Above every id that was ever in this index, so that a new shard need not be looked for.
+    /// No id in this index was ever higher, so a new shard needs no search.
     var highestID = ShardID.none
 
     init() {}
@@ -37,7 +36,7 @@ public struct ShardIndex: Sendable {
         self = index
     }
 
-    /// Takes over blocks that tile together.
+    /// Creates the index from blocks that together tile the table.
     init(blocks: [ShardBlock], highestID: ShardID) {
         self.highestID = highestID
         replace(0..<0, with: blocks, countChange: blocks.reduce(0) { $0 + $1.count })
@@ -100,7 +99,7 @@ public struct ShardIndex: Sendable {
         return Position(block: block, slot: blocks[block].slot(of: routedKey))
     }
 
-    /// The place behind `position`; the end is slot 0 of the block behind the last.
+    /// Returns the position after `position`. The end is slot 0 of the block after the last.
     func next(_ position: Position) -> Position {
         position.slot + 1 < blocks[position.block].count
             ? Position(block: position.block, slot: position.slot + 1)
@@ -118,7 +117,7 @@ public struct ShardIndex: Sendable {
         blocks[position.block].relocate(position.slot, to: location)
     }
 
-    /// Puts the shards of `new` in the place of those from `first` to before `last`, at least one.
+    /// Replaces the shards from `first` up to `last`, at least one, with those of `new`.
     mutating func splice(_ first: Position, _ last: Position, _ new: ShardBlock) {
         let tail = last.slot == 0 ? 0..<0 : last.slot..<blocks[last.block].count
         // Whole blocks are rebuilt.
@@ -146,7 +145,7 @@ public struct ShardIndex: Sendable {
         replace(range, with: merged.cut(), countChange: countChange)
     }
 
-    /// The block at `place`, when that many more shards fit in it.
+    /// Returns the block at index `place` if `room` more shards fit in it.
     private func neighbour(_ place: Int, room: Int) -> ShardBlock? {
         guard blocks.indices.contains(place),
             blocks[place].count + room <= ShardBlock.entriesMax

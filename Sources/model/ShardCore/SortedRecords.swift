@@ -2,9 +2,8 @@
 
 import KVBase
 
-/// Records in sorted chunks: found by binary search, set and removed in the time of one chunk, so
-/// that 200,000 of them can come and go. A copy shares every chunk that was not changed since.
-/// Inlinable, so that other modules use it with their types and not with any.
+/// An ordered map from ids to records, stored in chunks so that updates stay cheap with 200,000
+/// entries. Copies share unchanged chunks. It is inlinable so that other modules specialize it.
 ///
 /// Invariants: no chunk is empty; ids rise strictly within a chunk and from chunk to chunk.
 public struct SortedRecords<ID: IntegerIdentity, Record> {
@@ -113,7 +112,7 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
         return (chunk, low, low < count && chunks[chunk].ids[low] == id)
     }
 
-    /// Halves a full chunk; the last one keeps all but its newest, since ids mostly rise.
+    /// Halves a full chunk. The last chunk keeps all but its newest record, as ids mostly increase.
     @inlinable
     mutating func split(_ chunk: Int) {
         let count = chunks[chunk].ids.count
@@ -138,7 +137,7 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
 }
 
 extension SortedRecords {
-    /// The records as they were when this was asked for.
+    /// A snapshot of the records, which later changes do not affect.
     public struct Elements: BidirectionalCollection {
         public struct Index: Comparable {
             @usableFromInline var chunk: Int
@@ -222,7 +221,7 @@ extension SortedRecords.Elements: Equatable where Record: Equatable {
 }
 
 extension SortedRecords.Elements: ExpressibleByArrayLiteral {
-    /// So that `records?.elements ?? []` walks over nothing where there are none.
+    /// Allows `records?.elements ?? []`.
     @inlinable
     public init(arrayLiteral records: Record...) {
         self.init(

@@ -13,7 +13,7 @@ public enum EngineKind: UInt8, Sendable, CaseIterable, CustomStringConvertible {
     public var description: String { self == .lsm ? "LSM" : "BTREE" }
 }
 
-/// How a table's keys become routed keys, whose order the shards cut.
+/// How a table's keys become routed keys, whose order defines the shards' ranges.
 public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
     /// The routed key is the key: neighbours stay together, lists touch few shards.
     case range
@@ -41,7 +41,7 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
 
     public static let virtualRangesDefault: UInt16 = 64
     public static let virtualRangeBounds: ClosedRange<UInt16> = 2...4_096
-    /// In the encoded number of virtual ranges.
+    /// Set in the encoded number of virtual ranges if the hash function is `.slot`.
     private static let slotFlag: UInt16 = 0x8000
 
     /// The virtual range that a key belongs to; 0 for RANGE tables.
@@ -61,7 +61,7 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
     @inlinable
     public var prefixByteCount: Int { if case .range = self { 0 } else { 2 } }
 
-    /// The routed key of `key`, owned.
+    /// Returns the routed key of `key` as a new array.
     public func routedKey(_ key: UnsafeRawBufferPointer) -> Bytes {
         switch self {
         case .range: return Bytes(key)
@@ -71,7 +71,6 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The routed keys of one virtual range of a HASH table.
     public func routedRange(ofVirtualRange range: UInt16) -> KeyRange {
         guard case .hash(let count, _) = self else { return .all }
         func boundary(_ value: UInt16) -> Bytes { [UInt8(value >> 8), UInt8(value & 0xFF)] }
@@ -110,12 +109,12 @@ public struct Table: Hashable, Sendable {
         case active = 2
         /// Refused to clients; its shards are being removed.
         case dropping = 3
-        /// It is being filled from a backup: no map shows it.
+        /// The table is being restored from a backup, and no map shows it.
         case restoring = 4
     }
 
-    /// Of the table with a record for each plain key and inline hash, and one for each name that a
-    /// table claims. A controller makes it when a router asks for it first; clients cannot name it.
+    /// The name of the keyspace table, which has a record for each plain key, inline hash and table
+    /// name. It is created when a router first asks for it, and clients cannot name it.
     public static let ofNames = "_keys"
 
     public var id: TableID
@@ -125,10 +124,9 @@ public struct Table: Hashable, Sendable {
     /// Replicas of the groups it lives on: 3 or 5 (1 for development clusters).
     public var replicas: UInt8
     public var state: State
-    /// Of writes that do not say it themselves.
+    /// The acknowledgement level of writes that do not specify one.
     public var acks: WriteAcks
-    /// Of a quorum table, for `replicas` copies; it lives on groups that are not led. Nil: a leader
-    /// orders the writes of each group.
+    /// Set for a quorum table, which lives on leaderless groups. Nil for a Raft table.
     public var quorum: QuorumPolicy?
     /// It was an inline hash, so DEL needs only the permission to write. Recorded from format
     /// version 6 on.
@@ -138,10 +136,10 @@ public struct Table: Hashable, Sendable {
     public var renamedAt: UInt64 = 0
     /// Nil if rules may spread the table. Format version 7.
     public var colocation: Colocation?
-    /// Format version 7.
+    /// How far a `MULTI` block is atomic in this table. Format version 7.
     public var transactionScope = TransactionScope.block
 
-    /// In the byte of the state: options that the first tables do not have stand behind it.
+    /// Set in the encoded state if options follow that the first release does not have.
     private static let optionsFlag: UInt8 = 128
 
     public init(
@@ -158,7 +156,7 @@ public struct Table: Hashable, Sendable {
         self.quorum = quorum
     }
 
-    /// Options that are all as in the first tables are left out.
+    /// Omits the options if they all have the values of the first release.
     public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(name)
@@ -200,7 +198,7 @@ public struct Table: Hashable, Sendable {
         acks = .majority
         quorum = nil
         guard byte & Self.optionsFlag != 0 else { return }
-        // Newer programs may have more to say behind it.
+        // Newer programs may append further options.
         var options = ByteReader(try reader.readSlice())
         acks = try options.readEnum()
         if !options.isAtEnd, try options.readBool() { quorum = try QuorumPolicy(from: &options) }

@@ -22,7 +22,7 @@ public struct QuorumTableOptions: Hashable, Sendable {
         self.isWeak = isWeak
     }
 
-    /// A majority each, unless it is said. Throws what to ask for instead.
+    /// Read and write quorums default to a majority. The error says what to request instead.
     public func terms(copies: Int) throws(DatabaseError) -> QuorumPolicy {
         let terms = QuorumPolicy(
             copies: copies, writes: writes ?? copies / 2 + 1, reads: reads ?? copies / 2 + 1,
@@ -32,7 +32,7 @@ public struct QuorumTableOptions: Hashable, Sendable {
     }
 
     func encode(into writer: inout ByteWriter) {
-        // No table has so many copies: too many stay too many.
+        // Clamping is safe, because an excessive quorum stays excessive.
         writer.write(UInt8(clamping: writes ?? 0))
         writer.write(UInt8(clamping: reads ?? 0))
         writer.write(conflicts.rawValue)
@@ -51,28 +51,25 @@ public struct QuorumTableOptions: Hashable, Sendable {
 }
 
 public enum TableRequest: Hashable, Sendable {
-    /// `splitPoints`: start keys of the second and later shards of a RANGE table, in rising order.
-    /// `ifMissing`: an existing table of the name is success (what HSET on a new name asks).
+    /// `splitPoints`: start keys of the second and later shards of a RANGE table, in ascending
+    /// order. `ifMissing`: an existing table of the name is success (what HSET on a new name asks).
     case create(
         name: String, partitioning: Partitioning, engine: EngineKind, replicas: UInt8?,
         splitPoints: [Bytes], ifMissing: Bool, acks: WriteAcks = .majority,
         quorum: QuorumTableOptions? = nil)
     case drop(name: String)
-    /// Make a table of the inline hash of that name, which has outgrown its record or is to be used
-    /// as a table.
+    /// Promotes the inline hash of this name to a table, as when it has outgrown its record.
     case grow(name: String)
-    /// Nothing but an answer: when it comes, the asker's map is at least as new as when it asked.
-    /// A router asks before it says that a table does not exist.
+    /// Changes nothing. When the response arrives, the sender's map is at least as new as at the
+    /// time of the request. A router asks before it reports that a table does not exist.
     case confirmMap
-    /// A number that no other process ever gets, for the sequencers of a router's writes to quorum
-    /// tables (`QuorumOperation.Clock`). It stands behind the error of the answer, a `NodeID`, when
-    /// there is none.
+    /// Requests a cluster-unique number for the sequencers of a router's quorum writes
+    /// (`QuorumOperation.Clock`). On success, it follows the response's error field as a `NodeID`.
     case number
     /// Deletes the keys of a database, but not its tables. After `.refused` nothing was deleted, because a shard is
     /// moving or changing, and the request may be repeated. Format version 6.
     case flush(DatabaseID)
 
-    /// Changes nothing more when it is done twice.
     public var isRepeatable: Bool {
         switch self {
         case .create(_, _, _, _, _, let ifMissing, _, _): ifMissing

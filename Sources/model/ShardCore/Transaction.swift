@@ -2,14 +2,14 @@
 
 import KVBase
 
-/// Valid as long as the bytes that it was read from.
+/// A view of an encoded transaction. It must not outlive the bytes that it was read from.
 public struct Transaction {
-    /// A record that must be as it was, else nothing happens.
+    /// A record that must be unchanged for the transaction to take effect.
     public struct Watched {
         public var shard: ShardID
         public var epoch: Epoch
         public var key: UnsafeRawBufferPointer
-        /// `.zero`: there was none.
+        /// The expected version, or `.zero` if the record must not exist.
         public var sequencer: Sequencer
 
         public init(
@@ -23,7 +23,7 @@ public struct Transaction {
     }
 
     public var watched: [Watched]
-    /// In order; each sees what those before it did. No lists, and no transactions.
+    /// The operations run in order and see earlier effects. Lists and transactions are not allowed.
     public var operations: [ClientOperation]
     /// Only in a request, from format version 6: an `execute`, whose keys `operations` do not use. It is encoded and
     /// answered after them.
@@ -86,14 +86,14 @@ public struct Transaction {
     }
 }
 
-/// What one operation of a transaction is answered: as it would be alone. Valid as long as the bytes that it was
-/// read from.
+/// The response to one operation of a transaction, the same as if it had run alone. It must not
+/// outlive the bytes that it was read from.
 public struct TransactionAnswer {
     public var error: ErrorCode?
-    /// There is a record, or was one before.
+    /// Whether the record exists, or existed before the write.
     public var found: Bool
     public var sequencer: Sequencer
-    /// Of an error its message.
+    /// The result or, for an error, its message.
     public var payload: UnsafeRawBufferPointer
 
     public init(
@@ -124,7 +124,7 @@ public struct TransactionAnswer {
         payload = try reader.readSlice()
     }
 
-    /// The answer to a whole transaction.
+    /// Decodes the response to a whole transaction.
     public static func list(
         _ bytes: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> [TransactionAnswer] {
@@ -138,7 +138,7 @@ public struct TransactionAnswer {
 }
 
 extension ByteWriter {
-    /// In front of the operations of a transaction, which follow as they are written alone.
+    /// Writes the header of a transaction. Its operations follow in their usual encoding.
     public mutating func writeTransaction(watched: [Transaction.Watched], operations: Int) {
         write(list: watched) { writer, watched in
             writer.write(watched.shard)

@@ -2,13 +2,13 @@
 
 import KVBase
 
-/// What was asked for, and what came of it.
+/// Counters of requests and their results.
 public struct Usage: Hashable, Sendable {
-    /// On single records, and pages of lists.
+    /// The number of single-record operations and list pages.
     public var operations: UInt64 = 0
-    /// That these operations named, or lists have brought.
+    /// The number of records that those operations named or listed.
     public var records: UInt64 = 0
-    /// Of keys and values: of requests, and of answers.
+    /// The size of the keys and values in requests, and in responses.
     public var receivedBytes: UInt64 = 0
     public var sentBytes: UInt64 = 0
     public var nodeTime = NodeTime()
@@ -54,7 +54,7 @@ public struct Usage: Hashable, Sendable {
             + ",\"node_timed_ns\":\(nodeTime.timed),\"node_weight\":\(nodeTime.weight)"
     }
 
-    /// What reports are ordered by.
+    /// The value by which reports are sorted.
     fileprivate var rank: UInt64 { effort &+ nodeTime.nominal }
 
     /// A router's estimated work, in nanoseconds. Routers only forward requests, so counts predict it.
@@ -76,8 +76,8 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         }
     }
 
-    /// A sum, and what it was when the last span began and the one before it: of that one is told, so that it is never
-    /// empty.
+    /// A total, with its values at the start of the last two spans. Reports count from the earlier
+    /// one, so they are never empty.
     private struct Account: Sendable {
         var sum = Usage()
         var newer = Usage()
@@ -95,9 +95,9 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
     }
 
     private let countMax: Int
-    /// For look-up, and sorted where they are told.
+    /// For look-up only. Reports sort the entries.
     private var accounts: [Key: Account] = [:]
-    /// Of keys that had to make room.
+    /// The combined usage of evicted keys.
     private var others = Account()
 
     public init(countMax: Int = 10_000) { self.countMax = countMax }
@@ -114,13 +114,13 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         }
     }
 
-    /// Those that take up most first.
+    /// Returns the rows, busiest first.
     private func lines(_ usage: (Account) -> Usage) -> [Line] {
         accounts.map { Line(key: $0.key, usage: usage($0.value)) }
             .sorted { ($1.usage.rank, $0.key) < ($0.usage.rank, $1.key) }
     }
 
-    /// A new span begins. Keys that nothing was added to in the last two are forgotten.
+    /// Begins a new span, and forgets the keys that were idle during the last two.
     public mutating func turn() {
         accounts = accounts.compactMapValues { account in
             guard !account.recent.isNothing else { return nil }
@@ -131,7 +131,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         others.turn()
     }
 
-    /// In this span and the last: the `count` that take up most, those first, and the sum of the rest.
+    /// Returns the `count` busiest keys of this span and the last, and the sum of the others.
     public func busiest(_ count: Int) -> (lines: [Line], rest: Usage) {
         let lines = lines(\.recent).filter { !$0.usage.isNothing }
         var rest = others.recent
@@ -139,7 +139,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         return (Array(lines.prefix(count)), rest)
     }
 
-    /// Since each was last forgotten, the `count` with the largest sums in order of their keys.
+    /// Returns the `count` keys with the largest totals since they were added, in key order.
     public func largest(_ count: Int) -> [Line] {
         lines(\.sum).prefix(count).sorted { $0.key < $1.key }
     }
@@ -162,7 +162,7 @@ public struct TableUsage: Sendable {
             nodeTime: nodeTime)
     }
 
-    /// What was gathered, for the book; from now on it is `table` that is used.
+    /// Switches to `table`, and returns the usage accumulated until now.
     public mutating func turn(to table: TableID) -> Usage {
         defer { (self.table, usage) = (table, Usage()) }
         return usage
@@ -181,8 +181,8 @@ public struct UsageSpan: Sendable {
         older = newer
     }
 
-    /// True when another one begins, and with it the next of `UsageTotals`. `busy`: how long the loop was at work since it
-    /// started, in nanoseconds.
+    /// Returns true when a new span begins, for `UsageTotals` too. `busy` is the loop's total
+    /// working time, in nanoseconds.
     public mutating func turn(now: Instant, busy: UInt64) -> Bool {
         guard now - newer.at >= Self.shortest else { return false }
         (older, newer) = (newer, (now, busy))

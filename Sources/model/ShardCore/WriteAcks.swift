@@ -1,16 +1,17 @@
-// Who has to have a write on its disk before the client is answered.
+// Which replicas must have a write on disk before it is acknowledged.
 
 import KVBase
 
-/// docs/develop/consistency.md says what each of them promises. Raw values are written: never renumber.
+/// Which replicas must have a write before it is acknowledged; see docs/develop/consistency.md. The
+/// raw values are stored, so they must never change.
 public enum WriteAcks: UInt8, Sendable, CaseIterable, CustomStringConvertible {
     case majority = 0
-    /// The leader alone, as long as no other can exist. A majority follows; until then the write may be lost.
+    /// Only the leader, while no other can exist. The write may be lost until a majority has it.
     case leader = 1
     /// All replicas that vote.
     case all = 2
 
-    /// As people write it, in small letters or in capitals.
+    /// Parses the name in lower or upper case.
     public init?(name: String) {
         guard let known = Self.allCases.first(where: { $0.description == name.lowercased() })
         else { return nil }
@@ -27,7 +28,7 @@ public enum WriteAcks: UInt8, Sendable, CaseIterable, CustomStringConvertible {
 }
 
 extension OperationFlags {
-    /// Of a write.
+    /// The acknowledgement level that these flags request for a write.
     public var acks: WriteAcks {
         contains(.acksAll) ? .all : contains(.acksLeader) ? .leader : .majority
     }
@@ -42,8 +43,8 @@ extension OperationFlags {
 }
 
 extension ClientOperation {
-    /// Who has to have it. A leader knows what became of a write that depends on the record before it once that is
-    /// applied, and a majority has it then.
+    /// The effective acknowledgement level. The outcome of a write that depends on the previous
+    /// record is known only once it is applied, and by then a majority has it.
     public var acks: WriteAcks {
         let asked = flags.acks
         guard asked == .leader else { return asked }
@@ -51,7 +52,7 @@ extension ClientOperation {
         return isBlind ? .leader : .majority
     }
 
-    /// How old the state may be that answers a read with `.stale`.
+    /// Returns the maximum age of the state from which a `.stale` read may be served.
     public func ageMax() throws(DatabaseError) -> Nanoseconds {
         var reader = ByteReader(value)
         let age = Nanoseconds(try reader.readUInt64())

@@ -5,13 +5,13 @@ import KVBase
 /// Asks the leader of a group about writes that were sent to one of an earlier term.
 public struct WriteInquiry: Hashable, Sendable {
     public struct Write: Hashable, Sendable {
-        /// The router's, for the answer.
+        /// The router's token, which the response returns.
         public var token: UInt32
         public var serial: UInt32
-        /// Of a write to the group that had been answered when this one left, 0 for none: whoever knows it
-        /// knows what came after it.
+        /// A write to the group that was already acknowledged when this one was sent, or 0. A
+        /// leader that remembers it also knows all later writes.
         public var after: UInt32
-        /// Reads of the key came before it and are not answered either.
+        /// Whether earlier reads of the key are still unanswered, and so need the previous record.
         public var wantsPrevious: Bool
 
         public init(token: UInt32, serial: UInt32, after: UInt32, wantsPrevious: Bool = false) {
@@ -22,11 +22,11 @@ public struct WriteInquiry: Hashable, Sendable {
         }
     }
 
-    /// Most writes of one inquiry: it and its answer fit a frame.
+    /// The most writes in one inquiry, so that it and its response each fit a frame.
     public static let writesMax = 65_536
 
     public var group: GroupID
-    /// As in `RequestNumber`.
+    /// The router's id, as in `RequestNumber`.
     public var router: UInt64
     /// The term of the leader that is asked. The writes were sent in earlier ones.
     public var term: Term

@@ -2,25 +2,26 @@
 
 import KVBase
 
-/// A number with 17 digits behind the point and up to 4,930 before it, which is about the range of Redis.
+/// A number with 17 digits after the point and up to 4,930 before it, which is about the range of
+/// Redis.
 public struct DecimalNumber: Hashable, Sendable {
     private static let digits = 17
     private static let base: Int64 = 100_000_000_000_000_000
     private static let limbsMax = 1 + 290
-    /// As long as Redis reads.
+    /// The longest text that Redis accepts as a number.
     private static let textBytesMax = 5_119
 
-    /// To the base 10^17, the lowest first: what stands behind the point, then the whole part. All have the
-    /// number's sign; the last one is not 0.
+    /// Digits in base 10^17, lowest first, starting with the fraction. All have the number's sign,
+    /// and the last is not 0.
     private var limbs: [Int64] = []
 
-    /// Larger than any text of digits: what is read from "inf", or a sum.
+    /// Whether the value exceeds any finite number, as "inf" or an overflowing sum does.
     var isInfinite: Bool { limbs.count > Self.limbsMax }
 
     private init(limbs: [Int64]) { self.limbs = limbs }
 
-    /// Nil when `text` is no number, or too large for one. Takes a sign, a point, an exponent and "inf".
-    /// Digits behind the 17th are rounded, a half to the even one.
+    /// Fails if `text` is not a number, or too large. Accepts a sign, a point, an exponent and
+    /// "inf". Digits after the 17th decimal are rounded half to even.
     init?(_ text: UnsafeRawBufferPointer) {
         guard text.count <= Self.textBytesMax else { return nil }
         var rest = text[...]
@@ -41,7 +42,7 @@ public struct DecimalNumber: Hashable, Sendable {
 
         let digits = (whole + fraction).drop { $0 == 0 }
         guard !digits.isEmpty else { return }
-        // So many of them stand before the point.
+        // The number of digits before the point.
         let wholeCount = digits.count - fraction.count + exponent
         guard wholeCount <= (Self.limbsMax - 1) * Self.digits else { return nil }
         // Counted from the lowest digit that is kept. Each multiple of 17 ends a limb.
@@ -57,7 +58,7 @@ public struct DecimalNumber: Hashable, Sendable {
             }
         }
         while limbs.last == 0 { limbs.removeLast() }
-        // What begins behind the 18th place is less than half.
+        // Digits that begin after the 18th decimal are less than half.
         guard wholeCount + Self.digits >= 0, let next = digits.dropFirst(places).first else {
             return
         }
@@ -68,7 +69,7 @@ public struct DecimalNumber: Hashable, Sendable {
         }
     }
 
-    /// Reads what a command is to add. `isField`: for HINCRBYFLOAT, which has words of its own.
+    /// Parses a command's increment. `isField` selects the error messages of HINCRBYFLOAT.
     public init(increment text: UnsafeRawBufferPointer, isField: Bool) throws(DatabaseError) {
         guard let number = DecimalNumber(text) else { throw .notANumber(isField: false) }
         guard !number.isInfinite else {
@@ -94,7 +95,7 @@ public struct DecimalNumber: Hashable, Sendable {
         return DecimalNumber(limbs: sum)
     }
 
-    /// Without zeros that say nothing.
+    /// The decimal text, without insignificant zeros.
     public var text: Bytes {
         func padded(_ limb: Int64) -> String {
             let text = "\(limb.magnitude)"
@@ -119,14 +120,14 @@ public struct DecimalNumber: Hashable, Sendable {
         return first == UInt8(ascii: "-") ? -1 : 1
     }
 
-    /// Their values.
+    /// Consumes leading digits, and returns their values.
     private static func takeDigits(_ rest: inout Rest) -> Bytes {
         let digits = rest.prefix { 0x30...0x39 ~= $0 }
         rest.removeFirst(digits.count)
         return digits.map { $0 - 0x30 }
     }
 
-    /// 0 when there is none, nil when it has no digits.
+    /// Consumes an exponent. Returns 0 if there is none, and nil if it has no digits.
     private static func takeExponent(_ rest: inout Rest) -> Int? {
         guard let first = rest.first, first | 0x20 == UInt8(ascii: "e") else { return 0 }
         rest.removeFirst()

@@ -1,11 +1,10 @@
-// What readers are told of an inline hash: the fields that they ask for, and of those the ones that
-// are there.
+// The part of an inline hash that a read returns: the requested fields that exist.
 
 import KVBase
 
-/// Fields that a reader asks for. Valid as long as the bytes that it was read from.
+/// The hash fields that a read asks for. It must not outlive the bytes that it was read from.
 public struct FieldNames {
-    /// By rising name; nil: all fields.
+    /// The remaining names in ascending order, or nil for all fields.
     private var names: ArraySlice<UnsafeRawBufferPointer>?
 
     public static var all: FieldNames { FieldNames() }
@@ -35,7 +34,7 @@ public struct FieldNames {
     /// No further field is asked for.
     fileprivate var isAtEnd: Bool { names?.isEmpty ?? false }
 
-    /// Whether the field is asked for. Fields have to come by rising name, each once.
+    /// Whether the field is requested. Fields must be passed in ascending order, each once.
     fileprivate mutating func take(_ field: UnsafeRawBufferPointer) -> Bool {
         if areAll { return true }
         while let name = names?.first {
@@ -49,10 +48,10 @@ public struct FieldNames {
 
 /// Some fields of an inline hash.
 public struct HashExcerpt: Hashable, Sendable {
-    /// The record as it would be with these fields alone, and perhaps with none: its flags byte and what lies behind
-    /// that. The deadlines are those of the whole hash.
+    /// The record as it would be with only these fields, from its flags byte on. The expiry times
+    /// are those of the whole hash.
     public let body: Bytes
-    /// The first deadline of these fields.
+    /// The earliest expiry time of these fields.
     public let end: Timestamp
 }
 

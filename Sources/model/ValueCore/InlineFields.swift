@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// Valid as long as the value that it was made from.
+/// The decoded fields of an inline hash. It must not outlive the value that it was made from.
 public struct InlineFields {
     /// Sorted by name, without expired fields.
     public private(set) var all: [InlineHash.Field] = []
 
-    /// Those of a missing hash.
+    /// Creates the empty fields of a missing hash.
     public init() {}
 
     /// Throws `.wrongKind` for a value of another type.

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Valid as long as the bytes that it was made from.
+/// An update of one hash field. It must not outlive the bytes that it was made from.
 public struct FieldUpdate {
     public var name: UnsafeRawBufferPointer
     public var update: ValueUpdate
@@ -14,12 +14,12 @@ public struct FieldUpdate {
 }
 
 extension InlineHash {
-    /// Most bytes that the updates of one command make and answer together. Only one that names a large field many
-    /// times over comes to that.
+    /// Limits the bytes that one command's updates produce and return. Only a command that names a
+    /// large field many times reaches it.
     static let workBytesMax = 4 * Limits.valueBytesMax
 
-    /// Does all updates or, with an error, none. Those of one field take effect one after the other.
-    /// `options`: what must hold for each field before the first of them (`ifAbsent`, `ifPresent`).
+    /// Applies all updates or, on an error, none. Updates of one field apply in order. `options`
+    /// (`ifAbsent`, `ifPresent`) must hold for each field before its first update.
     func apply(
         _ updates: [FieldUpdate], _ options: UpdateOptions, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
@@ -84,12 +84,12 @@ extension InlineHash {
         return outcome
     }
 
-    /// A table does not expire as a whole.
+    /// A hash with its own expiry time is never large, since a table cannot expire as a whole.
     private func isLarge(_ byteCount: Int) -> Bool {
         deadline == .never && byteCount > Limits.smallHashBytes
     }
 
-    /// Writes the same fields with another deadline of the hash.
+    /// Rewrites the same fields with a new expiry time for the hash.
     func renewed(
         until deadline: Timestamp, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome.Effect {

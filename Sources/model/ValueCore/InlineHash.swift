@@ -5,8 +5,8 @@
 // Field: count of the name (1-4) | twice the count of the value, one more with a deadline (1-4) | name | value,
 // as it lies behind a flags byte: [deadline 8], content.
 //
-// The record's deadline is when nothing is left: the hash's own, or the latest of its fields' if all have one
-// and that comes first. So nobody need unpack a hash to know whether it is there.
+// The record expires when nothing is left: at the hash's own expiry time, or at the latest of its
+// fields' if all have one and that is earlier. Existence can thus be tested without decoding.
 
 import KVBase
 
@@ -15,11 +15,11 @@ public struct InlineHash {
     public struct Field {
         public var name: UnsafeRawBufferPointer
         public var value: StoredValue
-        /// All of it.
+        /// The field's whole encoding.
         var bytes: UnsafeRawBufferPointer
     }
 
-    /// Goes over the fields that are there at a time.
+    /// Iterates over the fields that have not expired at a given time.
     public struct Fields {
         private var reader: ByteReader
         private let time: Timestamp
@@ -53,17 +53,17 @@ public struct InlineHash {
         }
     }
 
-    /// The hash's own, whatever its fields have.
+    /// The hash's own expiry time, regardless of those of its fields.
     public let deadline: Timestamp
     let bytes: UnsafeRawBufferPointer
 
-    /// One without fields.
+    /// Creates a hash without fields.
     init() {
         deadline = .never
         bytes = UnsafeRawBufferPointer(start: nil, count: 0)
     }
 
-    /// Throws `.wrongKind` for what is no hash.
+    /// Throws `.wrongKind` if the value is not a hash.
     public init(_ value: StoredValue) throws(DatabaseError) {
         if value.kind == .pagedHash { throw .isPagedHash }
         try value.expect(.hash)
@@ -103,7 +103,7 @@ public struct InlineHash {
 }
 
 extension StoredValue {
-    /// When the first part of it is over: the value, or a field of a hash.
+    /// The earliest time at which the value, or any field of a hash, expires.
     public func firstDeadline() throws(DatabaseError) -> Timestamp {
         guard kind == .hash else { return deadline }
         var first = deadline

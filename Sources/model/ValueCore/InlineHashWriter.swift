@@ -5,7 +5,7 @@ import KVBase
 /// Builds an inline hash in field name order.
 struct InlineHashWriter {
     private var writer: ByteWriter
-    /// Fields that stay as they are and lie side by side: copied together.
+    /// A run of adjacent unchanged fields, which are copied together.
     private var kept = UnsafeRawBufferPointer(start: nil, count: 0)
     /// The latest deadline of a field; nil without any field.
     private var last: Timestamp?
@@ -35,7 +35,7 @@ struct InlineHashWriter {
         try value.withStored { (value) throws(DatabaseError) in value.write(into: &writer) }
     }
 
-    /// A hash without fields is none. `deadline`: the hash's own.
+    /// Finishes the hash with its own expiry time, `deadline`. A hash without fields is removed.
     mutating func finish(_ deadline: Timestamp) throws(DatabaseError) -> ValueOutcome.Effect {
         writer.writeRaw(kept)
         guard let last else { return .removed }

@@ -3,7 +3,7 @@
 import KVBase
 
 extension Int64 {
-    /// Nil unless `text` is just what the number is written as: no plus, no zero in front, no space.
+    /// Fails unless `text` is the number's canonical form: no plus sign, leading zero or space.
     public init?(canonical text: UnsafeRawBufferPointer) {
         guard text.count <= 20, let number = Int64(String(decoding: text, as: UTF8.self)),
             "\(number)".utf8.elementsEqual(text)

@@ -6,7 +6,7 @@
 import KVBase
 
 public struct PagedHashExpiry: Sendable {
-    /// What EXPIRE sets.
+    /// The hash's own expiry time, which EXPIRE sets.
     public var own: Timestamp
     /// The latest deadline of the fields; `.never` unless all have one.
     public var lastField: Timestamp
@@ -29,7 +29,7 @@ public struct PagedHashExpiry: Sendable {
         }
     }
 
-    /// What it takes at the end of the content.
+    /// The size of the expiry times at the end of the content.
     public var byteCount: Int { deadline == .never ? 0 : 16 }
 
     private var deadline: Timestamp { min(own, lastField) }
@@ -54,7 +54,7 @@ extension StoredValue {
         }
     }
 
-    /// The effect of giving it that `ownDeadline`.
+    /// Returns the effect of setting the hash's `ownDeadline`.
     func renewed(until deadline: Timestamp, at time: Timestamp) throws(DatabaseError)
         -> ValueOutcome.Effect
     {

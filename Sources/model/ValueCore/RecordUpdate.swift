@@ -2,28 +2,29 @@
 
 import KVBase
 
-/// Valid as long as the bytes that it was made from.
+/// An update of a Redis key's record. It must not outlive the bytes that it was made from.
 public struct RecordUpdate {
     public enum Action {
-        /// Of the value as a whole: what reads it wants a string, all else takes any kind but a table.
+        /// Updates the whole value. Updates that read it need a string; others accept any kind but
+        /// a table.
         case value(ValueUpdate)
-        /// Of fields of a hash, which comes into being with its first field and goes with its last. `ifAbsent` and
-        /// `ifPresent` must hold for each of them, else all stay as they are.
+        /// Updates fields of a hash, which is created with its first field and removed with its
+        /// last. `ifAbsent` and `ifPresent` must hold for every field, or none changes.
         case fields([FieldUpdate], UpdateOptions = [])
-        /// The name becomes that of a table, unless it has a value or a newer table has it. `into`:
-        /// only if it is that of an inline hash, whose fields go to this shard
-        /// (`ReplicaStore.grow`). It has all keys of the table, and is in the same group.
+        /// Claims the key for a table, unless it has a value or a newer table has it. With `into`,
+        /// the key must be an inline hash, whose fields move to that shard (`ReplicaStore.grow`),
+        /// which covers the whole table and is in the same group.
         case claim(TableID, into: ShardID = .none)
-        /// Does nothing unless the name is that of this table.
+        /// Releases the key if this table has claimed it, and otherwise does nothing.
         case release(TableID)
-        /// Puts what another name has. `ifAbsent`, `ifPresent`: whether there is a value.
+        /// Stores the value of another key. `ifAbsent` and `ifPresent` test for an existing value.
         case replace(StoredValue, UpdateOptions = [])
-        /// Removes what is over, be it the value or fields of a hash, and nothing else.
+        /// Removes only what has expired, whether the value or fields of a hash.
         case expire
     }
 
     public var action: Action
-    /// A table that was dropped: names that it claims count as free.
+    /// A dropped table, whose claims on names count as free.
     public var gone: TableID
 
     public init(_ action: Action, gone: TableID = .none) {
@@ -31,7 +32,7 @@ public struct RecordUpdate {
         self.gone = gone
     }
 
-    /// Without the present record it cannot be applied. Nor can any other to a name that may be a table's.
+    /// Whether the update needs the current record. Any update does if the key may name a table.
     public var needsPresent: Bool {
         switch action {
         case .value(let update): update.needsPresent
@@ -40,8 +41,8 @@ public struct RecordUpdate {
         }
     }
 
-    /// Decides alike on every replica. `record`: as of the operation before, nil for none. An error leaves it as it
-    /// is. `.malformed` says that it is damaged, here and perhaps nowhere else; any other one is the answer.
+    /// Applies the update to `record`, or to nil if there is none, identically on every replica. An
+    /// error leaves it unchanged. `.malformed` means local damage; any other error is the response.
     public func apply(
         to record: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {

@@ -10,7 +10,7 @@ public enum ValueKind: UInt8, Sendable {
     case string = 0
     /// Fields with values, packed into one content.
     case hash = 1
-    /// The name is that of a table, whose records are elsewhere.
+    /// The key is the name of a table, whose records are elsewhere.
     case table = 2
     // From format version 6. CollectionCore defines their content, which begins with `StoredValue.pageOwner`.
     case list = 3
@@ -39,15 +39,15 @@ public enum ValueKind: UInt8, Sendable {
     }
 }
 
-/// A value where it lies. Valid as long as those bytes.
+/// A view of a stored value. It must not outlive the bytes that it was read from.
 public struct StoredValue {
     /// Bits of the flags byte; the lowest one is `StorageLayout.tombstoneFlag`.
     public static let deadlineFlag: UInt8 = 2
     public static let kindBits: UInt8 = 60
-    /// Most bytes beyond `Limits.valueBytesMax`: the deadlines of a hash.
+    /// The most bytes beyond `Limits.valueBytesMax`, which the expiry times of a hash take.
     public static let overheadMax = 16
-    /// Of the content of a page from format version 7, which can hold a field with a value of the largest size. It must fit
-    /// into the value of a `store` operation.
+    /// The size limit of a page's content from format version 7, which fits a field with the
+    /// largest value. It must fit into the value of a `store` operation.
     public static let pageBytesMax = Limits.valueBytesMax + (62 << 10)
 
     public static func contentBytesMax(isLargePage: Bool) -> Int {
@@ -55,7 +55,7 @@ public struct StoredValue {
     }
 
     public var kind: ValueKind
-    /// From the next millisecond on there is nothing here.
+    /// The expiry time. The value is gone from the next millisecond on.
     public var deadline: Timestamp
     public var content: UnsafeRawBufferPointer
 
@@ -67,7 +67,7 @@ public struct StoredValue {
         self.content = content
     }
 
-    /// Reads what stands behind a flags byte.
+    /// Reads the bytes that follow a flags byte.
     public init(flags: UInt8, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         guard flags < 64, let kind = ValueKind(rawValue: (flags & Self.kindBits) >> 2)
         else { throw DatabaseError(.malformed, "corrupt record: invalid value flags \(flags)") }
@@ -83,17 +83,16 @@ public struct StoredValue {
         kind.rawValue << 2 | (deadline == .never ? 0 : Self.deadlineFlag)
     }
 
-    /// Appends what stands behind the flags byte.
+    /// Appends the bytes that follow the flags byte.
     public func write(into writer: inout ByteWriter) {
         if deadline != .never { writer.write(deadline.milliseconds) }
         writer.writeRaw(content)
     }
 
-    /// Its deadline is past.
     public func isOver(at time: Timestamp) -> Bool { time > deadline }
 
-    /// What a command finds that names this record: nothing once it is over, nor where the table `gone` was.
-    /// Throws `.isTable` for any other table.
+    /// Returns the value as a command sees it: nothing if it has expired or is the claim of the
+    /// dropped table `gone`. Throws `.isTable` for any other table.
     public func found(at time: Timestamp, gone: TableID = .none) throws(DatabaseError)
         -> StoredValue?
     {
@@ -125,7 +124,7 @@ public struct StoredValue {
 }
 
 extension ByteReader {
-    /// Of a table that there is or was.
+    /// Reads the table id from a claim, whether or not the table still exists.
     mutating func readTable() throws(DatabaseError) -> TableID {
         let table: TableID = try read()
         guard table != .none else {
@@ -151,7 +150,7 @@ public struct NewValue: Hashable, Sendable {
         self.init(kind: value.kind, deadline: value.deadline, content: Bytes(value.content))
     }
 
-    /// Lends it as a stored one, which can write itself.
+    /// Lends the value as a `StoredValue`, which can encode itself.
     public func withStored<Result>(
         _ body: (StoredValue) throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {

@@ -4,10 +4,10 @@ import KVBase
 
 /// A query by TTL or one of the seven related commands.
 public struct TTLQuery: Hashable, Sendable {
-    /// When, not how long (EXPIRETIME).
+    /// Whether the query asks for the expiry time (EXPIRETIME) rather than the remaining time.
     public var asksMoment: Bool
     public var inSeconds: Bool
-    /// Of a field, where seconds are rounded up; those of a name are rounded to the nearest.
+    /// Whether it concerns a field. Seconds are then rounded up, and for a key to the nearest.
     public var isField: Bool
 
     public init(asksMoment: Bool, inSeconds: Bool, isField: Bool) {
@@ -16,7 +16,7 @@ public struct TTLQuery: Hashable, Sendable {
         self.isField = isField
     }
 
-    /// -2: there is no value; -1: it has no deadline. Of a hash its own counts.
+    /// Returns -2 if there is no value, and -1 if it never expires. A hash reports its own expiry.
     public func answer(
         _ value: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> Int64 {

@@ -30,12 +30,12 @@ enum ActionCode: UInt8 {
     case replace = 4
     case expire = 5
 
-    /// Beside the code: a table that is gone follows.
+    /// Set in the encoded code if the id of a dropped table follows.
     static let goneFlag: UInt8 = 128
 }
 
 extension ValueUpdate {
-    /// Of one without bytes: code and options.
+    /// The size of an update without data: its code and options.
     static let byteCountMin = 2
 
     public func encode(into writer: inout ByteWriter) {
@@ -182,7 +182,7 @@ extension RecordUpdate {
 }
 
 extension StoredValue {
-    /// It may be put in another record.
+    /// Checks that the value may be stored in another record.
     fileprivate func check() throws(DatabaseError) {
         switch kind {
         case .string:

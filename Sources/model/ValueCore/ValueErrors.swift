@@ -7,7 +7,7 @@ extension DatabaseError {
     public static let wrongKind = DatabaseError(
         .wrongKind, "Operation against a key holding the wrong kind of value")
 
-    /// A table was to have the name.
+    /// A table was to be created under the name of a hash.
     public static let isHash = DatabaseError(.tableExists, "there is a hash of that name")
 
     /// Only a leader's evaluation reads the pages of a hash.
@@ -21,20 +21,20 @@ extension DatabaseError {
     public static let conversionMetMove = DatabaseError(
         .tableNotFound, "cannot convert the hash to a table during a split or move; try again")
 
-    /// One was to become a table.
+    /// The hash that was to become a table does not exist.
     static let noHash = DatabaseError(.tableNotFound, "there is no hash of that name")
 
-    /// For whoever knows tables: `table` reads the id.
+    /// An error that carries the table's id, which `table` reads back.
     public static func isTable(_ table: TableID) -> DatabaseError {
         DatabaseError(.isTable, LegacyText.isTablePrefix + "\(table)")
     }
 
-    /// The table that has the name which a value was to have.
+    /// The table that occupies the name under which a value was to be stored.
     public var table: TableID? {
         code == .isTable ? LegacyText.tableID(inIsTable: message).map { TableID($0) } : nil
     }
 
-    /// `isField`: fields of tables and hashes have words of their own.
+    /// `isField` selects the message for fields of tables and hashes.
     static func notAnInteger(isField: Bool) -> DatabaseError {
         DatabaseError(
             .invalidRequest,

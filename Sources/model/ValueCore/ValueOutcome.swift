@@ -5,19 +5,18 @@ import KVBase
 public struct ValueOutcome: Hashable, Sendable {
     public enum Effect: Hashable, Sendable {
         case unchanged
-        /// There may have been nothing.
+        /// The value is removed, if there was one.
         case removed
         case put(NewValue)
     }
 
     public var effect = Effect.unchanged
     public var answer: ValueAnswer
-    /// To the updates of fields of a hash, in their order.
+    /// The responses to the updates of hash fields, in their order.
     public var fields: [ValueAnswer] = []
 
     init(_ answer: ValueAnswer) { self.answer = answer }
 
-    /// Of a name that becomes that of a table.
     public static func claimed(by table: TableID) -> ValueOutcome {
         var id = ByteWriter()
         id.write(table)
@@ -28,22 +27,22 @@ public struct ValueOutcome: Hashable, Sendable {
 }
 
 public struct ValueAnswer: Hashable, Sendable {
-    /// There was a value. Means nothing when it was not looked at.
+    /// Whether there was a value. It is meaningless if the update did not read the record.
     public var existed: Bool
-    /// The options held.
+    /// Whether the update's conditions held.
     public var isMet = true
-    /// The value went, since the new deadline is not to come.
+    /// Whether the value was removed because its new expiry time is in the past.
     public var isOver = false
-    /// Of fields: their hash has outgrown its record, and could be a table.
+    /// For field updates, whether the hash has outgrown its record and could become a table.
     public var isLarge = false
     /// The value before, when asked for; the sum of numbers, as text; the new length, as text.
     public var value: Bytes?
 
     public init(existed: Bool) { self.existed = existed }
 
-    /// HEXPIRE and its like. Of a name: 1 for 1 and 2, else 0.
+    /// The reply of HEXPIRE and related commands. For a key, 1 and 2 map to 1, and the rest to 0.
     public var expireReply: Int { !existed ? -2 : !isMet ? 0 : isOver ? 2 : 1 }
-    /// HPERSIST, with `ifWithDeadline`. Of a name: 1 for 1, else 0.
+    /// The reply of HPERSIST, given `ifWithDeadline`. For a key, anything but 1 maps to 0.
     public var persistReply: Int { !existed ? -2 : isMet ? 1 : -1 }
 
     // MARK: Coding
@@ -66,7 +65,7 @@ public struct ValueAnswer: Hashable, Sendable {
         self.value = value.map { Bytes($0) }
     }
 
-    /// Reads an answer whose value stays where it lies, and is not in the answer.
+    /// Reads a response, and returns its value separately, without copying it.
     public static func read(
         _ reader: inout ByteReader
     ) throws(DatabaseError) -> (answer: ValueAnswer, value: UnsafeRawBufferPointer?) {

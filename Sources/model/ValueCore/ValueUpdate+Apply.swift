@@ -3,8 +3,8 @@
 import KVBase
 
 extension ValueUpdate {
-    /// Decides alike on every replica. `present`: the value as of the update before, nil for none. An error is the
-    /// answer, and leaves it as it is. `isField`: of a table or hash, where numbers have errors of their own.
+    /// Applies the update to `present`, or to nil if there is none, identically on every replica.
+    /// An error is the response, and changes nothing. `isField` selects the errors for hash fields.
     public func apply(
         to present: StoredValue?, at time: Timestamp, isField: Bool
     ) throws(DatabaseError) -> ValueOutcome {

@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// What becomes of a value's deadline.
+/// How an update changes a value's expiry time.
 public enum Lifetime: Hashable, Sendable {
-    /// There is none from now on.
+    /// The value no longer expires.
     case dropped
     case kept
-    /// So many milliseconds from the time of the update.
+    /// The value expires this many milliseconds after the update.
     case lasting(UInt64)
     case until(Timestamp)
 
@@ -20,7 +20,7 @@ public enum Lifetime: Hashable, Sendable {
         }
     }
 
-    /// It sets a deadline that is not to come: the value goes at once.
+    /// Whether the new expiry time has already passed, which removes the value at once.
     func isOver(at time: Timestamp) -> Bool {
         switch self {
         case .dropped, .kept: false
@@ -30,18 +30,18 @@ public enum Lifetime: Hashable, Sendable {
     }
 }
 
-/// What an update depends on, and what its answer carries. One that does not hold leaves everything as it was.
+/// An update's conditions, and what its response contains. A failed condition changes nothing.
 public struct UpdateOptions: OptionSet, Hashable, Sendable {
     public var rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
-    /// There is no value (NX of SET).
+    /// Requires that there is no value (NX of SET).
     public static let ifAbsent = UpdateOptions(rawValue: 1)
-    /// There is one (XX of SET).
+    /// Requires that there is a value (XX of SET).
     public static let ifPresent = UpdateOptions(rawValue: 2)
-    /// The answer carries the value before.
+    /// The response contains the previous value.
     public static let answersValue = UpdateOptions(rawValue: 4)
-    /// NX, XX, GT and LT of EXPIRE: there is no deadline, there is one, the new one is later, it is earlier. No
-    /// deadline is later than each.
+    /// NX, XX, GT and LT of EXPIRE: the value has no expiry time, has one, or the new one is later
+    /// or earlier. No expiry counts as later than any time.
     public static let ifWithoutDeadline = UpdateOptions(rawValue: 8)
     public static let ifWithDeadline = UpdateOptions(rawValue: 16)
     public static let ifLater = UpdateOptions(rawValue: 32)
@@ -63,14 +63,14 @@ public struct UpdateOptions: OptionSet, Hashable, Sendable {
     }
 }
 
-/// Valid as long as the bytes that it was made from.
+/// An update of one value. It must not outlive the bytes that it was made from.
 public struct ValueUpdate {
     public enum Change {
-        /// The value stays: for the deadline, or the answer.
+        /// Keeps the value, in order to change only its expiry time or to return it.
         case keep
         case set(UnsafeRawBufferPointer)
         case remove
-        /// Nothing counts as 0.
+        /// Adds to an integer. A missing value counts as 0.
         case add(Int64)
         case addDecimal(DecimalNumber)
         case append(UnsafeRawBufferPointer)
@@ -95,8 +95,8 @@ public struct ValueUpdate {
         }
     }
 
-    /// Without the present value it cannot be applied. Otherwise that only matters to an answer that tells whether
-    /// there was one.
+    /// Whether the update needs the current value. Otherwise that matters only to a response that
+    /// reports whether there was one.
     public var needsPresent: Bool {
         switch change {
         case .set: lifetime == .kept || !options.isEmpty
@@ -105,12 +105,11 @@ public struct ValueUpdate {
         }
     }
 
-    /// It takes the value away.
     public var removes: Bool {
         if case .remove = change { true } else { false }
     }
 
-    /// Nothing may be left where a value was.
+    /// Whether the update can remove an existing value.
     public var mayRemove: Bool {
         switch lifetime {
         case .dropped, .kept: removes
@@ -119,7 +118,7 @@ public struct ValueUpdate {
         }
     }
 
-    /// Makes something of the value's bytes, so that they must be a string's.
+    /// Whether the update interprets the value's bytes, which must then be a string.
     var readsValue: Bool {
         switch change {
         case .keep, .set, .remove: options.contains(.answersValue)

@@ -10,10 +10,10 @@ private struct Handle: @unchecked Sendable {
     let pointer: OpaquePointer
 }
 
-/// Where the answer to one request goes.
+/// The destination of the response to one request.
 public final class AdminReply: Sendable {
     private struct State {
-        /// Nil once it was answered.
+        /// Nil once the response was sent.
         var connection: Handle?
         var response: AdminResponse?
     }
@@ -26,7 +26,7 @@ public final class AdminReply: Sendable {
         state = Mutex(State(connection: connection))
     }
 
-    /// On any thread. Only the first answer counts.
+    /// Sends the response, from any thread. Only the first call has an effect.
     public func send(_ response: AdminResponse) {
         state.withLock { state in
             guard let connection = state.connection else { return }
@@ -48,7 +48,7 @@ final class SuspendedRequests: Sendable {
 
     private let state = Mutex(State())
 
-    /// Puts the connection to rest; nil when its server ends. On the server's thread.
+    /// Suspends the connection, on the server's thread. Returns nil if the server is stopping.
     func add(_ connection: OpaquePointer) -> AdminReply? {
         let connection = Handle(pointer: connection)
         let reply = AdminReply(connection)

@@ -15,9 +15,9 @@ public struct AdminRequest: Sendable {
     public let path: String
     /// The peer address, if known.
     public let client: SocketAddress?
-    /// By TLS.
+    /// Whether the request came over TLS.
     public let isSecure: Bool
-    /// Of an action; empty for pages.
+    /// The body of an action. It is empty for pages.
     public let body: Bytes
     private let fields: [(name: String, value: String)]
     private let query: [(name: String, value: String)]
@@ -101,7 +101,7 @@ public final class AdminServer: @unchecked Sendable {
     private static let connectionsMax = UInt32(ConnectionSlots.capacity + 32)
     private static let connectionTimeoutSeconds: UInt32 = 3
     private static let connectionMemoryBytes: Int = 32 << 10
-    /// Of an action.
+    /// The size limit of an action's body.
     private static let bodyBytesMax = 1 << 20
 
     /// Plain HTTP or TLS.
@@ -177,8 +177,8 @@ public final class AdminServer: @unchecked Sendable {
 
     deinit { stop() }
 
-    /// Speaks TLS with that certificate from now on; connections that stand keep the one before it. Does nothing for a
-    /// server of plain text. False when the certificate cannot be used: the one before it stays.
+    /// Uses this certificate for new connections. Does nothing for a plaintext server. Returns
+    /// false, and keeps the previous certificate, if the new one cannot be used.
     @discardableResult
     public func show(_ certificate: AdminCertificate) -> Bool {
         guard isSecure else { return true }
@@ -242,8 +242,8 @@ public final class AdminServer: @unchecked Sendable {
         if router.form == .secure { refusePlainHTTP(on: socket) }
     }
 
-    /// Answers plain HTTP at a server of TLS, which the library would close without a word. No record of TLS begins with
-    /// a letter.
+    /// Responds to plain HTTP on a TLS port, which the library would close silently. No TLS record
+    /// begins with a letter.
     private static func refusePlainHTTP(on socket: Int32) {
         var first: UInt8 = 0
         guard recv(socket, &first, 1, Int32(MSG_PEEK | MSG_DONTWAIT)) == 1,
@@ -261,7 +261,7 @@ public final class AdminServer: @unchecked Sendable {
 
     // MARK: Requests
 
-    /// What has come of the body of an action.
+    /// The part of an action's body that has arrived.
     private final class Upload {
         /// Bodies arrive before their senders are authenticated, so they share a budget. Small ones always fit.
         private static let totalBytesMax = 32 << 20
@@ -271,7 +271,7 @@ public final class AdminServer: @unchecked Sendable {
         private(set) var bytes: Bytes = []
         /// Set once the body is being discarded.
         private(set) var refusal: AdminResponse?
-        /// Of one that is answered later.
+        /// Set for a request whose response is deferred.
         var reply: AdminReply?
 
         deinit { release() }

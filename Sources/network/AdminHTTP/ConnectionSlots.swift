@@ -6,7 +6,7 @@ import Glibc
 import SecurityCore
 import Synchronization
 
-/// Evicts rather than limiting each address, because behind a proxy all clients have the same one.
+/// Limits connections by eviction, not per address, since behind a proxy all clients share one.
 final class ConnectionSlots: Sendable {
     static let capacity = 512
 

@@ -4,20 +4,20 @@ import EventLoop
 import Glibc
 import KVBase
 
-/// Takes text only, never markup, so that no name can become any.
+/// Builds an HTML page. It accepts only text, so that no name can inject markup.
 public struct PlainPage {
     /// A piece of a sentence, or a cell of a table.
     public enum Piece: ExpressibleByStringInterpolation {
         case text(String)
-        /// What is not in order.
+        /// Text that is highlighted as a problem.
         case bad(String)
         case code(String)
-        /// Text alone when it leads nowhere.
+        /// A link, or plain text if the target is nil.
         case link(String, to: String?)
 
         public init(stringLiteral text: String) { self = .text(text) }
 
-        /// Words are broken only where one would make the table wider than a telephone.
+        /// Words are broken only where one would make the table wider than a phone screen.
         fileprivate var cell: String {
             switch self {
             case .text(let text), .bad(let text), .code(let text), .link(let text, _):
@@ -36,9 +36,9 @@ public struct PlainPage {
         }
     }
 
-    /// The browser asks again after so many, and so comes to the console when there is one again.
+    /// The browser reloads at this interval, and so returns to the console once there is one.
     private static let refreshSeconds = 10
-    /// Of a table: a page stays small whatever the cluster has.
+    /// The most rows of a table, which keeps the page small in any cluster.
     private static let rowsMax = 200
 
     /// In the colours of the console.
@@ -68,7 +68,7 @@ public struct PlainPage {
         body += "<p>\(pieces.map(\.markup).joined())</p>\n"
     }
 
-    /// Nothing without rows. Those that matter most come first: the last ones may be left out.
+    /// Adds a table, unless there are no rows. Put important rows first, as the last may be cut.
     public mutating func table(_ heads: [String], _ rows: [[Piece]]) {
         guard !rows.isEmpty else { return }
         body += "<table>\n<tr>\(heads.map { "<th>\(escaped($0))</th>" }.joined())</tr>\n"
@@ -138,7 +138,7 @@ public struct PlainPage {
     }
 }
 
-/// By scalars: a mark that combines with `<` would hide it from a comparison of characters.
+/// Escapes by scalar, since a combining mark after `<` would hide it from character comparison.
 private func escaped(_ text: String) -> String {
     var result = ""
     for scalar in text.unicodeScalars {
@@ -151,8 +151,8 @@ private func escaped(_ text: String) -> String {
 }
 
 extension AdminRequest {
-    /// To a page at another daemon's admin address; nil when it has none. Unless it is known whether that one speaks TLS,
-    /// it is taken to do as this one.
+    /// Returns the URL of a page at another daemon's admin address, or nil if it has none. Unless
+    /// `isSecure` is given, that daemon is assumed to use TLS if this one does.
     public func link(to path: String, at address: String, isSecure: Bool? = nil) -> String? {
         address.isEmpty
             ? nil : (isSecure ?? self.isSecure ? "https" : "http") + "://\(address)\(path)"
@@ -160,7 +160,7 @@ extension AdminRequest {
 }
 
 extension AdminResponse {
-    /// Sends the browser on.
+    /// Redirects the browser to the console.
     public static func console(at place: String) -> AdminResponse {
         var response = AdminResponse.text("the console is at \(place)\n", status: 307)
         response.fields = [(name: "Location", value: place)]

@@ -1,4 +1,4 @@
-// Sockets for whoever listens, bound by hand, so that both families work alike everywhere.
+// Binds listening sockets directly, so that IPv4 and IPv6 behave alike on every system.
 
 import CUV
 import Glibc

@@ -22,9 +22,9 @@ public final class EventLoop {
     public static let readBytesMax = 256 << 10
     let handshakes = HandshakeTurns()
     private var turnEndBodies: [() -> Void] = []
-    /// Nil while it waits. libuv can measure that too, but asks the kernel twice for each wait then.
+    /// Nil while the loop waits. libuv could measure this, but at two system calls per wait.
     @exclusivity(unchecked) private var workBegan: Instant?
-    /// From the start of `close` on: nothing new lives long.
+    /// Set once `close` has begun, after which no new handle lives for long.
     private(set) var isClosing = false
 
     /// Throws `unavailable` when the system has no file descriptors or memory left for a loop.
@@ -69,9 +69,8 @@ public final class EventLoop {
 
     // MARK: Time
 
-    /// The monotonic clock, read again at each call (a few tens of nanoseconds). It counts the time
-    /// for which the machine was suspended too: leases, promises and deadlines are agreed on with
-    /// others.
+    /// The monotonic clock, read again at each call (a few tens of nanoseconds). It includes time
+    /// spent suspended, because other machines rely on leases, promises and deadlines.
     public var now: Instant { Self.monotonicNow() }
 
     /// The same clock, for threads that have no loop.
@@ -87,9 +86,9 @@ public final class EventLoop {
     public static func wallClockNanoseconds() -> UInt64 { Host.nanoseconds(on: .wall) }
 
     /// Runs `body` on the loop's thread once `after` has passed, then every `repeating` if given.
-    /// The clock of timers ticks in milliseconds: a timer may come late, never early, and after the
-    /// machine was suspended by up to all that was left then. So a timer only wakes; whether something is
-    /// over `now` tells. The loop keeps the timer until it has run or was cancelled.
+    /// Timers have millisecond resolution and never fire early. They may be late, especially after
+    /// a suspend, so use `now` to test a deadline. The loop keeps the timer until it has run or was
+    /// cancelled.
     @discardableResult
     public func schedule(
         after: Nanoseconds, repeating: Nanoseconds? = nil, _ body: @escaping () -> Void
@@ -99,9 +98,9 @@ public final class EventLoop {
 
     // MARK: Hooks
 
-    /// Runs `body` in each turn after all its callbacks and before the loop waits again: the place
-    /// where the work that a turn collected goes out as one batch. Bodies run in the order of
-    /// registration, so whoever feeds another body registers first.
+    /// Runs `body` in each turn after all its callbacks and before the loop waits again: this is
+    /// where a turn's work goes out as one batch. Bodies run in order of registration, so a
+    /// producer must register before its consumer.
     public func onTurnEnd(_ body: @escaping () -> Void) { turnEndBodies.append(body) }
 
     /// A way into the loop for other threads, holding at most `capacity` undelivered messages.
@@ -127,7 +126,7 @@ public final class EventLoop {
 
     // MARK: Internals
 
-    /// For what a simulated loop cannot do.
+    /// The real libuv loop, for operations that a simulated loop does not support.
     var libuv: UVLoop {
         guard let driver = driver as? UVLoop else {
             preconditionFailure("internal error: this call needs a libuv loop")

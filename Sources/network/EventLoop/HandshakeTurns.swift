@@ -4,24 +4,24 @@ import CUV
 import Glibc
 import KVBase
 
-/// The handshakes of the connections that one loop accepted. Who has to wait is not read from.
+/// Schedules the TLS handshakes of one loop's accepted connections. Waiting ones are not read.
 final class HandshakeTurns {
-    /// Each step is paid for with as much time for others; so much of that may be owed. Others wait for that long and one
-    /// step at most.
+    /// Each handshake step must be followed by as much time for other work, and this much may be
+    /// owed. Other work thus waits at most this long plus one step.
     private static let creditMax = Nanoseconds.milliseconds(8)
-    /// Of those that wait, in one turn of the loop.
+    /// The most waiting handshakes that may proceed in one turn of the loop.
     private static let grantsMax = 8
-    /// Half done at a time. Beyond that the oldest makes room, once its peer has taken longer than this.
+    /// The most unfinished handshakes. Beyond it, the oldest is dropped once it is this slow.
     private static let openMax = 512
     private static let patience = Nanoseconds.seconds(1)
 
     private var paidUntil = Instant.origin
-    /// Half done, the oldest first.
+    /// The unfinished handshakes, oldest first.
     private var open: [(layer: SecureLayer, since: Instant)] = []
-    /// Who waits to go on, and who waits to begin. The former come first, or all would lie half done.
+    /// The handshakes that wait to continue, and to begin. The former go first, so some finish.
     private var begun: [SecureLayer] = []
     private var new: [SecureLayer] = []
-    /// How many at the front of each had their turn in this one, and found no time left.
+    /// How many at the front of each queue were granted a step in this turn, but ran out of time.
     private var returned = (begun: 0, new: 0)
     private var wakesAt = Instant.distantFuture
 
@@ -29,28 +29,28 @@ final class HandshakeTurns {
         open.count < Self.openMax || EventLoop.runningNow() - open[0].since > Self.patience
     }
 
-    /// Until the next step.
+    /// The time until the next step is allowed.
     private var rest: Nanoseconds { paidUntil - (EventLoop.runningNow() + Self.creditMax) }
 
-    /// Whether a step may be taken now. `isGranted`: by one that has waited.
+    /// Whether a step may be taken now. `isGranted` is set for a handshake that has waited.
     func isFree(isBegun: Bool, isGranted: Bool) -> Bool {
         (isGranted || begun.isEmpty && (isBegun || new.isEmpty && mayBegin)) && rest == .zero
     }
 
-    /// By the thread's own clock, which stands while other processes have the processor.
+    /// The thread's CPU time, which excludes the time when other processes run.
     static func computingTime() -> Instant {
         var time = timespec()
         clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
         return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
     }
 
-    /// `began`: by `computingTime`.
+    /// Charges a step that started at `began`, as measured by `computingTime`.
     func didStep(since began: Instant) {
         let spent = Self.computingTime() - began
         paidUntil = max(paidUntil + spent, EventLoop.runningNow()) + spent
     }
 
-    /// `wasGranted`: it keeps its place.
+    /// Queues a handshake. One that `wasGranted` keeps its position.
     func wait(_ layer: SecureLayer, isBegun: Bool, wasGranted: Bool) {
         func enter(_ queue: inout [SecureLayer], _ returned: inout Int) {
             queue.insert(layer, at: wasGranted ? min(returned, queue.count) : queue.count)
@@ -85,7 +85,7 @@ final class HandshakeTurns {
         open.append((layer, EventLoop.runningNow()))
     }
 
-    /// Its handshake is over, or its connection. Idempotent.
+    /// Forgets a connection whose handshake has ended, or which has closed. It is idempotent.
     func end(_ layer: SecureLayer) {
         open.removeAll { $0.layer === layer }
         begun.removeAll { $0 === layer }

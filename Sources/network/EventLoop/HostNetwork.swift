@@ -5,11 +5,11 @@ import KVBase
 
 /// `10.0.0.0/8`, `fd00::/8`, or a single address.
 public struct HostNetwork: Hashable, Sendable {
-    /// Of IPv6; an IPv4 address is the one that sockets of both families show for it.
+    /// The address as IPv6. An IPv4 address is stored in its IPv4-mapped form.
     private let address: Bytes
     private let prefixBits: Int
 
-    /// Nil for anything else, as a name.
+    /// Fails for anything else, such as a host name.
     public init?(_ text: String) {
         let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         guard let address = Self.address(of: String(parts[0])) else { return nil }
@@ -31,7 +31,7 @@ public struct HostNetwork: Hashable, Sendable {
 
     private static func address(of host: String) -> Bytes? {
         var bytes = Bytes(repeating: 0, count: 16)
-        // Of a link-local address the interface does not matter.
+        // The interface of a link-local address does not matter.
         let host = String(host.prefix { $0 != "%" })
         if inet_pton(AF_INET6, host, &bytes) == 1 { return bytes }
         var short = Bytes(repeating: 0, count: 4)

@@ -22,8 +22,8 @@ public final class Mailbox<Message: Sendable>: @unchecked Sendable {
     /// Most messages that wait at a time.
     public let capacity: Int
     private let state = Mutex(State())
-    /// Nil once the loop has ended. Not under the lock of the queue: the loop wakes at once, often on the processor of
-    /// who posts, and would spin for that lock.
+    /// Nil once the loop has ended. Not under the lock of the queue: the loop wakes at once, often
+    /// on the poster's processor, and would spin for that lock.
     private let wake = Mutex<Waker?>(nil)
     /// Empty between deliveries; swapped with the queue so that both keep their memory. Only the
     /// loop's thread touches it.

@@ -5,7 +5,7 @@ import KVBase
 
 public struct ProxyHeader: Equatable, Sendable {
     public var byteCount: Int
-    /// Nil when the proxy speaks for itself, as it does for its checks.
+    /// Nil for the proxy's own connections, such as health checks.
     public var client: SocketAddress?
 
     public enum Reading: Equatable, Sendable {
@@ -19,7 +19,7 @@ public struct ProxyHeader: Equatable, Sendable {
     private static let textMark = Bytes("PROXY ".utf8)
     private static let binaryMark: Bytes = [13, 10, 13, 10, 0, 13, 10, 81, 85, 73, 84, 10]
     private static let textBytesMax = 107
-    /// Proxies add what they know of TLS and the like; of that much nothing is known.
+    /// Proxies append details such as TLS data, but no known header reaches this size.
     private static let binaryBytesMax = 4_096
 
     /// Looks at the first bytes of a connection. Throws `.malformed` for a header that cannot be read.

@@ -8,12 +8,12 @@ import KVBase
 final class SecureLayer {
     private unowned let connection: TCPConnection
     private let isDialled: Bool
-    /// Of an accepted connection: nil when this side has no certificate.
+    /// For an accepted connection, this is nil if this side has no certificate.
     private let context: TLSContext?
     private let takesPlainText: Bool
     /// Nil while the first bytes of an accepted connection have not told what it is.
     @exclusivity(unchecked) private var session: TLSSession?
-    /// Those bytes.
+    /// The first bytes, buffered until they show whether the connection uses TLS.
     private var opening: Bytes = []
     private var waiting: [Bytes] = []
     @exclusivity(unchecked) private(set) var waitingBytes = 0
@@ -27,7 +27,7 @@ final class SecureLayer {
 
     /// Whether an accepted connection may go on with its handshake.
     private enum Turn {
-        /// When no others wait.
+        /// The handshake may proceed if no others are waiting.
         case free
         case awaited
         case granted
@@ -35,10 +35,10 @@ final class SecureLayer {
 
     /// An alert that says why there can be no handshake: certificate_unobtainable (RFC 6066, section 9).
     private static let noCertificate: Bytes = [21, 3, 3, 0, 2, 2, 111]
-    /// For the other side to read an alert.
+    /// How long the connection stays open so that the peer can read an alert.
     private static let linger = Nanoseconds.seconds(1)
 
-    /// Of a connection that this side dials.
+    /// Creates the layer of an outgoing connection.
     init(_ connection: TCPConnection, dialling context: TLSContext) {
         self.connection = connection
         self.context = context
@@ -47,7 +47,6 @@ final class SecureLayer {
         session = TLSSession(context)
     }
 
-    /// Of an accepted one.
     init(_ connection: TCPConnection, accepting context: TLSContext?, takesPlainText: Bool) {
         self.connection = connection
         self.context = context
@@ -66,7 +65,7 @@ final class SecureLayer {
 
     // MARK: Opening
 
-    /// The socket of a connection that this side dialled stands.
+    /// Starts the handshake once the socket of an outgoing connection is connected.
     func begin() {
         guard let session else { return }
         limit()
@@ -87,7 +86,7 @@ final class SecureLayer {
         }
     }
 
-    /// Many others wait for a handshake.
+    /// Abandons this handshake because many others are waiting.
     func giveWay() {
         fail(
             DatabaseError(
@@ -104,7 +103,7 @@ final class SecureLayer {
         switch (isTLS, context) {
         case (true, let context?):
             session = TLSSession(context)
-            // Thousands that gave up while they waited would have everybody behind them give up too.
+            // Skip peers that gave up while waiting, or those queued after them would time out too.
             guard !connection.hasPeerLeft else {
                 return fail(
                     DatabaseError(
@@ -126,7 +125,7 @@ final class SecureLayer {
         }
     }
 
-    /// False when that is all there is, or more is needed.
+    /// Consumes the preamble. Returns false if no bytes remain, or if more are needed.
     private func takePreamble() -> Bool {
         guard let preamble = connection.preamble else { return true }
         do throws(DatabaseError) {
@@ -140,7 +139,7 @@ final class SecureLayer {
             fail(error)
             return false
         }
-        // Who may speak plain text may take its time.
+        // A connection that may use plaintext has no handshake deadline.
         if opening.isEmpty, takesPlainText { endHandshake() }
         return !opening.isEmpty
     }
@@ -177,7 +176,7 @@ final class SecureLayer {
             || turns.isFree(isBegun: session != nil, isGranted: turn == .granted)
     }
 
-    /// There was no room; nothing more is read before `takeTurn`.
+    /// Queues the handshake, and reads nothing more until `takeTurn`.
     func awaitTurn() {
         guard turn != .awaited else { return }
         turns.wait(self, isBegun: session != nil, wasGranted: turn == .granted)
@@ -213,7 +212,7 @@ final class SecureLayer {
         if session.hasPeerEnded { connection.peerDidFinish() }
     }
 
-    /// The socket gave its last byte. Nil when the other side had said before that it would.
+    /// The error to report at the end of the stream, or nil if the peer announced that end.
     var errorAtEnd: DatabaseError? {
         guard let session else { return DatabaseError(.unavailable, "closed by the peer") }
         guard isOpen else {
@@ -245,8 +244,8 @@ final class SecureLayer {
         } catch { fail(error) }
     }
 
-    /// Tells the other side that nothing more comes, behind all that was written. One that never spoke hears that as it
-    /// always did.
+    /// Tells the peer that nothing follows what was written. A peer that never sent anything sees a
+    /// plain close.
     func end() {
         isEnding = true
         if session == nil, takesPlainText { return becomePlain() }
@@ -257,7 +256,7 @@ final class SecureLayer {
 
     // MARK: Closing
 
-    /// The other side hears why, as far as `alert`, by default that of the session, can say it.
+    /// Fails the connection, and sends the peer `alert`, by default that of the session.
     private func fail(_ error: DatabaseError, alert: Bytes? = nil) {
         guard !hasFailed else { return }
         hasFailed = true
@@ -268,6 +267,5 @@ final class SecureLayer {
         connection.end(for: error, linger: alert.isEmpty ? .zero : Self.linger)
     }
 
-    /// The connection is closed.
     func didClose() { endHandshake() }
 }

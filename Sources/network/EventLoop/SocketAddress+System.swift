@@ -25,12 +25,12 @@ extension SocketAddress {
 
     /// Where to connect to, the best first; nil for a name, which must be looked up.
     var targets: [sockaddr_storage]? {
-        // Who has nothing better than "every interface" means this machine.
+        // As a destination, the wildcard address means this machine.
         isEveryInterface ? forms("127.0.0.1", "::1") : numeric.map { [$0] }
     }
 
-    /// What to listen on: the first that this machine has. A name is looked up, which may block for
-    /// seconds; `exhausted` when no server answers.
+    /// Returns the addresses to try to listen on, in order. A name is looked up, which may block
+    /// for seconds. Throws `exhausted` if no name server responds.
     func places() throws(DatabaseError) -> [sockaddr_storage] {
         // A socket of IPv6 takes connections of both families; a machine may lack IPv6.
         if host == "::" { return forms("::", "0.0.0.0") }
@@ -61,8 +61,8 @@ extension SocketAddress {
         }
     }
 
-    /// The address in the system's form; nil for another family than IPv4 and IPv6. One of IPv4 that a
-    /// socket of both families shows as IPv6 is an IPv4 address.
+    /// Converts a system address, or fails unless it is IPv4 or IPv6. An IPv4-mapped address
+    /// becomes an IPv4 address.
     init?(_ storage: sockaddr_storage) {
         let family = Int32(storage.ss_family)
         var text: [CChar] = Array(repeating: 0, count: 64)
@@ -87,7 +87,7 @@ extension SocketAddress {
         self.init(host: isMapped ? String(host.dropFirst(mapped.count)) : host, port: port)
     }
 
-    /// Of somebody whom a library of C knows; nil for another family than IPv4 and IPv6.
+    /// Converts an address from a C library, or fails unless it is IPv4 or IPv6.
     public init?(_ address: UnsafePointer<sockaddr>) {
         let length: Int
         switch Int32(address.pointee.sa_family) {

@@ -6,7 +6,7 @@ import KVBase
 /// What a connection tells its owner, always on the loop's thread. Each method may close this
 /// connection or any other one.
 public protocol TCPConnectionDelegate: AnyObject {
-    /// An outgoing connection stands. Not called for accepted ones.
+    /// An outgoing connection is established. This is not called for accepted ones.
     func connectionDidConnect(_ connection: TCPConnection)
     /// Bytes came. They are valid during the call only, and never after `close` was called.
     func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer)
@@ -26,24 +26,24 @@ extension TCPConnectionDelegate {
 
 /// One TCP connection, with `TCP_NODELAY` and keep-alive. The loop keeps it until it is closed.
 public final class TCPConnection {
-    /// Kept until it has heard of the close. A weak reference would make each count of references to it slow.
+    /// Held strongly until it is told of the close. A weak reference would slow every retain of it.
     @exclusivity(unchecked) public var delegate: (any TCPConnectionDelegate)?
     /// Above this many unwritten bytes the owner should stop producing; see `connectionDidDrain`.
     public var writeHighWaterBytes = 1 << 20
     public var writeLowWaterBytes = 256 << 10
     /// A connection that would hold more unwritten bytes than this is closed as `overloaded`.
     public var writeBytesMax = 256 << 20
-    /// What was sent is acknowledged within this time, or the connection ends: the other machine is gone, or
-    /// the way to it. Nil leaves that to the system, which sends again after ever longer pauses, for a quarter of
-    /// an hour: as long as both were cut off they would stay so.
+    /// The connection ends if sent data is not acknowledged within this time. Nil leaves it to the
+    /// system, which retransmits with growing pauses for a quarter of an hour, and so recovers
+    /// slowly after a partition.
     public var silenceMax: Nanoseconds? { didSet { setSilenceMax() } }
-    /// Of an accepted one, with `accept`: looks at its first bytes before anybody else does, and answers how many of them
-    /// are about the connection and none of the client's; nil while more are needed. An error ends the connection.
+    /// Used with `accept` to inspect the first bytes. Returns how many are a proxy's header rather
+    /// than the client's data, or nil if it needs more. An error ends the connection.
     public var preamble: ((UnsafeRawBufferPointer) throws(DatabaseError) -> Int?)?
-    /// Hears that the peer ended its side: nothing more comes, but it may still read. The owner then closes. Nil:
-    /// the connection closes by itself, at once.
+    /// Called when the peer has half-closed, after which the owner must close. If this is nil, the
+    /// connection closes by itself at once.
     public var peerDidEnd: (() -> Void)?
-    /// For TLS to stand, from its first byte on.
+    /// The time allowed for the TLS handshake, from its first byte on.
     public var handshakeTimeout = Nanoseconds.seconds(10)
 
     private enum Phase {
@@ -62,7 +62,7 @@ public final class TCPConnection {
     @exclusivity(unchecked) private var writes = WriteQueue()
     /// Nil for plain text, as soon as that is known.
     @exclusivity(unchecked) private var layer: SecureLayer?
-    /// All that was ever given to `write` and not dropped.
+    /// The total bytes that `write` has accepted.
     private var acceptedBytes = 0
     private var isAboveHighWater = false
     private var isPaused = false
@@ -70,7 +70,7 @@ public final class TCPConnection {
     private var hasPeerEnded = false
     private var closeReason: DatabaseError?
     private var lingerTime = Nanoseconds.zero
-    /// Runs while the connection does not stand.
+    /// Runs until the connection is established.
     private var connectTimer: LoopTimer?
     private var connectTimeout = Nanoseconds.zero
 
@@ -90,15 +90,13 @@ public final class TCPConnection {
 
     // MARK: Opening
 
-    /// For the look-up of a name: one server that does not answer takes 5 s of it, unless the system is told
-    /// otherwise.
+    /// The timeout of a name look-up. By default, each unresponsive server takes 5 s of it.
     private static let lookupTimeout = Nanoseconds.seconds(30)
 
-    /// Starts to connect; of a name all addresses are tried in turn, and `timeout` begins when they are known. The
-    /// outcome is `connectionDidConnect` or `connectionDidClose`, both from the loop, never from within this call.
-    /// What is written before goes out first. A loop that is ending makes no connection and tells
-    /// nobody, so that reconnecting ends too. `security`: TLS, which stands before the connection does; nil for plain
-    /// text.
+    /// Starts to connect, trying each address of a name; `timeout` begins once they are known.
+    /// `connectionDidConnect` or `connectionDidClose` follows from the loop, and earlier writes are
+    /// sent first. A closing loop does nothing and reports nothing, which ends reconnects. With
+    /// `security`, the TLS handshake completes before the connection counts as established.
     public static func connect(
         loop: EventLoop, to address: SocketAddress, timeout: Nanoseconds,
         security: TLSContext? = nil, delegate: (any TCPConnectionDelegate)?
@@ -117,7 +115,7 @@ public final class TCPConnection {
         return connection
     }
 
-    /// Gives up unless the connection stands, or the next step has begun, in time.
+    /// Fails the connection unless it is established, or the next step has begun, within `time`.
     private func limit(_ step: String, to time: Nanoseconds) {
         connectTimer?.cancel()
         connectTimer = loop.schedule(after: time) { [weak self] in
@@ -126,15 +124,16 @@ public final class TCPConnection {
         }
     }
 
-    /// Of an accepted one, before its first byte: it is TLS when it begins so and there is a context, and plain text only
-    /// where that is allowed. Otherwise it closes with an error that names the cause. What is written before the first
-    /// byte came waits for it. Also of one that stands, when the other side begins TLS with its next byte.
+    /// Chooses the protocol of an accepted connection from its next byte: TLS if there is a
+    /// context, or plaintext if that is allowed. Otherwise it closes with an error. Writes wait for
+    /// that byte. It also upgrades an established connection whose peer starts TLS next.
     public func accept(_ security: TLSContext?, plain: Bool) {
         layer = SecureLayer(self, accepting: security, takesPlainText: plain)
     }
 
-    /// Begins TLS on a plain connection that stands, when the other side waits for it. `connectionDidConnect` comes once
-    /// more, after the handshake; what is written meanwhile waits for it.
+    /// Begins TLS on an established plaintext connection, when the other side waits for it.
+    /// `connectionDidConnect` comes once more, after the handshake; what is written meanwhile waits
+    /// for it.
     public func secure(_ context: TLSContext) {
         guard phase == .open, layer == nil else { return }
         let layer = SecureLayer(self, dialling: context)
@@ -192,7 +191,7 @@ public final class TCPConnection {
         socket.startReading()
     }
 
-    /// Where the next bytes go. Of TLS, plain bytes are put in front of what they are made of.
+    /// The buffer for the next read. With TLS, plaintext is decrypted in front of its ciphertext.
     private var room: UnsafeMutableRawBufferPointer {
         let whole = loop.readBuffer
         guard let layer else { return whole }
@@ -212,7 +211,7 @@ public final class TCPConnection {
         peerDidFinish()
     }
 
-    /// Nothing more comes, and the other side said so.
+    /// Handles the peer's orderly end of the stream.
     func peerDidFinish() {
         guard !hasPeerEnded, phase != .closed else { return }
         hasPeerEnded = true
@@ -225,7 +224,7 @@ public final class TCPConnection {
 
     // MARK: Writing
 
-    /// Bytes given to `write` that the kernel has not taken yet; of TLS, what it makes of them.
+    /// Bytes given to `write` that the kernel has not taken yet; with TLS, as encrypted.
     public var pendingWriteBytes: Int { writes.pendingBytes + (layer?.waitingBytes ?? 0) }
 
     /// Bytes that the kernel has taken since the connection was opened, those of TLS itself included. Stands still
@@ -242,8 +241,8 @@ public final class TCPConnection {
         layer.write(bytes)
     }
 
-    /// As `write`. Returns an empty array for the next bytes, in the same memory if that is free again and has
-    /// `bytesMax` at most. Else a new one: what waits is counted by its bytes, not by its memory.
+    /// Like `write`, but returns an empty array for reuse. It has the same storage if that is free
+    /// and at most `bytesMax`, since queued data is counted by length rather than capacity.
     public func write(_ bytes: consuming [UInt8], reusingUpTo bytesMax: Int) -> [UInt8] {
         var bytes = bytes
         write(bytes)
@@ -252,7 +251,7 @@ public final class TCPConnection {
         return bytes
     }
 
-    /// The socket stands, and may be written to.
+    /// Whether the socket is connected and may be written to.
     private var isConnected: Bool {
         phase == .open || (phase == .finishing && connectTimer == nil)
     }
@@ -265,7 +264,7 @@ public final class TCPConnection {
         queue(bytes, from: written)
     }
 
-    /// How many of them the kernel has taken; the caller queues the rest. Nil: the connection has failed.
+    /// Returns how many bytes the kernel accepted, or nil if the connection has failed.
     private func writeAtOnce(_ bytes: UnsafeRawBufferPointer) -> Int? {
         acceptedBytes += bytes.count
         guard isConnected, writes.isEmpty else { return 0 }
@@ -316,20 +315,20 @@ public final class TCPConnection {
 
     // MARK: Closing
 
-    /// A peer that takes nothing of what it is still to get for so long never will: nobody else ends the
-    /// connection then. Long enough for a person who reads the answers page by page.
+    /// A closing connection is dropped if its peer reads nothing for this long, since nothing else
+    /// would end it. It is long enough for a person who reads responses page by page.
     private static let lastSilenceMax = Nanoseconds.seconds(600)
 
     /// Closes at once; unwritten bytes are lost. Idempotent, allowed within every callback.
     public func close() { close(reason: nil) }
 
-    /// Takes no more writes and closes when those taken so far are with the kernel. With `linger`
-    /// this side is then only ended: what still comes is dropped until the peer ends its own side, for
-    /// as long as that at most. Otherwise bytes that cross the end would have the kernel reset the
-    /// connection, and the peer might lose what was written last.
+    /// Refuses further writes, and closes once the kernel has the queued ones. With `linger`, it
+    /// only half-closes, and discards input until the peer closes or that time is up. Otherwise
+    /// late input would make the kernel reset the connection, and the peer might lose the last
+    /// bytes.
     ///
-    /// `last` is written before, and the end of the connection comes with its last byte: a peer that looks for
-    /// the end before it sends more sends nothing in vain.
+    /// `last` is written first, and its final byte carries the end of the stream, so a peer that
+    /// checks for the end before sending wastes no request.
     public func closeAfterWrites(_ last: consuming [UInt8] = [], linger: Nanoseconds = .zero) {
         guard phase == .open || phase == .connecting else { return }
         if !last.isEmpty {
@@ -369,7 +368,7 @@ public final class TCPConnection {
 
     // MARK: For TLS
 
-    /// Hands bytes to the owner; answers whether it wants more.
+    /// Passes bytes to the owner, and returns whether it wants more.
     func deliver(_ bytes: UnsafeRawBufferPointer) -> Bool {
         if isConnected { delegate?.connection(self, didReceive: bytes) }
         return isConnected
@@ -404,16 +403,16 @@ public final class TCPConnection {
 
     // MARK: Facts
 
-    /// Of the other side, when it has proven one; nil for plain text.
+    /// The peer's verified certificate, or nil for plaintext.
     public var peerCertificate: Certificate? { layer?.peerCertificate }
 
-    /// What is signed over it holds for this connection alone; nil for plain text.
+    /// A channel binding: a signature over it is valid only for this connection. Nil for plaintext.
     public var binding: Bytes? { layer?.binding }
 
     /// Whether it is TLS, as far as that is known.
     public var isSecure: Bool { layer?.isSecure ?? false }
 
-    /// Whether it was to be TLS, and the handshake came to nothing or is not over.
+    /// Whether the connection should use TLS, but its handshake has failed or not finished.
     public var lacksHandshake: Bool { layer.map { $0.isSecure && !$0.isOpen } ?? false }
 
     /// Whether the other side has ended the connection, or its half of it: what it sent before may still be unread.
@@ -425,10 +424,10 @@ public final class TCPConnection {
     /// The peer: as given to `connect`, or as the system names it.
     public let remoteAddress: SocketAddress
 
-    /// This side's address; nil before the connection stands and after it was closed.
+    /// This side's address; nil before the connection is established and after it was closed.
     public var localAddress: SocketAddress? { socket.localAddress }
 
-    /// The system's number for it, the lowest that was free when it was opened; nil once it is closed.
+    /// The file descriptor, or nil once the connection is closed.
     public var descriptor: Int32? { socket.descriptor }
 
     /// Costs a system call. Nil once it is closed, and where the system keeps none.

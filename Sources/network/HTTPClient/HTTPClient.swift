@@ -22,19 +22,18 @@ public final class HTTPClient: Sendable {
         self.idleConnectionsMax = idleConnectionsMax
     }
 
-    /// Answers of any status are answers. `.unavailable`: there was none, or it was too long; whether
-    /// the server carried the request out is not known then. `progress` is told how much of the body was sent,
-    /// or, of a request without one, how much of the answer came.
+    /// Returns a response of any status. Throws `.unavailable` if there is none or it is too long,
+    /// in which case the outcome is unknown. `progress` gets the bytes of the body sent or, without
+    /// a body, of the response received.
     public func perform(
         _ request: HTTPRequest, abort: HTTPAbort? = nil, progress: (Int) -> Void = { _ in }
     ) throws(DatabaseError) -> HTTPResponse {
         try run(request, abort: abort, receive: nil, progress)
     }
 
-    /// Gives each piece of an answer of status 200...299 to `receive` as it comes, on this thread;
-    /// `false` ends the transfer without error. Returns when the answer ends, `receive` wants no more
-    /// or `abort` is used (`.unavailable`, "aborted"). The body of the response is empty then; of
-    /// other statuses it is whole.
+    /// Passes each piece of a 2xx response to `receive` on this thread, until that returns false,
+    /// the response ends or `abort` is used (`.unavailable`, "aborted"). The returned body is then
+    /// empty; for other statuses it is complete.
     public func stream(
         _ request: HTTPRequest, abort: HTTPAbort? = nil,
         receive: @escaping (UnsafeRawBufferPointer) -> Bool

@@ -3,7 +3,7 @@
 import KVBase
 import Synchronization
 
-/// How requests are made secure. Nothing of it is ever part of a message or a log.
+/// The TLS and authentication options of requests. They never appear in messages or logs.
 public struct HTTPSecurity: Sendable {
     /// PEM file of the authorities that the server's certificate is checked against; nil: the system's.
     public var authorityFile: String?
@@ -15,8 +15,7 @@ public struct HTTPSecurity: Sendable {
     /// For HTTP basic authentication.
     public var user: String?
     public var password: String?
-    /// By the proxies that the environment names, as `https_proxy` does. Those lead out of a network, not to a
-    /// neighbour.
+    /// Whether to use the environment's proxies, such as `https_proxy`. Local peers need none.
     public var usesProxies = true
 
     public init() {}
@@ -40,11 +39,11 @@ public struct HTTPRequest: Sendable {
     public var headers: [HTTPHeader] = []
     public var body: Bytes?
     public var connectTimeout: Duration = .seconds(5)
-    /// From the connection's start to the last byte; nil: none, as a stream needs it.
+    /// The limit from connecting to the last byte. Nil, as for streams, means no limit.
     public var timeout: Duration? = .seconds(60)
     /// Fails a transfer that moves less than 4 KiB in this time, whatever its size.
     public var stallTimeout: Duration?
-    /// A longer answer is an error. Of a stream only answers outside 200...299 count.
+    /// A longer response is an error. For streams, this applies only to statuses outside 2xx.
     public var responseBytesMax = 64 << 20
 
     public init(_ method: String, _ url: String, headers: [HTTPHeader] = [], body: Bytes? = nil) {

@@ -15,7 +15,7 @@ final class TransferHandle: @unchecked Sendable {
     /// A transfer that moves fewer bytes counts as stalled.
     private static let progressBytesMin = 4_096
 
-    /// Only to be woken: outlives no handle, as wakers are removed when a run ends.
+    /// A handle that is used only for wake-ups. It is never stale, as wakers end with each run.
     private struct Wakeable: @unchecked Sendable {
         let multi: OpaquePointer
     }
@@ -252,7 +252,7 @@ final class TransferHandle: @unchecked Sendable {
         return HTTPFailure(cause, "\(Self.origin(request.url)): \(reason)")
     }
 
-    /// Scheme, host and port: a path or query is no matter of a message.
+    /// Returns scheme, host and port, since the path and query do not belong in a message.
     private static func origin(_ url: String) -> Substring {
         guard let scheme = url.firstRange(of: "://") else { return url[...] }
         let end = url[scheme.upperBound...].firstIndex(of: "/") ?? url.endIndex

@@ -17,21 +17,21 @@ public struct RoundTrip: Hashable, Sendable {
     }
 }
 
-/// The newest estimate. Written by the loop, read by any thread.
+/// Estimates this daemon's clock offset from the active controller. Any thread may read it.
 public final class ClockOffset: Sendable {
     /// Clocks of daemons may differ by this much; one that differs by `warningBound` is reported.
     /// docs/internals/clocks.md says what depends on it.
     public static let bound = Nanoseconds.milliseconds(500)
     public static let warningBound = Nanoseconds.milliseconds(300)
-    /// Of the gauge that shows it.
+    /// The name of the gauge that exports the offset.
     public static let metricName = "kv_clock_offset_seconds"
     public static let metricHelp =
         "Offset of the wall clock from the active controller's; negative when behind."
 
     static let window = 8
-    /// Without an answer for so long nothing is known.
+    /// The offset is unknown after this long without a response.
     static let memory = Nanoseconds.seconds(30)
-    /// Samples that differ by more than this and their round trips have the setting of a clock between them.
+    /// If samples differ by more than this plus their round trips, a clock was set between them.
     static let step = Nanoseconds.milliseconds(100)
 
     private struct Sample {
@@ -74,7 +74,7 @@ public final class ClockOffset: Sendable {
             offset: Int64(bitPattern: wallClock &- there), duration: trip.duration, takenAt: now,
             origin: there &- now.nanoseconds)
         state.withLock { state in
-            // Another clock to go by: what was measured before says nothing of it.
+            // The reference clock has changed, so earlier samples are meaningless.
             if state.reference != reference { state.samples.removeAll() }
             state.reference = reference
             state.samples.removeAll { !$0.agrees(with: sample) }
@@ -83,7 +83,7 @@ public final class ClockOffset: Sendable {
         }
     }
 
-    /// This daemon is the active controller: its clock is the one to go by.
+    /// Records that this daemon is the active controller, whose clock is the reference.
     public func takeOwn(now: Instant) {
         record(RoundTrip(duration: .zero, peerWallClock: 0), from: "", now: now, wallClock: 0)
     }
@@ -93,10 +93,9 @@ public final class ClockOffset: Sendable {
         state.withLock { $0.isFresh(at: now) ? $0.best?.offset : nil }
     }
 
-    /// What the active controller's clock says when this daemon's says `wallClock`; `wallClock`
-    /// when that was never known. Fresh samples are carried on by the monotonic clock, since the
-    /// wall clock may have been set behind them. Old ones are not: that clock misses the pauses of
-    /// a virtual machine, and no answer comes to show one.
+    /// Converts `wallClock` to the active controller's time, or returns it if no offset was ever
+    /// known. Fresh samples are extrapolated by the monotonic clock, since the wall clock may have
+    /// been set. Old ones are not, because the monotonic clock misses a virtual machine's pauses.
     public func reference(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         state.withLock { state in
             guard let best = state.best else { return wallClock }

@@ -5,18 +5,16 @@ import KVBase
 import SecurityCore
 import WireProtocol
 
-/// Asked again for each connection, on the loop's thread: what changes counts from the next one on.
+/// The security policy for connections. It is consulted for each one, on the loop's thread.
 public protocol ConnectionSecurity: AnyObject {
-    /// For a connection that this side dials; nil: plain text.
+    /// The TLS context for outgoing connections, or nil for plaintext.
     var dialling: TLSContext? { get }
-    /// For accepted ones; nil while this side has no certificate.
+    /// The TLS context for accepted connections, or nil while this side has no certificate.
     var accepting: TLSContext? { get }
     var takesPlainText: Bool { get }
-    /// Why the other side may not say this hello; nil when it may. `certificate`: as proven; nil for plain text, and for
-    /// who showed none.
+    /// Why the peer may not send this hello, or nil. `certificate` is its verified one, if any.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError?
-    /// This side's certificate, with those between it and its authority behind it, and the key: connections that stand are
-    /// shown a new one. Nil: they are not.
+    /// This side's certificate chain and key, for renewing established connections. Nil skips that.
     var own: (chain: [Certificate], key: PrivateKey)? { get }
 }
 
@@ -26,9 +24,9 @@ extension ConnectionSecurity {
 
 /// The peer of a framed connection.
 public enum RemotePeer: Hashable, Sendable {
-    /// Has proven nothing, where nothing needs to be proven: may what its hello claims, as it always might.
+    /// An unauthenticated peer where authentication is optional. Its hello is trusted.
     case nobody
-    /// `FramePermissions` says what it may.
+    /// An authenticated peer, which may send what `FramePermissions` allows.
     case member(Identity)
     /// Has no certificate, and may ask for one.
     case joiner

@@ -9,7 +9,7 @@ import WireProtocol
 /// connection that ends soon after it opened counts like one that was refused. Its delegate hears every
 /// opening and every close, refused attempts included.
 public final class RPCClient {
-    /// Where the other side may be: one after the other, until a connection lasts.
+    /// The peer's possible addresses, which are tried in turn until a connection lasts.
     private let addresses: [SocketAddress]
     private var place = 0
     /// The open connection; nil while there is none.
@@ -28,8 +28,8 @@ public final class RPCClient {
     private var openedAt: Instant?
     private var timer: LoopTimer?
     private var isClosed = false
-    /// One of both has no certificate that counts for the other, a clock that is wrong say. While plain text is taken too,
-    /// that cuts nobody off; TLS is tried again when something has changed.
+    /// A context with which TLS failed, as with a wrong clock. While plaintext is allowed the
+    /// client uses that instead, and retries TLS once something has changed.
     private var avoided: TLSContext?
 
     public convenience init(
@@ -82,7 +82,7 @@ extension RPCClient: RPCConnectionDelegate {
     public func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         current = nil
         self.connection = nil
-        // Who is not heard by plain text either tries TLS again.
+        // A client that is refused in plaintext too goes back to TLS.
         if reason?.code == .unauthenticated { avoided = connection.context }
         if let openedAt, transport.loop.now - openedAt >= Self.delayMax {
             delay = Self.delayMin

@@ -22,7 +22,7 @@ public protocol RPCConnectionDelegate: AnyObject {
 public final class RPCConnection {
     /// The other side's hello; nil until it came.
     public private(set) var peer: Hello?
-    /// Who that is, as far as it was proven.
+    /// The peer's identity, as far as it is authenticated.
     public private(set) var speaker = RemotePeer.nobody
     public weak var delegate: (any RPCConnectionDelegate)?
     public var remoteAddress: SocketAddress { tcp.remoteAddress }
@@ -32,29 +32,28 @@ public final class RPCConnection {
     public var statistics: TCPStatistics? { tcp.statistics }
     /// Free for the owner: which session this connection belongs to.
     public var tag: UInt64 = 0
-    /// What the other side said last of its wall clock, in nanoseconds ahead of the active
-    /// controller's; nil when it knows nothing.
+    /// How far the peer last reported its clock ahead of the active controller's, in nanoseconds.
     public private(set) var peerClockOffset: Int64?
-    /// Hears of every ping of this side that was answered.
+    /// Called for each of this side's pings that gets a response.
     public var didMeasure: (RoundTrip) -> Void = { _ in }
 
-    /// Frames of so many bytes go out as they are, without another copy.
+    /// Frames of at least this size are sent without another copy.
     private static let sharedBytesMin = 256 << 10
-    /// The memory of a turn's frames serves the next turn, up to so many bytes.
+    /// The memory of a turn's frames serves the next turn, up to this many bytes.
     private static let reusedBytesMax = 16 << 10
-    /// By then others lead in the place of a node that was cut off, so nothing is lost with the connection.
+    /// A node that is cut off for this long has lost its leaderships, so closing loses nothing.
     private static let silenceMax = Nanoseconds.seconds(5)
     /// Limits on the frames of an unauthenticated peer. The largest is a certificate request with 64 host names.
     private static let unauthenticatedFrameBytesMax = 32 << 10
     private static let unauthenticatedFramesMax = 16
-    /// For who is refused to read why, whatever it has sent meanwhile.
+    /// How long a refused connection stays open, so that the peer can read the reason.
     private static let linger = Nanoseconds.seconds(1)
 
-    /// How far a plain connection is on its way to TLS. Nothing ends for it: what was sent before arrives as it is, what
-    /// comes later waits for the handshake.
+    /// The progress of a plaintext connection's upgrade to TLS. Earlier frames still arrive, and
+    /// later ones wait for the handshake.
     private enum Exchange {
         case none
-        /// This side has asked for it, and holds back what it has to say.
+        /// This side has requested TLS, and holds back its frames.
         case asked(TLSContext)
         /// The next byte of the other side is TLS.
         case agreed
@@ -69,16 +68,16 @@ public final class RPCConnection {
     private var isClosed = false
     /// Bytes of a frame that has not come whole.
     private var input: Bytes = []
-    /// Between whom frames go, when `FramePermissions` decides over them; nil for nobody's.
+    /// The roles that `FramePermissions` checks frames against, or nil if they are not checked.
     private var way: (from: Hello.Role, to: Hello.Role)?
-    /// The newest that the other side has proven; see `CertificateUpdate`.
+    /// The peer's newest verified certificate; see `CertificateUpdate`.
     public private(set) var certificate: Certificate?
-    /// This side's own when the handshake began, or the one that was shown since: DER.
+    /// This side's certificate in DER, as last presented to the peer.
     private var shown: Bytes?
     private var exchange = Exchange.none
-    /// What this side went over to TLS with, or tried to, when it dialled; nil for plain text.
+    /// The TLS context that this side used or tried when it dialled, or nil for plaintext.
     private(set) var context: TLSContext?
-    /// TLS with this one came to nothing there a moment ago.
+    /// A context with which TLS to this peer failed recently.
     private let avoided: TLSContext?
     private var closeReason: DatabaseError?
     /// Runs until the hello of an accepted connection comes, and then for the lifetime of a joiner.
@@ -87,8 +86,8 @@ public final class RPCConnection {
     private var isUnauthenticated = true
     private var unauthenticatedFrames = 0
 
-    /// Takes over an accepted connection. Its hello answers the other side's, so that who is refused gets
-    /// a goodbye in its place and dials again after growing pauses.
+    /// Adopts an accepted connection. Its hello is sent only after the peer's, so that a refused
+    /// peer gets a goodbye instead, and backs off.
     init(
         accepted tcp: TCPConnection, transport: RPCTransport, hello: Hello
     ) {
@@ -98,7 +97,7 @@ public final class RPCConnection {
         avoided = nil
         isDialled = false
         tcp.delegate = self
-        // Plain text always, to be answered by a goodbye that says why where it is not taken.
+        // Always accept plaintext here, so that a refusal can be explained in a goodbye.
         if let security = transport.security { tcp.accept(security.accepting, plain: true) }
         shown = transport.security?.own?.chain.first?.der
         configure()
@@ -108,7 +107,8 @@ public final class RPCConnection {
         }
     }
 
-    /// Dials. `delegate` hears `connectionDidOpen` or `connectionDidClose`. `avoided`: plain text instead, where that is taken.
+    /// Dials. `delegate` gets `connectionDidOpen` or `connectionDidClose`. If the current context
+    /// is `avoided`, plaintext is used where that is allowed.
     init(
         dialling address: SocketAddress, transport: RPCTransport, hello: Hello,
         avoiding avoided: TLSContext?, timeout: Nanoseconds, delegate: any RPCConnectionDelegate
@@ -131,12 +131,12 @@ public final class RPCConnection {
     /// Bytes not yet taken by the kernel.
     public var pendingBytes: Int { output.count + tcp.pendingWriteBytes }
 
-    /// Room left before the owner should stop producing on its own account.
+    /// Whether so much is unsent that the owner should stop producing optional traffic.
     public var isCongested: Bool { pendingBytes > tcp.writeHighWaterBytes }
 
     public var isOpen: Bool { isGreeted && !isClosed }
 
-    /// Asked for each frame: to compare `peer` with nil would copy it.
+    /// Tested for each frame. Comparing `peer` with nil would copy it.
     private var isGreeted: Bool { if case .some = peer { true } else { false } }
 
     /// Appends one frame; it leaves at the end of the turn. Dropped after `close`.
@@ -163,22 +163,22 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// The same for frames that go here alone. The writer is empty afterwards, and may have memory for the next ones.
+    /// Like `sendFrames`, for frames that only this connection sends. Empties the writer for reuse.
     public func takeFrames(from writer: inout ByteWriter) {
         guard !isClosed, output.count == 0 else { return sendFrames(writer.take()) }
         swap(&output, &writer)
         markDirty()
     }
 
-    /// Asks the other side for an answer, which `didMeasure` hears of. `clockOffset`: what this side
-    /// knows of its wall clock.
+    /// Sends a ping, whose response goes to `didMeasure`. `clockOffset` is this side's known
+    /// offset.
     public func ping(clockOffset: Int64? = nil) {
         let ping = Ping(sentAt: transport.loop.now, clockOffset: clockOffset)
         send(.ping) { ping.encode(into: &$0) }
     }
 
-    /// Says goodbye with `reason` when there is one, and closes. Idempotent. With `linger` what still
-    /// comes is dropped for as long as that at most, so that the peer reads all that was sent.
+    /// Sends a goodbye with `reason`, if any, and closes. It is idempotent. With `linger`, input is
+    /// discarded for at most that long, so that the peer can read everything sent.
     public func close(_ reason: DatabaseError? = nil, linger: Nanoseconds = .zero) {
         guard !isClosed else { return }
         if let reason {
@@ -213,7 +213,7 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// Why this side does not speak with who said `greeting`; nil when it does.
+    /// Why this side refuses the peer that sent `greeting`, or nil.
     private func refusal(of greeting: Hello) -> DatabaseError? {
         if hello.cluster != 0, greeting.cluster != 0, hello.cluster != greeting.cluster {
             return DatabaseError(
@@ -245,7 +245,7 @@ public final class RPCConnection {
         )
     }
 
-    /// Disconnects a daemon that does not know `level`. The handshake checks only the level of its own time.
+    /// Disconnects a daemon that lacks format version `level`, which its handshake may predate.
     public func closeIfOlder(than level: FormatVersion) {
         guard let peer, peer.role != .operatorTool, peer.levels.highest < level.rawValue else {
             return
@@ -259,8 +259,7 @@ public final class RPCConnection {
 
     // MARK: Who speaks
 
-    /// Asks again whether the other side may say what it said: what the process goes by has changed, or the other side
-    /// has proven more.
+    /// Checks the peer's hello again, after the security state or its certificate has changed.
     func review() {
         guard let peer, !isClosed, case .none = exchange else { return }
         if isDialled, !tcp.isSecure, let context = transport.security?.dialling,
@@ -311,7 +310,7 @@ public final class RPCConnection {
     private func receive(wishForTLS isWanted: Bool) throws(DatabaseError) {
         switch exchange {
         case .asked where !isWanted:
-            // What is held back is said in plain text only where that will do.
+            // Send the held frames in plaintext only if that is still allowed.
             if let peer { try identify(peer) }
             exchange = .none
             flush()
@@ -364,7 +363,7 @@ public final class RPCConnection {
         certificate = newest
     }
 
-    /// Closes for what the other side has said, which is counted and logged.
+    /// Closes the connection because the peer is refused, and counts and logs that.
     public func refuse(_ error: DatabaseError) {
         guard !isDialled else { return close(error) }
         transport.didRefuse(remoteAddress, error)
@@ -513,7 +512,7 @@ extension RPCConnection: TCPConnectionDelegate {
             }
             transport.keep(self)
             delegate?.connectionDidOpen(self)
-            // One that was dialled a moment before that was wanted.
+            // The connection may have been dialled just before TLS became required.
             if isDialled, !tcp.isSecure { review() }
         case .goodbye:
             var reader = ByteReader(body)

@@ -14,16 +14,15 @@ public final class RPCTransport {
     let joinerTimeout = Nanoseconds.seconds(30)
     /// Limit on accepted connections that have not said hello, or only ask for a certificate.
     private let unauthenticatedMax = 4_096
-    /// Frames that came with other bytes than they were sent with; their connections were closed.
+    /// The number of frames with a wrong checksum, whose connections were closed.
     public internal(set) var checksumFailures: UInt64 = 0
-    /// What connections are secured by; nil: everything is plain text. Not retained.
+    /// The security policy, which is not retained. If it is nil, all connections are plaintext.
     public weak var security: (any ConnectionSecurity)?
-    /// Hears of each accepted connection that this side ended, and why: a peer that may not speak, or speaks nonsense.
+    /// Called for each accepted connection that this side closed as unauthorized or malformed.
     public var didRefuse: (SocketAddress, DatabaseError) -> Void = { _, _ in }
-    /// Hears of each connection that this side dialled and that came to nothing, or ended, since one of both proves nothing to
-    /// the other.
+    /// Called for each outgoing connection that failed because one side could not authenticate.
     public var wasRefused: (SocketAddress, DatabaseError) -> Void = { _, _ in }
-    /// Those on which both sides have said hello.
+    /// The connections on which both hellos have been exchanged.
     private var open: [ObjectIdentifier: RPCConnection] = [:]
     private var dirty: [RPCConnection] = []
     private var unauthenticated = PendingLogins<RPCConnection>()
@@ -33,9 +32,9 @@ public final class RPCTransport {
         loop.onTurnEnd { [weak self] in self?.flush() }
     }
 
-    /// Ends the connections of all who may not speak any more, has plain ones that this side dialled go over to TLS where
-    /// that is wanted now, and shows a new certificate on all others. For the owner of `security` to call when what it
-    /// answers has changed.
+    /// Call when `security` has changed. Closes the connections of peers that are no longer
+    /// allowed, upgrades outgoing plaintext ones where needed, and presents a new certificate on
+    /// the others.
     public func review() {
         for connection in Array(open.values) { connection.review() }
     }

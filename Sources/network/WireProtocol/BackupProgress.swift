@@ -1,9 +1,9 @@
-// What a node that stores changes tells those with the other replicas.
+// The upload progress that an uploading node sends to the group's other replicas.
 
 import KVBase
 import ReplicationCore
 
-/// All changes of the group that entries up to there made are in the backup of the data.
+/// States that the data backup has all of a group's changes up to a log position.
 public struct BackupProgress: Hashable, Sendable {
     public var group: GroupID
     public var stored: LogPosition

@@ -6,7 +6,7 @@ import KVBase
 public struct CertificateUpdate: Hashable, Sendable {
     /// DER certificates: the leaf, then any intermediates.
     public var chain: [Bytes]
-    /// By the key of the certificate, of what only the two sides of the connection know.
+    /// The new key's signature over a secret that only the two sides of the connection know.
     public var signature: Bytes
 
     public init(chain: [Bytes], signature: Bytes) {

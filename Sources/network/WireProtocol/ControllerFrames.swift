@@ -2,26 +2,26 @@
 
 import KVBase
 
-/// Whether the speaking controller acts. A node registers, and a router asks for the map, when it does.
+/// Whether the sending controller is active. If it is, nodes register and routers request the map.
 public struct ControllerStanding: Hashable, Sendable {
     public var isActing: Bool
-    /// Who acts as far as the speaker knows; empty when it does not know.
+    /// The active controller as far as the sender knows, or empty.
     public var acting: String
     public var address: String
-    /// Of one that acts, to those who know of levels.
+    /// Sent only by the active controller, and only to peers that know format versions.
     public var levels: Levels?
-    /// Routers are to send `clientHeat`. It stands behind the levels, and is false where it is missing.
+    /// Whether routers should send `clientHeat`. It follows `levels`, and is false if absent.
     public var takesClientHeat = false
     /// The cluster's `copy.rate` in bytes per second, for nodes, from format version 7. It is sent last, and only
     /// with `levels` and while it is set.
     public var copyRate: UInt64?
 
     public struct Levels: Hashable, Sendable {
-        /// Of the controller: what one of an earlier term says does not count any more.
+        /// The controller's term. Announcements from earlier terms are ignored.
         public var term: Term
         public var inForce: FormatVersion
-        /// The next level is about to come into force, and disks are to be marked for it: the number of this
-        /// closing, with which a node answers; 0 when none is under way.
+        /// The number of the running upgrade finalization, or 0. A node marks its disks for the
+        /// next format version, and then reports this number.
         public var closing: UInt64
 
         public init(term: Term, inForce: FormatVersion, closing: UInt64 = 0) {
@@ -70,7 +70,7 @@ public struct ControllerStanding: Hashable, Sendable {
 
 /// The first frame on a connection from controller to controller.
 public struct ControllerIntroduction: Hashable, Sendable {
-    /// One controller as the speaker knows it.
+    /// One controller as the sender knows it.
     public struct Place: Hashable, Sendable {
         public var replica: ReplicaID
         public var name: String
@@ -86,9 +86,9 @@ public struct ControllerIntroduction: Hashable, Sendable {
     public var cluster: UInt64
     public var sender: Place
     public var target: Place
-    /// The target, when its directory is empty, becomes the replica it is addressed as.
+    /// Whether a target with an empty directory may become the replica that it is addressed as.
     public var mayAdopt: Bool
-    /// All that the speaker knows, itself included.
+    /// All controllers that the sender knows, including itself.
     public var known: [Place]
 
     public init(
@@ -134,16 +134,16 @@ extension ControllerIntroduction.Place {
     }
 }
 
-/// A piece of a metadata snapshot on its way to a controller that is too far behind for the log.
+/// A piece of a metadata snapshot for a controller that is too far behind for the log.
 public struct MetadataChunk: Hashable, Sendable {
-    /// Bytes of a snapshot in one chunk, and chunks on their way at a time.
+    /// The size of a snapshot chunk, and the most chunks in flight.
     public static let byteCount = 1 << 20
     public static let window = 4
-    /// Longest snapshot that is taken.
+    /// The largest snapshot that is accepted.
     public static let snapshotBytesMax: UInt64 = 4 << 30
 
     public var sender: ReplicaID
-    /// Drawn per sending.
+    /// A random id for each transfer.
     public var snapshot: UInt64
     public var total: UInt64
     public var offset: UInt64

@@ -5,11 +5,11 @@ import KVBase
 
 /// What a frame carries. Raw values are on the wire: never renumber.
 public enum FrameKind: UInt8, Sendable {
-    /// First frame of each side: who is speaking (`Hello`).
+    /// The first frame from each side, which identifies the sender (`Hello`).
     case hello = 1
-    /// Router to node: operations, each behind a 4-byte token.
+    /// Router to node: operations, each preceded by a 4-byte token.
     case requests = 2
-    /// Node to router: answers by token.
+    /// Node to router: responses, matched to requests by token.
     case responses = 3
     /// Node to node: replication messages of many groups.
     case peerMessages = 4
@@ -22,76 +22,75 @@ public enum FrameKind: UInt8, Sendable {
     case nodeHeartbeat = 9
     case nodeCommands = 10
     case commandOutcomes = 11
-    /// Follower of the map to controller, and back.
+    /// Map subscriber to controller, and back.
     case watchMap = 12
     case mapUpdate = 13
-    /// Whoever to controller: a request in JSON, and its answer, which may come behind pieces of it
-    /// (`adminPiece`).
+    /// Any client to controller: a JSON request, and its response, possibly after `adminPiece`s.
     case adminRequest = 14
     case adminResponse = 15
     /// Node or router to controller: a node that refused or reset a connection.
     case unreachable = 16
     /// Either way: the sender is about to close, and why (code 1, message).
     case goodbye = 17
-    /// Router to controller: create or drop a table, and the answer.
+    /// Router to controller: create or drop a table, and the response.
     case tableRequest = 18
     case tableResponse = 19
     /// Node to router: a group that the node leads and serves from now on (`GroupLeader`). Routers
     /// learn of a new leader without a controller in between.
     case leaderNotice = 20
-    /// Node to node: reading records of a shard that moves, and the answer.
+    /// Node to node: a read of a moving shard's records, and the response.
     case shardRead = 21
     case shardRecords = 22
-    /// Operators' tool to node: what do you know of the cluster by yourself (no body); the answer is
-    /// one frame with the head of `NodeHoldings`, one for each `ReplicaHolding`, and an empty one.
+    /// Operator tool to node: requests its inventory (no body). The response is a frame with the
+    /// head of `NodeHoldings`, one for each `ReplicaHolding`, and an empty one.
     case holdingsRequest = 23
     case holdings = 24
-    /// Node to router, no body: the last frame before a planned end. What was not answered by now was
-    /// not carried out and will not be.
+    /// Node to router, no body: the last frame before a clean shutdown. Requests without a response
+    /// by now were not executed, and never will be.
     case finished = 25
-    /// Controller to node or router: whether it acts, and if not, who does (`ControllerStanding`).
+    /// Controller to node or router: whether it is active, or else who is (`ControllerStanding`).
     case standing = 40
-    /// Controller to controller: who dials and which replica it means to reach, and the answer of one
-    /// that is this replica (`ControllerIntroduction`, a replica id).
+    /// Controller to controller: names the sender and the replica that it wants to reach
+    /// (`ControllerIntroduction`). That replica responds with its id.
     case introduction = 41
     case introduced = 42
-    /// Whoever dialled to whoever accepted: how long does an answer take, and what is the time there
-    /// (`Ping`, `Pong`).
+    /// Client to server: measures the round trip and the peer's clock (`Ping`, `Pong`).
     case ping = 43
     case pong = 44
-    /// Operators' tool to node: check your disks, or how far is that (`ScrubRequest`), and the answer,
-    /// a list of `ScrubStatus`.
+    /// Operator tool to node: starts or queries a disk scrub (`ScrubRequest`). The response is a
+    /// list of `ScrubStatus`.
     case scrubRequest = 45
     case scrubStatus = 46
-    /// Controller to operators' tool: the next part of an answer that does not fit a frame. Its last part is
+    /// Controller to operator tool: one part of a response that exceeds a frame. The last part is
     /// an `adminResponse`.
     case adminPiece = 47
-    /// Router to node: what became of writes that a former leader does not answer (`WriteInquiry`), and the
-    /// answer: group 4, the leader's term 8, then a sequence of (serial 4, `Response`, 0 or more 1). More: the record
-    /// before it follows, its sequencer 16 and what `look` answers, of which so many bytes stand in front of what `get`
-    /// does.
+    /// Router to node: asks for the outcome of writes sent to a former leader (`WriteInquiry`). The
+    /// response is group 4, the leader's term 8, and a sequence of (serial 4, `Response`, count 1).
+    /// A nonzero count adds the previous record: its sequencer 16 and the `look` result, in which
+    /// that many bytes precede the `get` result.
     case writeInquiry = 48
     case writeFates = 49
-    /// Controller to daemon: what the cluster's security is now (`SecurityState`).
+    /// Controller to daemon: the cluster's current `SecurityState`.
     case security = 50
-    /// Whoever to controller: wants a certificate (`AdmissionRequest`), and the answer: an error, then an
-    /// `Admission` when there is none. By TLS only.
+    /// Any client to controller, over TLS only: requests a certificate (`AdmissionRequest`). The
+    /// response is an error field, followed by an `Admission` on success.
     case admission = 51
     case admitted = 52
-    /// Whoever dialled to whoever accepted: this plain connection is to go on by TLS from the next byte on, and the answer:
-    /// whether it does. Who asks says nothing until then.
+    /// Client to server: asks to switch this plaintext connection to TLS from the next byte on. The
+    /// client sends nothing more until the response says whether it does.
     case secure = 53
     /// Either way, by TLS: the sender has a new certificate (`CertificateUpdate`).
     case renewed = 54
-    /// Node to node: up to where the changes of groups are stored in the backup of the data (`BackupProgress`).
+    /// Node to node: how far groups' changes are in the data backup (`BackupProgress`).
     case backupProgress = 55
-    /// Router or node to node: what owners and substitutes of a shard without a leader are asked (`QuorumRequest`), and the
-    /// answers (`QuorumAnswer`), on the same connection. Each a sequence, in any order.
+    /// Router or node to node: requests to the replicas of a quorum shard (`QuorumRequest`), and
+    /// their responses (`QuorumAnswer`) on the same connection. Both are sequences in any order.
     case quorumRequests = 56
     case quorumAnswers = 57
-    /// Router to a controller whose `standing` asks for it: what clients have asked of shards, a sequence of `ClientHeat`.
+    /// Router to a controller that asked for it: the load by client, a sequence of `ClientHeat`.
     case clientHeat = 58
-    /// Node to node: a request for blocks of records, and the parts of its answer, on a connection of their own.
+    /// Node to node: a request for blocks of records, and the parts of its response, on a
+    /// connection of their own.
     case pullRequest = 59
     case pullAnswer = 60
     /// Node to node: replicas of one group coordinate a bulk transfer.
@@ -128,8 +127,8 @@ public enum Frame {
         end(start, in: &writer)
     }
 
-    /// Starts a frame; its body follows, then `end` with the offset that this returns. `levels` stand in
-    /// the header of a hello, in two bytes that the first release reads past; they are zero elsewhere.
+    /// Starts a frame, and returns the offset to pass to `end` after the body. Only a hello has
+    /// `levels`, in two header bytes that the first release ignores.
     public static func begin(
         _ kind: FrameKind, levels: FormatVersionRange? = nil, in writer: inout ByteWriter
     ) -> Int {
@@ -154,8 +153,8 @@ public enum Frame {
         writer.patch(checksum, at: start + 4)
     }
 
-    /// Reads the frame at the start of `buffer`; nil when it is not complete yet. `levels` are nil where
-    /// the sender said none.
+    /// Reads the frame at the start of `buffer`, or returns nil if it is incomplete. `levels` is
+    /// nil if the sender gave none.
     public static func parse(_ buffer: UnsafeRawBufferPointer) throws(DatabaseError)
         -> (
             kind: FrameKind, levels: FormatVersionRange?, body: UnsafeRawBufferPointer,
@@ -206,27 +205,26 @@ public struct Hello: Hashable, Sendable {
         case router = 2
         case controller = 3
         case operatorTool = 4
-        /// Who has no certificate yet, or none that is valid, and asks for one.
+        /// A daemon or user that has no valid certificate, and asks for one.
         case joiner = 5
     }
 
     public var role: Role
-    /// Random, drawn when the cluster was founded; 0 while unknown. Two different non-zero values
-    /// never talk.
+    /// The random cluster id, or 0 while unknown. Peers with different nonzero ids never talk.
     public var cluster: UInt64
-    /// The speaker when it is a node.
+    /// The sender's id, if it is a node.
     public var node: NodeID
-    /// The node that the speaker means to reach; `.none` when any will do. A node that is another
-    /// one says goodbye: an address may have been taken over.
+    /// The node that the sender wants to reach, or `.none` for any. Any other node closes the
+    /// connection, since it may have taken over the address.
     public var expects: NodeID
     /// For logs: `node-1`, `router-1`.
     public var name: String
     /// Routers: where clients reach it and where its admin server is. Controllers: its admin server, and `http` or
     /// `https`.
     public var addresses: [String]
-    /// Of the speaker's program, for people; empty for the first release.
+    /// The sender's program version, for display. Empty for the first release.
     public var version: String
-    /// What the speaker can do, and from where on: the finalized format version in its cluster.
+    /// The format versions that the sender supports, starting at its cluster's finalized version.
     public var levels: FormatVersionRange
     /// A node or router sends `telemetry` frames; a controller accepts them.
     public var supportsTelemetry: Bool
@@ -252,7 +250,6 @@ public struct Hello: Hashable, Sendable {
         self.supportsTelemetry = supportsTelemetry
     }
 
-    /// Appends the whole frame.
     public func append(to writer: inout ByteWriter) {
         let start = Frame.begin(.hello, levels: levels, in: &writer)
         writer.write(role.rawValue)
@@ -260,7 +257,7 @@ public struct Hello: Hashable, Sendable {
         writer.write(node)
         writer.write(expects)
         writer.write(name)
-        // The first release refuses bytes behind the list, but takes a longer list.
+        // The first release refuses bytes after the list, but takes a longer list.
         let padding = Array(repeating: "", count: Self.addressesMax - addresses.count)
         let features: [String] = supportsTelemetry ? [Self.telemetryFeature] : []
         let texts: [String] = addresses + padding + [version] + features

@@ -2,8 +2,9 @@
 
 import SecurityCore
 
-/// Which frames each role may send, as listed in docs/internals/permissions.md. A frame without a row does not
-/// compile. What is within a frame is for its handler to judge: a verb of `adminRequest`, or which node a heartbeat is of.
+/// Which frames each role may send, as listed in docs/internals/permissions.md. A frame without a
+/// row does not compile. Handlers check the contents, such as the verb of an `adminRequest` or the
+/// node in a heartbeat.
 public enum FramePermissions {
     public typealias Role = Hello.Role
 
@@ -37,7 +38,7 @@ public enum FramePermissions {
         case .adminPiece, .adminResponse: way == (.controller, .operatorTool)
         case .holdingsRequest, .scrubRequest: way == (.operatorTool, .node)
         case .holdings, .scrubStatus: way == (.node, .operatorTool)
-        // Also who has a certificate asks for the next one.
+        // A peer that has a certificate also asks for its next one.
         case .admission: receiver == .controller
         case .admitted: sender == .controller
         }

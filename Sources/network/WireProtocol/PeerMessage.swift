@@ -18,8 +18,9 @@ public struct PeerMessage: Hashable, Sendable {
         self.message = message
     }
 
-    /// `level`: the highest that the receiver knows. Below 4 it gets no stamps, and so proves no age; below 5 no heartbeat
-    /// is brief to it, and so it promises more than it need.
+    /// `level` is the receiver's highest format version. Below 4 it gets no stamps, and so cannot
+    /// bound its staleness. Below 5 it gets no brief heartbeats, and so promises longer than
+    /// needed.
     public func encode(into writer: inout ByteWriter, for level: FormatVersion) {
         writer.writeRaw(
             bytesOf: (
@@ -167,7 +168,7 @@ extension ByteReader {
         LogPosition(index: try readIndex(), term: try read())
     }
 
-    /// An index that leaves room to count on from it: no log comes near the bound.
+    /// Reads a log index, bounded so that incrementing it cannot overflow.
     mutating func readIndex() throws(DatabaseError) -> LogIndex {
         let index: LogIndex = try read()
         guard index.rawValue <= UInt64.max / 2 else {

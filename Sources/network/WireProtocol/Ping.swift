@@ -6,8 +6,7 @@ import KVBase
 public struct Ping: Hashable, Sendable {
     /// The sender's monotonic clock.
     public var sentAt: Instant
-    /// What the sender knows of its wall clock, in nanoseconds ahead of the active controller's;
-    /// nil when it knows nothing.
+    /// How far the sender's wall clock is ahead of the active controller's, in nanoseconds, or nil.
     public var clockOffset: Int64?
 
     public init(sentAt: Instant, clockOffset: Int64?) {
@@ -30,9 +29,9 @@ public struct Ping: Hashable, Sendable {
 }
 
 public struct Pong: Hashable, Sendable {
-    /// As in the ping.
+    /// The `sentAt` of the ping, returned unchanged.
     public var sentAt: Instant
-    /// Of the answering side, in nanoseconds since 1970.
+    /// The responder's wall clock, in nanoseconds since 1970.
     public var wallClock: UInt64
 
     public init(sentAt: Instant, wallClock: UInt64) {

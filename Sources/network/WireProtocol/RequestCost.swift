@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Layout: token 4 | nanoseconds 4, whose highest bit is `isExecution`.
+/// The CPU time that a node spent on a request. Layout: token 4 | nanoseconds 4, whose highest bit
+/// is `isExecution`.
 public struct RequestCost: Equatable, Sendable {
     private static let executionFlag: UInt32 = 1 << 31
 

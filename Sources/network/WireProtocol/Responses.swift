@@ -10,31 +10,31 @@ import ShardCore
 public struct ResponseFlags: OptionSet, Hashable, Sendable {
     public var rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
-    /// get: there is a record. put, delete with `wantsPrevious`: there was one before.
+    /// A get found a record, or a put or delete with `wantsPrevious` found a previous one.
     public static let found = ResponseFlags(rawValue: 1)
-    /// put: so far the leader alone has it. Another answer follows, once a majority has it.
+    /// Only the leader has the put so far. Another response follows once a majority has it.
     public static let byLeader = ResponseFlags(rawValue: 2)
-    /// A write: every replica that votes has it.
+    /// Every voting replica has the write.
     public static let byAll = ResponseFlags(rawValue: 4)
-    /// get: how old the state may be, in nanoseconds, stands in 8 bytes before the value.
+    /// In a get, 8 bytes before the value give the state's maximum age in nanoseconds.
     public static let aged = ResponseFlags(rawValue: 8)
 
-    /// Who has a write that succeeded.
+    /// Which replicas have a write that succeeded.
     public var holders: WriteAcks {
         contains(.byAll) ? .all : contains(.byLeader) ? .leader : .majority
     }
 }
 
-/// One response where it lies in a frame. Valid as long as those bytes.
+/// A view of one response in a frame. It must not outlive the frame's bytes.
 public struct Response {
     public var token: UInt32
     /// Nil: the operation succeeded.
     public var error: ErrorCode?
     public var flags: ResponseFlags
-    /// Of the record read or written; of the record found when a condition failed.
+    /// The version of the record that was read or written, or found by a failed condition.
     public var sequencer: Sequencer
-    /// get: the value. list: an encoded `ListPage`. An error: its message, except `.notLeader`,
-    /// where it is an encoded `LeaderHint`.
+    /// The value of a get, or the encoded `ListPage` of a list. An error has its message here,
+    /// except that `.notLeader` has an encoded `LeaderHint`.
     public var payload: UnsafeRawBufferPointer
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {

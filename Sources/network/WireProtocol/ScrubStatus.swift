@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// Operators' tool to node.
+/// An operator's request to start or query the scrub of a node's disks.
 public struct ScrubRequest: Hashable, Sendable {
-    /// Start a check of every disk that has none under way; else only tell.
+    /// Whether to start a scrub on every disk that has none running. Otherwise it only reports.
     public var starts: Bool
 
     public init(starts: Bool) { self.starts = starts }
@@ -22,17 +22,17 @@ public struct ScrubStatus: Hashable, Sendable {
         /// None was begun since the node was started.
         case idle = 1
         case running = 2
-        /// The newest one ended: everything is as it was written.
+        /// The latest scrub finished and found no damage.
         case passed = 3
         /// It found damage: the disk has failed.
         case damaged = 4
-        /// It was ended before its time, or could not read; it is tried again.
+        /// The scrub was interrupted or could not read, and will be retried.
         case incomplete = 5
     }
 
     public var path: String
     public var state: State
-    /// Read by the newest check, and about how much there was to read.
+    /// The bytes that the latest scrub has read, and its estimated total.
     public var doneBytes: UInt64
     public var totalBytes: UInt64
     /// When a check last passed, in seconds since 1970; 0: never.
@@ -64,7 +64,7 @@ public struct ScrubStatus: Hashable, Sendable {
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         path = try reader.readString()
         state = try reader.readEnum()
-        // Whoever is told adds them up and counts in milliseconds.
+        // Cap the sizes, because receivers add them up and multiply them to get milliseconds.
         doneBytes = min(try reader.readUInt64(), 1 << 55)
         totalBytes = min(try reader.readUInt64(), 1 << 55)
         lastSuccess = min(try reader.readUInt64(), 1 << 40)

@@ -6,7 +6,8 @@
 import KVBase
 import ValueCore
 
-/// All steps must read the same state of the database. No content of the records makes a step trap.
+/// Checks a collection's structure in steps, which must all read the same state. No content of the
+/// records makes a step trap.
 public struct CollectionCheck: Sendable {
     public enum Verdict: Hashable, Sendable {
         case intact
@@ -65,12 +66,12 @@ private struct Traversal: Sendable {
 
     private let header: CollectionHeader
     private var elements: ElementCheck
-    /// The next one is last.
+    /// A stack of the pages to visit, with the next one last.
     private var pending: [Visit] = []
     private var visited = VisitedPages()
     private var pageCount: Int
     private var isInPrimary = true
-    /// Of the latest element in this tree.
+    /// The key of the latest element in this tree.
     private var lastKey: ByteSlice?
     /// The separator before the next element.
     private var lowerBound: ByteSlice = []
@@ -175,7 +176,7 @@ private struct Traversal: Sendable {
 
 /// What the type of a collection requires of its elements, apart from their order.
 private struct ElementCheck: Sendable {
-    /// Independent of the order of the keys.
+    /// A checksum of keys that does not depend on their order.
     private struct KeySum: Equatable, Sendable {
         private var count = 0
         private var sum: UInt64 = 0

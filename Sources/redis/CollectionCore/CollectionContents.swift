@@ -3,7 +3,7 @@
 import KVBase
 import ValueCore
 
-/// Holds one leaf at a time, and the branches above those that it has read.
+/// Iterates over a collection. It holds one leaf at a time, and the branches above those read.
 public enum CollectionContents {
     case list(Elements<ByteSlice>)
     /// In the order of the members' hashes.

@@ -7,7 +7,7 @@ public enum CollectionElement: Hashable, Sendable {
     case listElement(ByteSlice)
     case member(ByteSlice)
     case scoredMember(ScoredMember)
-    /// It may have expired.
+    /// A hash field, which may have expired.
     case field(HashField)
     case streamEntry(StreamEntry)
 

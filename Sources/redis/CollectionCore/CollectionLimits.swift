@@ -3,11 +3,11 @@
 import KVBase
 
 public enum CollectionLimits {
-    /// Of a member or field. It can become a separator, and a branch page must hold several.
+    /// The size limit of a member or field name. It can be a separator, and a branch holds several.
     public static let memberBytesMax = 256 << 10
-    /// Of a list element or a stream entry. It must fit into one page.
+    /// The size limit of a list element or a stream entry, which must fit into one page.
     public static let elementBytesMax = 1_000_000
-    /// Of a field with its value. Before format version 7, `elementBytesMax` applies instead.
+    /// The size limit of a field with its value. Before format version 7 it is `elementBytesMax`.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
     /// Branches count elements in 4 bytes.
     public static let elementsMax = Int(UInt32.max)

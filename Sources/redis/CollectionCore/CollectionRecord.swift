@@ -58,12 +58,12 @@ final class CollectionRecord {
     private static let pagesFreedAtOnceMax = 256
 
     let pages: PageCache
-    /// Has every element.
+    /// The tree that has every element.
     let primary: CountedTree
-    /// Defined by the type.
+    /// Metadata whose meaning depends on the collection's type.
     var attributes: ByteSlice = [] { didSet { hasNewAttributes = true } }
     var deadline = Timestamp.never
-    /// Only of a hash: see `PagedHashExpiry`.
+    /// Used only by hashes; see `PagedHashExpiry`.
     var lastFieldDeadline = Timestamp.never
     /// The key has a value, which `save` replaces.
     private(set) var exists: Bool
@@ -181,7 +181,8 @@ final class CollectionRecord {
 }
 
 extension StoredValue {
-    /// Of a collection's pages, if they are three quarters full and hold no large elements; 0 for other values.
+    /// The size of a collection's pages if three quarters full, without large elements. Otherwise
+    /// 0.
     public var estimatedPageBytes: Int {
         guard pageOwner != 0 else { return 0 }
         var rest = ByteSlice(content.dropFirst(8).prefix(8))

@@ -22,7 +22,7 @@ public struct CollectionSalvage {
         var slots: [Page.Slot]
         var lowerBound: ByteSlice
         var upperBound: ByteSlice?
-        /// Of the child to visit next.
+        /// The index of the child to visit next.
         var index = 0
     }
 

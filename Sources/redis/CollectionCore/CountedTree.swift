@@ -8,7 +8,8 @@ final class CountedTree {
         var value: ByteSlice
     }
 
-    /// A place in a leaf. Valid until the next call on its tree, which may be the one that takes it.
+    /// A position in a leaf. Valid until the next call on its tree, which may be the one that takes
+    /// it.
     struct Cursor {
         fileprivate var leaf: Page
         fileprivate var offset: Int
@@ -29,7 +30,7 @@ final class CountedTree {
         fileprivate var unread: Range<Int>
         fileprivate let isReversed: Bool
         fileprivate var leaf: Page
-        /// The next one is last.
+        /// A stack of the slots to visit, with the next one last.
         fileprivate var slots: [Page.Slot] = []
 
         mutating func next() throws(DatabaseError) -> Entry? {

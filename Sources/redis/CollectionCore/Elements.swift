@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Reads pages on demand. Its collection must not change meanwhile.
+/// A lazy sequence of a collection's elements. The collection must not change meanwhile.
 public struct Elements<Element> {
     private let read: () throws(DatabaseError) -> Element?
 

@@ -3,10 +3,10 @@
 import KVBase
 import ValueCore
 
-/// Its encoding passes between leaders, and is never stored.
+/// A key's value and pages, for copying it between leaders. The encoding is never stored.
 public struct KeyImage {
     public let value: NewValue
-    /// Without the key page.
+    /// The collection's pages, except for the key page.
     private(set) var pages: [(number: UInt32, bytes: Bytes)] = []
 
     /// `value`: that of `key`. Throws as soon as no command could write the pages.

@@ -8,7 +8,7 @@ public final class MemoryRecordStore: RecordStore {
         public var pageReads = 0
         public var pageWrites = 0
         public var valueWrites = 0
-        /// Read or charged.
+        /// The number of bytes that were read or charged.
         public var bytes = 0
     }
 

@@ -22,7 +22,7 @@ final class Page {
 
     struct Child {
         var number: UInt32
-        /// Elements below it; never 0.
+        /// The number of elements below the child, which is never 0.
         var count: Int
     }
 

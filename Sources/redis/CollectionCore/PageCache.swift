@@ -9,7 +9,7 @@ final class PageCache {
     let allowsPages: Bool
     /// 0 while no page is stored.
     private(set) var owner: UInt64
-    /// Without the key page.
+    /// The number of pages, not counting the key page.
     private(set) var count: Int
     /// Pages allocated so far. Its low 32 bits are the latest page number.
     private(set) var allocations: Int

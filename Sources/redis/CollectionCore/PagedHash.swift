@@ -21,7 +21,6 @@ public struct HashField: Hashable, Sendable {
         self.deadline = deadline
     }
 
-    /// Lends the value as a stored one.
     public func withStored<Value>(_ body: (StoredValue) throws(DatabaseError) -> Value)
         throws(DatabaseError) -> Value
     {
@@ -33,9 +32,9 @@ public struct HashField: Hashable, Sendable {
     }
 }
 
-/// Changes take effect with `save`. Reads hide expired fields, and only `save` removes them.
+/// A hash stored in pages. Changes take effect with `save`, which also removes expired fields.
 public struct PagedHash {
-    /// Of the expired fields that one write removes, so that their size cannot make it fail.
+    /// Limits the expired fields that one write removes, so that their size cannot make it fail.
     private static let purgedBytesMax = 64 << 10
     private static let purgedFieldsMin = 8
     private static let deadlineFlag: UInt8 = 1
@@ -46,9 +45,9 @@ public struct PagedHash {
     private let now: Timestamp
     /// Nil unless the hash is versioned. It stays the same until the key is replaced, and no field's is lower.
     public private(set) var baseSequencer: Sequencer?
-    /// For the fields that this command writes.
+    /// The sequencer of the fields that this command writes.
     private var newSequencer: Sequencer?
-    /// Each may expire later, so `save` removes more expired fields than this.
+    /// The number of TTLs that this command set. `save` removes more expired fields than this.
     private var deadlinesSet = 0
 
     /// Precondition: `value` is a `.pagedHash`.
@@ -95,7 +94,7 @@ public struct PagedHash {
 
     public var isVersioned: Bool { baseSequencer != nil }
 
-    /// The hash's own, whatever its fields have.
+    /// The hash's own expiry time, regardless of those of its fields.
     public var deadline: Timestamp { record.deadline }
 
     public func count() throws(DatabaseError) -> Int { try record.primary.count - expiredCount() }

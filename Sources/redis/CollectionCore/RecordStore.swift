@@ -3,7 +3,7 @@
 import KVBase
 import ValueCore
 
-/// Reads see earlier writes. If a command throws, the store discards that command's writes.
+/// The records that commands work on. Reads see earlier writes, and a failed command's are undone.
 ///
 /// Any call may throw because a limit is reached or a record is not available yet. Callers pass such errors on.
 public protocol RecordStore: AnyObject {
@@ -29,11 +29,12 @@ public protocol RecordStore: AnyObject {
     func charge(_ byteCount: Int) throws(DatabaseError)
     /// Fails as a write of that size would, so that a command need not prepare it first.
     func checkWrite(of byteCount: Int) throws(DatabaseError)
-    /// From a seeded generator.
+    /// Returns a number from a seeded generator.
     func nextRandom() -> UInt64
     /// Higher than all sequencers that clients have seen, and lower than those of later writes.
     func nextSequencer() -> Sequencer
-    /// That of the key's record, or a new one if its last write has none yet. Precondition: the key has a value.
+    /// Returns the record's sequencer, or a new one if its last write has none yet. Precondition:
+    /// the key has a value.
     func sequencer(of key: Bytes) throws(DatabaseError) -> Sequencer
 }
 

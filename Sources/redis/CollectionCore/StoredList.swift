@@ -3,7 +3,7 @@
 import KVBase
 import ValueCore
 
-/// Changes take effect with `save`. Positions must lie within the list.
+/// A Redis list. Changes take effect with `save`, and positions must lie within the list.
 public struct StoredList {
     private let record: CollectionRecord
 

@@ -3,7 +3,7 @@
 import KVBase
 import ValueCore
 
-/// Changes take effect with `save`.
+/// A Redis set. Changes take effect with `save`.
 public struct StoredSet {
     private let record: CollectionRecord
 

@@ -18,7 +18,8 @@ public struct ScoredMember: Hashable, Comparable, Sendable {
     }
 }
 
-/// Changes take effect with `save`. Ranks count from the lowest score, and must lie within the set.
+/// A Redis sorted set. Changes take effect with `save`. Ranks count from the lowest score, and must
+/// lie within the set.
 public struct StoredSortedSet {
     private let record: CollectionRecord
 

@@ -69,9 +69,9 @@ extension StoredStream.History {
     }
 }
 
-/// Changes take effect with `save`. Positions must lie within the stream.
+/// A Redis stream. Changes take effect with `save`, and positions must lie within the stream.
 public struct StoredStream {
-    /// What outlives the entries.
+    /// The stream's metadata that outlives its entries.
     public struct History: Hashable, Sendable {
         public var lastID = StreamID.min
         public var greatestDeletedID = StreamID.min

@@ -4,9 +4,9 @@
 /// approximate times, at 80 bytes per microsecond, so the limit allows about 400 ms of such work, without parsing. A
 /// limit on the time itself would make success depend on load. Tests/integration/measure_stalls.py checks the rates.
 public enum WorkCost {
-    /// From the root of a tree to one element. `levels`: 1 if the root is a leaf.
+    /// The cost of a descent from the root to one element. `levels` is 1 if the root is a leaf.
     static func descent(levels: Int) -> Int { 48 + 96 * levels }
-    /// Adding the element there.
+    /// The cost of adding an element after the descent.
     static let insertion = 64
     /// Visiting the next element of a list, and of any other collection.
     static let listElement = 20

@@ -6,7 +6,7 @@ import RESP
 import RedisCommands
 import SecurityCore
 
-/// Only routers send this command, from format version 7.
+/// The command that measures a key. Only routers send it, from format version 7.
 public enum KeySize {
     /// Replies as MEMORY USAGE does. `samples` must be positive.
     public static func measure(_ key: Bytes, samples: Int) -> [Bytes] {

@@ -7,7 +7,7 @@ import RedisCommands
 import SecurityCore
 import ValueCore
 
-/// Only routers send these commands.
+/// The commands that copy a key between leaders. Only routers send them.
 public enum KeyTransfer {
     /// Reading and rewriting a field takes about 10 microseconds of the leader's event loop.
     static let rebuiltFieldsMax = 20_000

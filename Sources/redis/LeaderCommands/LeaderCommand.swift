@@ -27,7 +27,7 @@ public struct LeaderCommand: Sendable {
 /// What becomes of a hash that outgrows the inline form.
 public enum LargeHashes: UInt8, Sendable {
     case paged
-    /// Nothing: routers read it as an `InlineHash`, and may convert it to a table.
+    /// The hash stays inline: routers read it as an `InlineHash`, and may convert it to a table.
     case inline
     /// In database 0: a versioned `PagedHash`, so that it supports what a table does.
     case versioned

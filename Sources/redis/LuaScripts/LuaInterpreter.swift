@@ -13,7 +13,7 @@ public enum LuaOutcome: Equatable, Sendable {
     case aborted
 }
 
-/// For one thread at a time. Scripts share a Lua state, but cannot change it for each other.
+/// Runs Lua scripts, on one thread at a time. They share a Lua state, but cannot affect each other.
 public final class LuaInterpreter {
     /// What the callbacks of one run need.
     private struct Host {

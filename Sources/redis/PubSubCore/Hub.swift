@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Every node has one. It is empty unless the node leads the group of the first shard of `_keys`.
+/// The cluster's pub/sub broker. It is empty unless its node leads the first shard of `_keys`.
 public struct Hub: Sendable {
     /// Names one connection of a router, and is never reused.
     public typealias RouterID = UInt32

@@ -3,7 +3,7 @@
 import KVBase
 
 public enum HubResult: Hashable, Sendable {
-    /// Of receivers, subscribers or patterns. Empty for a change of subscriptions.
+    /// The numbers of receivers, subscribers or patterns. Empty for a change of subscriptions.
     case counts([UInt32])
     case names([Bytes])
     /// The request had no effect.

@@ -33,7 +33,7 @@ public enum HubRequest: Hashable, Sendable {
     case countSubscribers(SubscriptionKind, [Bytes])
     case countPatterns
 
-    /// Without fixed fields.
+    /// The encoded size, without fixed fields.
     public var byteCount: Int {
         switch self {
         case .publish(let publication): publication.byteCount

@@ -3,14 +3,14 @@
 import KVBase
 
 public enum PubSubLimits {
-    /// Of a channel or a pattern.
+    /// The size limit of a channel or a pattern.
     public static let nameBytesMax = 4 << 10
     public static let messageBytesMax = Limits.valueBytesMax
-    /// Of the names in one request or result, each with its 4-byte length.
+    /// The size limit of the names in one request or result, each with its 4-byte length.
     public static let listBytesMax = 4 << 20
     /// Subscriptions of one client connection, and names in one result.
     public static let namesMax = 65_536
-    /// Of the whole cluster. A name counts once for each of its subscribers.
+    /// The limit for the whole cluster. A name counts once for each of its subscribers.
     public static let subscriptionsMax = 250_000
     public static let subscribedBytesMax = 16 << 20
     /// Distinct patterns in the cluster. Each is matched against every message.

@@ -1,12 +1,12 @@
-// Who subscribes to what. The hub has one index for the cluster, and each router one for its clients.
+// Indexes subscriptions. The hub has one index for the cluster, and each router one for its
+// clients.
 
 import KVBase
 
-/// No result depends on hash order.
+/// Maps channels and patterns to their subscribers. No result depends on hash order.
 public struct SubscriptionIndex: Sendable {
     public typealias Subscriber = UInt64
 
-    /// One value for each kind of subscription.
     private struct ByKind<Value: Sendable>: Sendable {
         private var values: [Value]
 
@@ -84,7 +84,6 @@ public struct SubscriptionIndex: Sendable {
 
     // MARK: By subscriber
 
-    /// Sorted.
     public var subscribers: [Subscriber] { holdings.keys.sorted() }
 
     public func count(of subscriber: Subscriber) -> Int {
@@ -95,7 +94,7 @@ public struct SubscriptionIndex: Sendable {
         holdings[subscriber]?[kind].count ?? 0
     }
 
-    /// Sorted.
+    /// Returns the subscriber's names of this kind, sorted.
     public func names(of subscriber: Subscriber, _ kind: SubscriptionKind) -> [Bytes] {
         holdings[subscriber]?[kind].sorted { $0.lexicographicallyPrecedes($1) } ?? []
     }

@@ -5,7 +5,7 @@ import KVBase
 /// What one command of a client turned out to be.
 public enum ClientCommand {
     case command(ParsedCommand)
-    /// The command was read to its end but not kept: answer with an error and go on.
+    /// The command was read to its end but not kept. Reply with an error, and continue.
     case oversized(OversizedCommand)
 }
 
@@ -29,7 +29,7 @@ public struct ParsedCommand {
         return last.offset + last.count - first.offset
     }
 
-    /// The bytes of argument `index`, where they lie.
+    /// The bytes of argument `index`, without a copy.
     public subscript(index: Int) -> UnsafeRawBufferPointer {
         let argument = arguments[index]
         return UnsafeRawBufferPointer(start: base + argument.offset, count: argument.count)
@@ -72,7 +72,6 @@ public struct OversizedCommand: Hashable, Sendable {
     public let argumentIndex: Int
     /// The size that was announced for it.
     public let argumentBytes: Int
-    /// The arguments announced.
     public let argumentCount: Int
 }
 
@@ -81,7 +80,7 @@ public struct CommandLimits: Hashable, Sendable {
     /// Most arguments of one command; more is a protocol error.
     public var argumentsMax = 2 * Limits.commandFieldsMax + 16
     /// Longest argument that is kept; a longer one makes the command `oversized`. A little above
-    /// the longest value, so that a value just over its limit gets the usual answer.
+    /// the longest value, so that a value just over its limit gets the usual error.
     public var argumentBytesMax = Limits.valueBytesMax + (64 << 10)
     /// Longest argument that is skipped; a longer one is a protocol error.
     public var skippedArgumentBytesMax = 64 << 20

@@ -41,7 +41,7 @@ struct CommandParser {
     private var searched = 0
     private var announced = 0
     private var argumentIndex = 0
-    /// Set from the moment on that the command is only skipped.
+    /// Set once the command is being skipped instead of kept.
     private var oversized: OversizedCommand?
     /// Bytes of the command dropped so far.
     private var dropped = 0
@@ -161,7 +161,7 @@ struct CommandParser {
         return consumed
     }
 
-    /// Of an oversized command nothing is kept, so that it takes no memory.
+    /// Drops the bytes of an oversized command, so that it takes no memory.
     private mutating func dropIfOversized() -> Int {
         guard oversized != nil else { return 0 }
         let consumed = offset
@@ -173,8 +173,8 @@ struct CommandParser {
 
     // MARK: Lines
 
-    /// The rest of the line after its first byte (which must be `marker`), and steps behind it; nil
-    /// when its end has not come. A header line is at most 64 bytes long.
+    /// The rest of the line after its first byte (which must be `marker`), and advances past it;
+    /// nil when its end has not come. A header line is at most 64 bytes long.
     private mutating func takeLine(
         _ buffer: UnsafeRawBufferPointer, marker: UInt8? = nil
     ) throws(DatabaseError) -> UnsafeRawBufferPointer? {

@@ -30,11 +30,11 @@ public struct CommandReader {
     }
 
     /// Takes bytes that came and calls `handle` for each command that is complete. When `handle`
-    /// answers false the rest is kept for `resume`. `handle` must not touch this reader, and what
+    /// returns false the rest is kept for `resume`. `handle` must not touch this reader, and what
     /// it is given is valid during the call only.
     ///
-    /// Throws `malformed` with the text for the client: answer it and close. The reader takes no
-    /// more bytes after that.
+    /// Throws `malformed` with the text for the client: send it and close. The reader takes no more
+    /// bytes after that.
     public mutating func receive(
         _ bytes: UnsafeRawBufferPointer, _ handle: (ClientCommand) -> Bool
     ) throws(DatabaseError) {
@@ -50,7 +50,7 @@ public struct CommandReader {
         }
     }
 
-    /// Goes on with the commands that are here already, after a `handle` that answered false.
+    /// Continues with the buffered commands, after `handle` returned false.
     public mutating func resume(_ handle: (ClientCommand) -> Bool) throws(DatabaseError) {
         guard !hasFailed, !input.isEmpty else { return }
         // Moved out so that the bytes are not accessed through `self` while it changes.

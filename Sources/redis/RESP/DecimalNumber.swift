@@ -22,7 +22,6 @@ enum DecimalNumber {
         return value == .min ? nil : -value
     }
 
-    /// Appends the digits of `value`.
     static func append(_ value: Int64, to bytes: inout [UInt8]) {
         if value >= 0, value < 10 {
             bytes.append(0x30 + UInt8(truncatingIfNeeded: value))

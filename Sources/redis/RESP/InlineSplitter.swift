@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Words apart by white space. `"..."` knows `\n \r \t \b \a \\ \" \xHH`, `'...'` knows `\'`; after a
-/// closing quote white space or the line's end must follow.
+/// Splits an inline command at white space. `"..."` knows `\n \r \t \b \a \\ \" \xHH`, `'...'`
+/// knows `\'`; after a closing quote white space or the line's end must follow.
 struct InlineSplitter {
     private let line: UnsafeRawBufferPointer
     private var offset = 0

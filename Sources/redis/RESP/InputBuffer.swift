@@ -18,7 +18,6 @@ public struct InputBuffer: Sendable {
     public var count: Int { storage.count - start }
     public var isEmpty: Bool { start == storage.count }
 
-    /// Appends a copy of `bytes`.
     public mutating func append(_ bytes: UnsafeRawBufferPointer) {
         if start > 0, start >= storage.count / 2 {
             storage.removeSubrange(0..<start)

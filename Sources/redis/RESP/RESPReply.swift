@@ -32,7 +32,7 @@ public enum RESPReply: Hashable, Sendable {
         }
     }
 
-    /// Those of a bulk string; nil for the rest.
+    /// The bytes of a bulk string, or nil for any other reply.
     public var bytes: Bytes? { if case .bulk(let bytes) = self { bytes } else { nil } }
 
     /// The elements of an array, map or push; nil for the rest.
@@ -127,7 +127,7 @@ public struct ReplyParser: Sendable {
             case .map: reply = .map(frame.elements)
             case .push: reply = .push(frame.elements)
             case .attribute:
-                // Says something about the reply that follows; nobody here asks for it.
+                // An attribute describes the reply that follows, and is not needed here.
                 continue
             }
             guard !stack.isEmpty else { return reply }

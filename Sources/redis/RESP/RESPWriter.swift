@@ -88,7 +88,7 @@ public struct RESPWriter: Sendable {
     /// "No such value": `_` in RESP3, the null bulk string in RESP2.
     public mutating func null() { raw(version == .three ? "_\r\n" : "$-1\r\n") }
 
-    /// "No such array": what RESP2 has for it is not what it has for values.
+    /// "No such array", which RESP2 encodes differently from a null value.
     public mutating func nullArray() { raw(version == .three ? "_\r\n" : "*-1\r\n") }
 
     /// `#t` or `#f` in RESP3, 1 or 0 in RESP2.

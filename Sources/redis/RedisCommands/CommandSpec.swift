@@ -6,13 +6,14 @@ import SecurityCore
 /// The permissions that a command requires.
 public enum CommandAccess: Equatable, Sendable {
     case nothing
-    /// These on each key. `perhaps`: checked during execution, if the command turns out to need them.
+    /// Needs these on each key. `perhaps` is checked during execution, if it turns out to be
+    /// needed.
     case names(TablePermissions, perhaps: TablePermissions = [])
-    /// On the first key, and on the second.
+    /// Needs these permissions on the first key, and on the second.
     case pair(TablePermissions, TablePermissions)
     /// Scans all keys, and returns those that the user may read.
     case allNames
-    /// These on every possible key.
+    /// Needs these permissions on every possible key.
     case everywhere(TablePermissions)
     /// Covers the user's own connections, and with this role all connections of the router.
     case clients(OperatorRole)

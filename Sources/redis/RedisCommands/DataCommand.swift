@@ -9,11 +9,11 @@ import RESP
 public struct DataCommand: Sendable {
     /// What the positions in a request refer to.
     public enum Target: Sendable {
-        /// Redis keys.
         case keys
         /// Fields of the hash that argument 1 names, whether it is inline or a table.
         case fields
-        /// The same with sequencers and consistency levels. A write may convert an inline hash to a table.
+        /// Like `fields`, with sequencers and consistency levels. A write may convert a hash to a
+        /// table.
         case records
     }
 

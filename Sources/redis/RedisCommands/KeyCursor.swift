@@ -20,7 +20,7 @@ enum KeyCursor {
         return text
     }
 
-    /// Nil for what is no cursor.
+    /// Returns nil if `text` is not a cursor.
     static func key(of text: UnsafeRawBufferPointer) -> Bytes? {
         if text.first == UInt8(ascii: "b") { return Bytes(text.dropFirst()) }
         guard text.first == UInt8(ascii: "k"), text.count % 2 == 1 else { return nil }

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Marks of one key would cover values of another that nobody has read, so a context says whose it is.
+/// The versions that a client has read of one key. It names the key, because its marks would
+/// otherwise supersede unread values of another.
 public struct ReadContext: Hashable, Sendable {
     /// `QuorumRecord.marks`.
     public let marks: [Sequencer]
@@ -16,7 +17,7 @@ public struct ReadContext: Hashable, Sendable {
             truncatingIfNeeded: (writer.bytes + routedKey).withUnsafeBytes { stableHash($0) })
     }
 
-    /// Nil: not what `bytes` gives.
+    /// Fails unless the bytes are a valid encoding.
     public init?(_ bytes: UnsafeRawBufferPointer) {
         var reader = ByteReader(bytes)
         let marks = try? reader.readList(elementBytesMin: Sequencer.byteCount) {

@@ -4,7 +4,7 @@ import KVBase
 import RESP
 import ValueCore
 
-/// Results may arrive in any order and are not retained, so a format handles one at a time.
+/// How results become a reply. They arrive in any order and are handled one at a time.
 public enum ReplyFormat: Sendable {
     /// Must throw before it writes anything.
     public typealias Element =

@@ -7,14 +7,14 @@ import ValueCore
 
 public struct ScanRequest {
     public enum Selection {
-        /// Fields only.
+        /// Selects all fields. It applies only to hashes.
         case all
-        /// Keys only.
+        /// Selects the keys that match. It does not apply to fields.
         case matching(GlobPattern)
         /// The number of entries, without the entries.
         case count
         case page(cursor: UInt64, ScanOptions)
-        /// Fields only.
+        /// Selects a range of fields. It applies only to hashes.
         case range(ScanRange)
         /// A negative count allows repeats.
         case sample(count: Int, hasValues: Bool)
@@ -72,7 +72,7 @@ public struct ScanRange {
 
 public struct ScanSummary {
     public var count: Int
-    /// Of the next `page`; 0 at the end.
+    /// The cursor of the next `page`, or 0 at the end.
     public var cursor: UInt64
     /// Set if a `range` has more entries after this key.
     public var lastKey: Bytes?

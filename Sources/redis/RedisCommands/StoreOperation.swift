@@ -42,7 +42,7 @@ public enum Projection: Sendable {
     public var hasValue: Bool { self != .metadata && self != .expiry }
 }
 
-/// For flow control and metrics.
+/// Classifies an update for flow control and metrics.
 public enum UpdateKind: Sendable {
     /// Has a short reply.
     case modify
@@ -76,7 +76,7 @@ public struct DeleteRequest {
     public var options = RecordWriteOptions()
 }
 
-/// Apply to `DataCommand.Target.records` only.
+/// Write options that apply only to `DataCommand.Target.records`.
 public struct RecordWriteOptions {
     /// The sequencer that the record must have; `.zero` if it must not exist.
     public var expected: Sequencer?
@@ -118,6 +118,6 @@ public struct CopyRequest {
     /// A missing source is then the error `noSuchKey`.
     public var removesSource: Bool
     public var replacesDestination: Bool
-    /// Of the destination, if the command names one. It may be the connection's own.
+    /// The destination's database, if the command names one. It may be the connection's own.
     public var database: DatabaseID?
 }

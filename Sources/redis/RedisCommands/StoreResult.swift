@@ -4,9 +4,9 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// Valid as long as the bytes that it was made from.
+/// A store's result for one key or field. It must not outlive the bytes that it was made from.
 public struct StoreResult {
-    /// For a write: before it.
+    /// Whether the value exists or, for a write, existed before it.
     public var exists: Bool
     /// What a read found, or `ValueAnswer.value` of an update.
     public var value: UnsafeRawBufferPointer?
@@ -18,7 +18,7 @@ public struct StoreResult {
     public var isExpired = false
     /// The store's time, for `Projection.expiry`.
     public var now: Timestamp?
-    /// For records.
+    /// The record's version. It is set only for `Target.records`.
     public var sequencer = Sequencer.zero
     /// The level reached, if the request named one.
     public var acks: WriteAcks?

@@ -3,26 +3,26 @@
 
 import KVBase
 
-/// Runs one job at a time and retries each request until it gets a response. Several workers may
-/// safely serve one shard. A successor restarts an interrupted job, but resumes a copy to a new
-/// owner.
+/// Repairs the replicas of a quorum shard, one job at a time, retrying each request until it gets a
+/// response. Several workers may serve one shard. A successor restarts an interrupted job, but
+/// resumes a copy to a new owner.
 public struct AntiEntropyWorker: Sendable {
     public struct Tuning: Sendable {
-        /// Between two questions to a replica that does not answer.
+        /// The pause before a request to an unresponsive replica is repeated.
         public var patience = Nanoseconds.seconds(1)
-        /// A job is given up when nothing has come of it for so long.
+        /// A job is abandoned after this long without progress.
         public var silenceMax = Nanoseconds.seconds(10)
-        /// Between two looks at what substitutes keep.
+        /// The time between two checks of the hint replicas.
         public var hintsInterval = Nanoseconds.seconds(10)
-        /// Between two comparisons of the owners.
+        /// The time between two comparisons of the owners.
         public var roundInterval = Nanoseconds.seconds(120)
-        /// The same while an owner is reached and does not answer.
+        /// The time between comparisons while an owner is connected but does not respond.
         public var retryInterval = Nanoseconds.seconds(30)
-        /// From the return of an owner to its comparison: routers have to find it again first.
+        /// The delay before a returning owner is compared, so that routers can find it again first.
         public var returnTime = Nanoseconds.seconds(3)
-        /// Deletes are let go when they are as old as this: writes that are under way are younger.
+        /// Tombstones are purged at this age, which exceeds that of any write in flight.
         public var deleteAge = Nanoseconds.seconds(60)
-        /// Keys that are repaired at a time.
+        /// The most keys that are repaired at a time.
         public var repairingMax = 64
 
         public init() {}
@@ -30,13 +30,13 @@ public struct AntiEntropyWorker: Sendable {
 
     public enum Effect: Hashable, Sendable {
         case send(QuorumRequest)
-        /// Owners held a key differently.
+        /// A key that differed between owners was repaired.
         case repaired
-        /// All owners have a key that a substitute kept for them.
+        /// A hinted key has been delivered to all owners.
         case delivered
-        /// The placement's newcomer holds what the others do.
+        /// The joining owner now holds what the others do.
         case filled
-        /// All owners were alike, or were made so.
+        /// All owners were equal, or have been made so.
         case compared
     }
 
@@ -44,7 +44,7 @@ public struct AntiEntropyWorker: Sendable {
         case fill
         case open(ReplicaID)
         case deliver(from: ReplicaID)
-        /// Compares these owners, and may let deletes go.
+        /// Compares these owners, and may purge tombstones.
         case compare([ReplicaID])
     }
 
@@ -53,7 +53,7 @@ public struct AntiEntropyWorker: Sendable {
         var replica: ReplicaID
         var content: QuorumRequest.Content
         var askedAt: Instant
-        /// Of the key that is being repaired.
+        /// The key that is being repaired.
         var repairing: Bytes?
     }
 
@@ -66,19 +66,20 @@ public struct AntiEntropyWorker: Sendable {
         let purpose: Purpose
         var progressAt: Instant
         var round: RangeRound?
-        /// Before the first comparison with a newcomer.
+        /// The bulk copy that precedes the first comparison with a joining owner.
         var copy: RangeCopy?
         var comparison: RangeComparison?
         var questions: [Question] = []
-        /// To be repaired, with the marks that a substitute keeps of them.
+        /// The keys to repair, with the marks that a hint replica holds for them.
         var due: [HintedKey] = []
         var repairing: [KeyRepair] = []
-        /// The last key that the substitute looked at; nil: it has not been asked yet, or has told all.
+        /// The last key that the hint replica examined. Nil before the first request and at the
+        /// end.
         var lastKept: Bytes?
-        /// It keeps nothing more behind that.
+        /// Whether the hint replica has no keys after that one.
         var hasAllKept = false
 
-        /// Whose answers it lacks.
+        /// The replicas whose responses the job still lacks.
         var missing: [ReplicaID] {
             if let first = repairing.first { return first.operation.missing }
             return comparison?.waiting ?? round?.waiting ?? []
@@ -92,30 +93,31 @@ public struct AntiEntropyWorker: Sendable {
     private var placement: QuorumPlacement
     private var job: Job?
     private var lastNumber: UInt64 = 0
-    /// Substitutes that take new writes in this epoch.
+    /// The hint replicas that accept new writes in this epoch.
     private var opened: [ReplicaID] = []
     private var hintsAt = Instant.origin
     private var rounds: RoundSchedule
-    /// The placement's substitutes, the one that has waited longest for a job first.
+    /// The placement's hint replicas, starting with the one that has waited longest for a job.
     private var substituteQueue: [ReplicaID]
     /// Counts the jobs that choose among owners, so that each retry chooses others.
     private var turn = 0
-    /// The newest delete as it was then, and as it was at least `deleteAge` earlier.
+    /// The newest tombstone at the latest sample, and at a sample at least `deleteAge` earlier.
     private var sampled: (at: Instant, delete: Sequencer)
     private var oldDelete = Sequencer.zero
-    /// Without `resumesCopies`: what the newcomer has yet to get before it is compared. Kept when a job is given up.
+    /// Without `resumesCopies`, the range still to copy to the joining owner. It outlives a failed
+    /// job.
     private var uncopied: KeyRange?
-    /// The placement's newcomer holds what the others hold.
+    /// Whether the joining owner holds what the others hold.
     public private(set) var isFilled = false
-    /// New owners store the progress of their copy. Requires level 6.
+    /// New owners store the progress of their copy. Requires format version 6.
     public var resumesCopies = false
 
     // The rate limit, set by the caller before each event. Nothing is copied, repaired or compared
     // before this time.
     public var restsUntil = Instant.origin
-    /// Of a page of copies, about.
+    /// The approximate size of a page of copied records.
     public var pageBytes = 64 << 10
-    /// It has something to do at `restsUntil`: `tick` is due then.
+    /// Whether the worker is paused until `restsUntil`, when `tick` is due.
     public var isResting: Bool { restingSince != nil }
     private var restingSince: Instant?
 
@@ -140,7 +142,7 @@ public struct AntiEntropyWorker: Sendable {
 
     // MARK: Events
 
-    /// What is under way is of a former placement.
+    /// Switches to a newer placement, and abandons the job of the former one.
     public mutating func place(_ placement: QuorumPlacement) {
         guard placement.epoch > self.placement.epoch else { return }
         self.placement = placement
@@ -153,7 +155,7 @@ public struct AntiEntropyWorker: Sendable {
         isFilled = false
     }
 
-    /// No connection leads to these members now, or it broke since the last call. All others are reached.
+    /// Sets the members that are unreachable, or whose connection broke since the last call.
     public mutating func miss(_ replicas: [ReplicaID], now: Instant) {
         rounds.miss(replicas, now: now)
         // One that is back before the end would count as compared.
@@ -173,7 +175,7 @@ public struct AntiEntropyWorker: Sendable {
         if case .compare(let owners) = job?.purpose { owners } else { nil }
     }
 
-    /// `newestDelete`: of those that an owner has not let go.
+    /// `newestDelete` is the newest tombstone that some owner has not purged.
     public mutating func tick(
         newestDelete: Sequencer, now: Instant, into effects: inout [Effect]
     ) {
@@ -265,11 +267,11 @@ public struct AntiEntropyWorker: Sendable {
             return
         }
         guard placement.isSettled else { return }
-        // Neither substitutes nor owners keep the others waiting for ever.
+        // Neither hint replicas nor owners can starve the others.
         if now >= hintsAt, hintsAt <= rounds.dueAt {
             let present = placement.owners.filter { !rounds.away.contains($0) }
             let next = substituteQueue.firstIndex { substitute in
-                // A substitute forgets only what all owners have.
+                // A hint replica forgets only what all owners have.
                 !rounds.away.contains(substitute)
                     && (opened.contains(substitute)
                         ? present == placement.owners : !present.isEmpty)
@@ -283,7 +285,7 @@ public struct AntiEntropyWorker: Sendable {
                     hintsAt = now + tuning.patience
                     return begin(.open(substitute), RangeRound(opening: substitute, from: owner))
                 }
-                // One after the other, each as often as the interval says.
+                // Serve them in turn, each once per interval.
                 hintsAt = now + Nanoseconds(tuning.hintsInterval.count / UInt64(opened.count))
                 return begin(.deliver(from: substitute))
             }
@@ -313,7 +315,7 @@ public struct AntiEntropyWorker: Sendable {
         }
     }
 
-    /// Asks what is to be known next, and repairs what is due.
+    /// Sends the job's next requests, and repairs the keys that are due.
     private mutating func proceed(now: Instant, into effects: inout [Effect]) {
         endRest(now: now)
         while let job {
@@ -347,7 +349,7 @@ public struct AntiEntropyWorker: Sendable {
         }
     }
 
-    /// Requests of clients go first.
+    /// Whether the worker may continue now. Client requests take priority.
     private mutating func mayGoOn(now: Instant) -> Bool {
         guard now < restsUntil else { return true }
         restingSince = restingSince ?? now
@@ -427,7 +429,7 @@ public struct AntiEntropyWorker: Sendable {
         ) -> Void
     ) {
         guard let place = job?.repairing.firstIndex(where: { $0.kept.key == key }) else { return }
-        // Who repairs gives no sequencers.
+        // A repair issues no sequencers.
         var clock = QuorumOperation.Clock(number: .none)
         var wanted: [QuorumOperation.Effect] = []
         body(&job!.repairing[place].operation, &clock, &wanted)
@@ -436,7 +438,7 @@ public struct AntiEntropyWorker: Sendable {
             case .send(let request, let replica):
                 send(.key(key, request), to: replica, for: key, now: now, into: &effects)
             case .finished(.repaired): didRepair(key, now: now, into: &effects)
-            // Somebody is away: another time.
+            // A replica is unavailable, so try again later.
             case .finished:
                 if let job { giveUp(job, now: now) }
                 return
@@ -455,7 +457,7 @@ public struct AntiEntropyWorker: Sendable {
             return effects.append(.repaired)
         }
         effects.append(.delivered)
-        // When this gets lost, it tells the key again.
+        // If this request is lost, the hint replica just reports the key again.
         send(.key(key, .forget(marks: kept.marks)), to: substitute, now: now, into: &effects)
     }
 }

@@ -5,10 +5,10 @@
 
 import KVBase
 
-/// Neighbouring records, from `start` to the next part.
+/// A summary of adjacent records, from `start` to the next part.
 public struct KeyPart: Hashable, Sendable {
     public var start: Bytes
-    /// Of `QuorumRecord.sum(of:)`, tombstones included.
+    /// The total of `QuorumRecord.sum(of:)` over the records, including tombstones.
     public var sum: UInt64
     public var count: Int
 
@@ -24,7 +24,7 @@ public struct KeyPart: Hashable, Sendable {
     }
 }
 
-/// What is compared in one step: a range, cut at each key whose hash ends in `bits` zeros. 0 cuts at every key.
+/// A range to compare in one step, divided at each key whose hash ends in `bits` zero bits.
 public struct ComparedRange: Hashable, Sendable {
     public var range: KeyRange
     public var bits: Int
@@ -39,11 +39,11 @@ public struct ComparedRange: Hashable, Sendable {
     }
 }
 
-/// The parts of a compared range, from records or finer parts that are added in order. The last one takes what is
-/// too much for an answer.
+/// Builds the parts of a compared range from records or finer parts, added in order. The last part
+/// absorbs whatever exceeds the size of a response.
 public struct KeyParts: Sendable {
     public static let countMax = 1_024
-    /// Of their starts: frames hold no more than 16 MiB.
+    /// Limits the total size of the parts' start keys, since a frame holds at most 16 MiB.
     public static let bytesMax = 2 << 20
 
     public let compared: ComparedRange
@@ -57,7 +57,7 @@ public struct KeyParts: Sendable {
 
     private var isFull: Bool { parts.count >= Self.countMax || byteCount >= Self.bytesMax }
 
-    /// Single keys are told, and the last part only says that there are more: what would be added to it is of no use.
+    /// Whether single keys are listed and the last part already shows that there are more.
     public var isDone: Bool { compared.bits == 0 && isFull && parts[parts.count - 1].count > 1 }
 
     public mutating func add(_ key: Bytes, sum: UInt64, count: Int = 1) {
@@ -69,15 +69,17 @@ public struct KeyParts: Sendable {
     }
 }
 
-/// The leaves of one replica's tree. In memory; checkpoints write those that changed, and log entries say by how much
-/// they change them.
+/// The leaves of one replica's checksum tree, kept in memory. Checkpoints write the changed leaves,
+/// and log entries record their deltas.
 ///
-/// Invariants: the first leaf begins where the range does; starts rise; the sums of all leaves are those of all records.
+/// Invariants: the first leaf begins where the range does, starts increase, and the leaves' sums
+/// add up to those of all records.
 public struct KeySums: Sendable {
-    /// A new start within a leaf: the records in `range` are to be counted as they were when `replace` had made it.
+    /// A pending split of a leaf. The records in `range` must be counted as of the `replace` that
+    /// caused it.
     public struct Cut: Hashable, Sendable {
         public let range: KeyRange
-        /// What has changed there since.
+        /// The changes in that range since then.
         fileprivate var since: KeyPart
     }
 
@@ -85,12 +87,12 @@ public struct KeySums: Sendable {
     /// A leaf has 2 to the power of this many records, on average.
     public let leafBits: Int
     public private(set) var leaves: [KeyPart]
-    /// Of all leaves.
+    /// The number of records in all leaves.
     public private(set) var recordCount: Int
-    /// One at a time: what comes up meanwhile stays uncut, which costs detail and nothing else.
+    /// The one pending split. Others that arise meanwhile are skipped, which only costs detail.
     public private(set) var cut: Cut?
 
-    /// `leaves` come from a checkpoint; none: an empty range.
+    /// `leaves` comes from a checkpoint, and is empty for an empty range.
     public init(range: KeyRange, leafBits: Int, leaves: [KeyPart] = []) {
         self.range = range
         self.leafBits = leafBits
@@ -98,7 +100,7 @@ public struct KeySums: Sendable {
         recordCount = leaves.reduce(0) { $0 + $1.count }
     }
 
-    /// The replica holds `new` of the key instead of `old`. Precondition: the key is in the range.
+    /// Records that the key's record changed from `old` to `new`. The key must be in the range.
     public mutating func replace(_ key: Bytes, _ old: QuorumRecord?, by new: QuorumRecord?) {
         let sum = (new?.sum(of: key) ?? 0) &- (old?.sum(of: key) ?? 0)
         let count = (new == nil ? 0 : 1) - (old == nil ? 0 : 1)
@@ -114,12 +116,11 @@ public struct KeySums: Sendable {
         }
     }
 
-    /// The records in the cut's range are counted as they are now, not as they were when it was made.
+    /// Makes the pending split count the records as they are now, not as when it was created.
     public mutating func beginCount() {
         if let start = cut?.range.start { cut?.since = KeyPart(start: start) }
     }
 
-    /// The leaf that a key belongs to.
     public func leaf(holding key: Bytes) -> KeyPart { leaves[leaf(of: key)] }
 
     /// `sum` and `count` are those of the records that were in the cut's range when it was made.
@@ -132,7 +133,8 @@ public struct KeySums: Sendable {
         cut = nil
     }
 
-    /// Nil: finer than the leaves are, so that the records have to be read (`KeyParts`).
+    /// Returns nil if the request is finer than the leaves, so that records must be read
+    /// (`KeyParts`).
     public func parts(of compared: ComparedRange) -> [KeyPart]? {
         let first = leaf(of: compared.range.start)
         guard compared.bits >= leafBits, leaves[first].start == compared.range.start else {
@@ -150,7 +152,7 @@ public struct KeySums: Sendable {
 
     // MARK: Helpers
 
-    /// The last one that begins at or before the key.
+    /// Returns the index of the last leaf that begins at or before the key.
     private func leaf(of key: Bytes) -> Int {
         var low = 0
         var high = leaves.count

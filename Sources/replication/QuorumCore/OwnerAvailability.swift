@@ -7,7 +7,7 @@ import KVBase
 struct OwnerAvailability: Sendable {
     private struct Pending {
         let replica: ReplicaID
-        /// The first request since its last success.
+        /// The time of the first request since the replica's last success.
         let since: Instant
         var hasRefused = false
         var isUnavailable = false

@@ -1,14 +1,14 @@
-// The side of whoever lists: one page of one virtual range, from as many owners as a read hears.
+// The coordinator's side of a list: one page of one virtual range, from a read quorum.
 
 import KVBase
 
-/// It repairs nothing, and is no picture of one moment. Lives until it has finished.
+/// Lists one page from several owners. It repairs nothing, and is not a consistent snapshot.
 public struct QuorumListing: Sendable {
     public enum Effect: Hashable, Sendable {
         case send(PageRequest, to: ReplicaID)
-        /// The records up to `end`, behind which there may be more; nil: to the end of the range.
+        /// The records up to `end`, after which there may be more. Nil means the end of the range.
         case found([RecordPage.Entry], end: Bytes?)
-        /// Too few owners answered until the deadline.
+        /// Too few owners responded before the deadline.
         case unavailable
     }
 
@@ -18,7 +18,7 @@ public struct QuorumListing: Sendable {
     private let deadline: Instant
     private var placement: QuorumPlacement
     private var attempts = 0
-    /// When it asks again those that did not answer, and the others as well.
+    /// When to retry the silent owners, and to ask the remaining ones as well.
     public private(set) var wakeAt: Instant
     private var pages: [(replica: ReplicaID, page: RecordPage)] = []
     private var availability: OwnerAvailability
@@ -38,7 +38,7 @@ public struct QuorumListing: Sendable {
         wakeAt = now
     }
 
-    /// Of its requests.
+    /// The epoch that its requests carry.
     public var epoch: Epoch { placement.epoch }
 
     public mutating func tick(now: Instant, into effects: inout [Effect]) {
@@ -52,7 +52,7 @@ public struct QuorumListing: Sendable {
         if !isOver { send(now: now, into: &effects) }
     }
 
-    /// The map shows another placement. What was heard in a former one does not count in this one.
+    /// Switches to a new placement. Responses from a former one no longer count.
     public mutating func place(
         _ placement: QuorumPlacement, now: Instant, into effects: inout [Effect]
     ) {
@@ -64,8 +64,8 @@ public struct QuorumListing: Sendable {
         send(now: now, into: &effects)
     }
 
-    /// `page` nil: not taken. `epoch`: that of the request which is answered. `hasOtherEpoch`: the replica reports a
-    /// different one.
+    /// `page` is nil if the request was not accepted, and `epoch` is that of the request.
+    /// `hasOtherEpoch` means that the replica reports a different one.
     public mutating func receive(
         _ page: RecordPage?, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
         now: Instant, into effects: inout [Effect]
@@ -93,7 +93,7 @@ public struct QuorumListing: Sendable {
         effects.append(.found(entries.filter { !$0.record.values.isEmpty }, end: end))
     }
 
-    /// First as many of the nearest owners as it takes, then all.
+    /// Asks only a quorum of the nearest owners at first, and all of them on a retry.
     private mutating func send(now: Instant, into effects: inout [Effect]) {
         attempts += 1
         wakeAt = min(now + patience, deadline)
@@ -111,8 +111,7 @@ public struct QuorumListing: Sendable {
 }
 
 extension RecordPage {
-    /// What all of them say together, as far as each of them tells: up to `end`, with more behind it, or to the end of the
-    /// range.
+    /// Merges the pages as far as all of them reach: up to `end`, or to the end of the range.
     static func merge(_ pages: [RecordPage]) -> (entries: [Entry], end: Bytes?) {
         let end = pages.compactMap(\.end).min { compareBytes($0, $1) < 0 }
         var merged: [Entry] = []

@@ -16,10 +16,10 @@ public struct HintedKey: Hashable, Sendable {
 /// For lists and for new owners: the records of a range, tombstones included.
 public struct PageRequest: Hashable, Sendable {
     public var range: KeyRange
-    /// At most so many records; after the first one also at most so many bytes.
+    /// The page's limits on records and, after the first record, on bytes.
     public var count: Int
     public var bytes: Int
-    /// Else records are bare, as in the answer to `.ask`.
+    /// If false, the records have no values, as in the response to `.ask`.
     public var withValues: Bool
 
     public init(range: KeyRange, count: Int, bytes: Int, withValues: Bool) {
@@ -43,9 +43,9 @@ public struct RecordPage: Hashable, Sendable {
     }
 
     public var entries: [Entry]
-    /// The last key that was looked at, not before that of any entry; nil: all of the range was.
+    /// The last key examined, which no entry exceeds. Nil if the whole range was examined.
     public var end: Bytes?
-    /// What the replica lacks up to here is over (`Holding.floor`).
+    /// A write up to this sequencer that the replica lacks was deleted; see `Holding.floor`.
     public var floor: Sequencer
 
     public init(entries: [Entry], end: Bytes?, floor: Sequencer) {
@@ -55,27 +55,27 @@ public struct RecordPage: Hashable, Sendable {
     }
 }
 
-/// What one replica is asked of one shard.
+/// A request to one replica of a quorum shard.
 public struct QuorumRequest: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
-        /// Of a routed key.
+        /// A request about one routed key.
         case key(Bytes, KeyRequest)
-        /// Not `.compare`, which is a step of whoever runs the round.
+        /// A step of a round, except `.compare`, which the round's coordinator performs itself.
         case step(RangeRound.Step)
         case compare(ComparedRange)
-        /// What does a substitute keep behind this routed key?
+        /// Asks a hint replica for the keys that it holds after this routed key.
         case kept(after: Bytes?)
         case page(PageRequest)
         /// To a new owner: many copies, each to be stored as by `KeyRequest.store`.
         case copies([RecordPage.Entry])
-        /// From level 6: `copies` that cover the keys from `from` up to `to` (nil: the end of the shard), and advance
-        /// the new owner's cursor. An empty span only reads the cursor.
+        /// From format version 6: `copies` that cover the keys from `from` up to `to` (nil: the end
+        /// of the shard), and advance the new owner's cursor. An empty span only reads the cursor.
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
         /// From format version 6: `copies` for a restored shard, and the progress that precedes them.
         case refill([RecordPage.Entry], after: RefillProgress)
     }
 
-    /// Names the answer. The sender's own: it never comes twice on a connection.
+    /// Identifies the response. The sender never reuses it on a connection.
     public var number: UInt64
     public var replica: ReplicaID
     public var shard: ShardID
@@ -93,14 +93,14 @@ public struct QuorumRequest: Hashable, Sendable {
     }
 }
 
-/// Goes back on the connection that the request came by.
+/// A replica's response, which returns on the connection of the request.
 public struct QuorumAnswer: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
         /// `.notTaken` and `.refused` answer any request.
         case key(KeyReply)
         case floors(Floors)
         case parts([KeyPart])
-        /// In order of their keys, at most `keptMax`. `end`: as that of a page.
+        /// At most `keptMax` hinted keys, in order. `end` has the same meaning as in a page.
         case kept([HintedKey], end: Bytes?)
         case page(RecordPage)
         /// The key at which the copy to a new owner continues; nil: it has all pages.
@@ -114,7 +114,7 @@ public struct QuorumAnswer: Hashable, Sendable {
     public var number: UInt64
     /// The replica's latest epoch. A requester with a lower one must refresh its map.
     public var epoch: Epoch
-    /// How long requests take on the replica's node, in percent of what copies may make them take.
+    /// The request latency on the replica's node, in percent of the limit that copies may cause.
     public var strain: UInt8
     public var content: Content
 

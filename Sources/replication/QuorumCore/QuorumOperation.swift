@@ -1,42 +1,44 @@
-// The side of whoever coordinates: one read, write or repair of one key.
+// The coordinator's side of one read, write or repair of one key.
 //
 // All of them are the same two steps, after Attiya, Bar-Noy and Dolev ("Sharing memory robustly in message-passing
 // systems", 1995): ask some owners what they hold, then store on enough of them what is to be held.
 
 import KVBase
 
-/// Lives until `isOver`. After its answer a write goes on until every owner has it or a substitute keeps it for them.
+/// A quorum read, write or repair, which runs until `isOver`. After its response, a write continues
+/// until every owner has it or a hint replica holds it for them.
 public struct QuorumOperation: Sendable {
     public enum Goal: Hashable, Sendable {
         case read
-        /// `CONFLICTS LAST`; nil deletes.
+        /// A write with `CONFLICTS LAST`. Nil deletes the key.
         case write(Bytes?)
-        /// `CONFLICTS KEEP`; nil deletes. The context is what a read gave: `QuorumRecord.marks`.
+        /// A write with `CONFLICTS KEEP`; nil deletes. `context` is a read's `QuorumRecord.marks`.
         case put(Bytes?, context: [Sequencer])
-        /// Each of these replicas comes to hold what any of them holds.
+        /// Brings each of these replicas up to what any of them holds.
         case repair([ReplicaID])
     }
 
     public enum Outcome: Hashable, Sendable {
-        /// No record: there is none, or every delete of it is at or below the floor.
+        /// A read's result. It has no record if none exists, or all deletes are at or below the
+        /// floor.
         case read(Holding)
         case written(Sequencer)
         case repaired
         /// Nothing was done.
         case unavailable
-        /// A write that some replica may have: it takes effect some time, or never.
+        /// Some replica may have the write, which may take effect later or never.
         case unknown
         case refused(DatabaseError)
     }
 
     public enum Effect: Hashable, Sendable {
         case send(KeyRequest, to: ReplicaID)
-        /// Once.
+        /// The outcome, which is emitted exactly once.
         case finished(Outcome)
     }
 
-    /// What a coordinator gives its new writes their sequencers by. One for all that it does, so that none comes twice:
-    /// its last field is a number that no other process gets, and this one only once.
+    /// Issues the sequencers of a coordinator's writes. All its operations share one clock, whose
+    /// last field is a number unique to this process, so no sequencer repeats.
     public struct Clock: Sendable {
         var sequencers: SequencerClock
         /// Nanoseconds since 1970.
@@ -46,9 +48,9 @@ public struct QuorumOperation: Sendable {
     }
 
     private enum Phase {
-        /// For what is there. A put first asks one owner to do it.
+        /// Asks owners for the current record. A put first asks one owner to apply it.
         case asking
-        /// `record`, which is set.
+        /// Stores `record`, which is set in this phase.
         case storing
         case over
     }
@@ -68,30 +70,30 @@ public struct QuorumOperation: Sendable {
     private let deadline: Instant
     private var placement: QuorumPlacement
     private var phase = Phase.asking
-    /// How often this phase has sent.
+    /// How often this phase has sent its requests.
     private var attempts = 0
-    /// When it sends again to those that did not answer, and to others as well.
+    /// When to retry the silent replicas, and to ask further ones as well.
     public private(set) var wakeAt: Instant
     private var answers: [Answer] = []
     private var availability: OwnerAvailability
     private var record: QuorumRecord?
-    /// Of the write: nil before it has one.
+    /// The write's sequencer, or nil until it has one.
     private var sequencer: Sequencer?
-    /// The key had a value when the write was decided. Of two writes at the same time both may see none.
+    /// Whether the key had a value when the write was decided. Concurrent writes may both see none.
     public private(set) var hadValue = false
-    /// Who was asked for the put and has not said what became of it. Nobody else is asked meanwhile: a second one that is
-    /// carried out late would bring back what was replaced since.
+    /// The owner that was asked to apply the put and has not responded. No other is asked
+    /// meanwhile, because a late duplicate would bring back a value that was replaced since.
     private var putter: ReplicaID?
     private var putsAsked = 0
-    /// Who has `record`, or what replaced it, on disk in this epoch.
+    /// The replicas that have `record`, or its successor, on disk in this epoch.
     private var holders: [ReplicaID] = []
     private var isAnswered = false
-    /// Who has no room for it, and what one of them said.
+    /// The replicas that have no space for the record, and the error from one of them.
     private var full: [ReplicaID] = []
     public private(set) var lackOfRoom: DatabaseError?
 
-    /// The first `tick` sends the first messages. `count`: a write stands for so many that followed each other, and is the
-    /// last one.
+    /// The first `tick` sends the first messages. A write stands for `count` consecutive ones, of
+    /// which it is the last.
     public init(
         _ goal: Goal, count: UInt32 = 1, terms: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
@@ -107,10 +109,10 @@ public struct QuorumOperation: Sendable {
     }
 
     public var isOver: Bool { phase == .over }
-    /// Of its messages.
+    /// The epoch that its messages carry.
     public var epoch: Epoch { placement.epoch }
 
-    /// Whom a repair waits for.
+    /// The replicas that a repair is waiting for.
     var missing: [ReplicaID] {
         let heard = record == nil ? answers.map(\.replica) : holders
         return targets.filter { !heard.contains($0) }
@@ -132,7 +134,7 @@ public struct QuorumOperation: Sendable {
         send(now: now, into: &effects)
     }
 
-    /// An owner has timed out, so the responses of substitutes may now complete a quorum.
+    /// An owner has timed out, so the responses of hint replicas may now complete a quorum.
     private mutating func reconsiderSubstitutes(into effects: inout [Effect]) {
         if case .repair = goal { return }
         guard phase == .asking else { return settle(into: &effects) }
@@ -141,7 +143,7 @@ public struct QuorumOperation: Sendable {
         answers.removeAll { substitutes.contains($0.replica) }
     }
 
-    /// The map shows another placement. What was heard in a former one does not count in this one.
+    /// Switches to a new placement. Responses from a former one no longer count.
     public mutating func place(
         _ placement: QuorumPlacement, now: Instant, into effects: inout [Effect]
     ) {
@@ -164,7 +166,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// `epoch`: that of the request which is answered. `hasOtherEpoch`: the replica reports a different one.
+    /// `epoch` is that of the request. `hasOtherEpoch` means that the replica reports a different
+    /// one.
     public mutating func receive(
         _ reply: KeyReply, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
         clock: inout Clock, now: Instant, into effects: inout [Effect]
@@ -200,10 +203,10 @@ public struct QuorumOperation: Sendable {
         case (.asking, .notTaken), (.storing, .notTaken):
             availability.didRefuse(at: replica, hasOtherEpoch: hasOtherEpoch, now: now)
             if attempts == 1 {
-                // Somebody else has to do it, and need not wait to be asked.
+                // Another replica must take the request, so ask it at once.
                 send(now: now, into: &effects)
             } else if terms.isSloppy, phase == .asking {
-                // Substitutes that have already responded may count now.
+                // Hint replicas that have already responded may count now.
                 decide(clock: &clock, now: now, into: &effects)
             } else if terms.isSloppy {
                 settle(into: &effects)
@@ -247,7 +250,7 @@ public struct QuorumOperation: Sendable {
         case .read:
             guard isEnough(replicas, of: [placement.readers], \.reads) else { return }
             guard let held = mergedAnswers() else {
-                // They differ, and not all have told what they hold.
+                // The responses differ, and some lack their values.
                 answers.removeAll(where: \.isBare)
                 // A difference is no outage, so hint nodes need not be asked.
                 send(asksOwnersOnly: true, now: now, into: &effects)
@@ -293,7 +296,7 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Nil: some answers lack their values, and not all are of the same record.
+    /// Returns nil if some responses lack their values and not all describe the same record.
     private func mergedAnswers() -> Holding? {
         let whole = answers.filter { !$0.isBare }
         guard var merged = whole.first?.holding else { return nil }
@@ -350,7 +353,7 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Nil while enough others may have room for the write.
+    /// Returns nil as long as enough other replicas may have space for the write.
     private func outcomeWithoutRoom(_ error: DatabaseError, at replica: ReplicaID) -> Outcome? {
         switch (goal, phase) {
         case (.put, .asking) where putter == replica:
@@ -366,13 +369,13 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Who shall have the record in the end.
+    /// The replicas that should have the record in the end.
     private var targets: [ReplicaID] {
         if case .repair(let members) = goal { return members }
         return placement.owners
     }
 
-    /// The put replaces something.
+    /// Whether the put replaces existing values.
     private var knewValues: Bool {
         if case .put(_, let context) = goal { !context.isEmpty } else { false }
     }
@@ -436,7 +439,7 @@ public struct QuorumOperation: Sendable {
             + placement.readers.filter { !staying.contains($0) }
     }
 
-    /// Who gets the record besides, when owners do not answer in time. A read leaves no hints in a strict table.
+    /// The hint replicas to use if owners time out. A read leaves no hints in a strict table.
     private var substitutes: [ReplicaID] {
         switch goal {
         case .repair: []
@@ -445,7 +448,7 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// First as many of the nearest owners as it takes, then all.
+    /// Asks only a quorum of the nearest owners at first, and all of them on a retry.
     private func questions(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
         if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }
@@ -459,7 +462,7 @@ public struct QuorumOperation: Sendable {
             asked += placement.substitutes
         }
         return asked.map { replica in
-            // One tells the value; the others do when theirs is another one.
+            // Only one replica sends the value at first. The others do if their records differ.
             let withValues =
                 switch goal {
                 case .read: !isFirst || replica == asked[0]

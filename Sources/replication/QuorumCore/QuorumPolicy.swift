@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// What becomes of two writes of one key that did not know of each other.
+/// How two concurrent writes of one key are resolved.
 public enum Conflicts: UInt8, Sendable {
     /// The one with the higher sequencer stays.
     case last = 1
@@ -13,12 +13,12 @@ public enum Conflicts: UInt8, Sendable {
 /// A table's replication factor and its write and read quorums.
 public struct QuorumPolicy: Hashable, Sendable {
     public var copies: Int
-    /// Copies on disk when a write is answered.
+    /// The write quorum: the copies that must be on disk before a write is acknowledged.
     public var writes: Int
-    /// Owners that a read, and the first half of a write, hears.
+    /// The read quorum: the owners that must respond to a read, or to a write's first phase.
     public var reads: Int
     public var conflicts: Conflicts
-    /// Substitutes count for owners that do not answer.
+    /// Whether hint replicas count in place of owners that do not respond.
     public var isSloppy: Bool
     /// Reads may miss acknowledged writes.
     public var isWeak: Bool
@@ -35,11 +35,11 @@ public struct QuorumPolicy: Hashable, Sendable {
         self.isWeak = isWeak
     }
 
-    /// Copies of what a read may show. Every later read then meets one of them.
+    /// The copies that a value needs before a read may return it, so that later reads find it too.
     public var shown: Int { isWeak ? 0 : copies - reads + 1 }
 
-    /// What they come to among so many owners: fewer than `copies` are left when an operator has given up the others.
-    /// What held for all of them holds for these: r + w > n stays true when n falls, and r and w no further than to n.
+    /// Adapts the quorums to fewer owners, as after an operator has given some up. Capping r and w
+    /// at the new n preserves r + w > n.
     public func among(_ owners: Int) -> QuorumPolicy {
         var terms = self
         terms.copies = min(copies, owners)
@@ -48,7 +48,7 @@ public struct QuorumPolicy: Hashable, Sendable {
         return terms
     }
 
-    /// Throws, with what to ask for instead, unless the terms keep what they promise.
+    /// Throws, suggesting an alternative, unless the quorums provide the promised guarantees.
     public func check() throws(DatabaseError) {
         guard copies >= 1, 1...copies ~= writes, 1...copies ~= reads else {
             throw DatabaseError(
@@ -96,9 +96,9 @@ extension QuorumPolicy {
 ///     settled --fill--> filling --switch--> switched --finish--> settled
 public struct QuorumPlacement: Hashable, Sendable {
     public private(set) var epoch: Epoch
-    /// Whom asks go to, the nearest first. Always one of the sets.
+    /// The owners that serve reads, nearest first. They always form one of `sets`.
     public var readers: [ReplicaID]
-    /// A write needs enough copies in each.
+    /// The sets of owners. A write needs a quorum in each.
     public private(set) var sets: [[ReplicaID]]
     /// The replicas that store hints for unavailable owners; at most two.
     public private(set) var substitutes: [ReplicaID]
@@ -126,8 +126,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return sets[1].first { !sets[0].contains($0) && !readers.contains($0) }
     }
 
-    /// `new` gets every write from here on, and is filled, in the place of `old` or beside the others when that is no
-    /// owner. Preconditions: settled; `new` is no owner.
+    /// Adds `new`, which gets every write from now on and is filled. It replaces `old` if that is
+    /// an owner. Preconditions: the placement is settled, and `new` is not an owner.
     public func filling(_ new: ReplicaID, for old: ReplicaID) -> QuorumPlacement {
         precondition(isSettled && !sets[0].contains(new))
         var next = following()
@@ -135,7 +135,7 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// `new` holds what `reads` of the readers held in this epoch, and counts for reads. Precondition: filling.
+    /// Lets `new` serve reads once it holds what a read quorum held. Precondition: filling.
     public func switched() -> QuorumPlacement {
         precondition(newcomer != nil)
         var next = following()
@@ -143,7 +143,7 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// The former set is left. Precondition: switched, and `mayFinish`.
+    /// Drops the former set. Precondition: switched, and `mayFinish`.
     public func finished() -> QuorumPlacement {
         precondition(!isSettled && newcomer == nil)
         var next = following()
@@ -152,7 +152,7 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// The new replica is given up before it counted for reads. Precondition: filling.
+    /// Abandons the new replica before it serves reads. Precondition: filling.
     public func withdrawn() -> QuorumPlacement {
         precondition(newcomer != nil)
         var next = following()
@@ -172,7 +172,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Precondition: settled. In a sloppy table a substitute that leaves has no records left, or is lost.
+    /// Sets the hint replicas. Precondition: settled; in a sloppy table, one that leaves is empty
+    /// or lost.
     public func substituting(_ substitutes: [ReplicaID]) -> QuorumPlacement {
         precondition(isSettled)
         var next = following()

@@ -22,7 +22,7 @@ public struct QuorumValue: Hashable, Sendable {
 /// Every write up to the mark of its issuer is among `values` or was replaced. Values are in order of their sequencers.
 /// Equal marks mean equal records.
 public struct QuorumRecord: Hashable, Sendable {
-    /// Beyond these a put has to replace something. Two sides of a partition may come to more together.
+    /// Beyond these limits a put must replace a value. Merging partitions may still exceed them.
     public static let valuesMax = 16
     public static let bytesMax = 1 << 20
 
@@ -38,7 +38,7 @@ public struct QuorumRecord: Hashable, Sendable {
         values = value.map { [QuorumValue(sequencer: sequencer, bytes: $0)] } ?? []
     }
 
-    /// What a put makes of the record that its owner holds: it replaces what `context` covers, and nothing else.
+    /// Applies a put to the owner's record. It replaces exactly the values that `context` covers.
     init(
         putting value: Bytes?, _ sequencer: Sequencer, context: [Sequencer],
         over held: QuorumRecord?
@@ -51,18 +51,18 @@ public struct QuorumRecord: Hashable, Sendable {
 
     public var newest: Sequencer { marks.reduce(.zero, max) }
 
-    /// Of its values.
+    /// The total size of its values.
     var byteCount: Int { values.reduce(0) { $0 + $1.bytes.count } }
 
-    /// Whether a write is in here, or was replaced by what is.
+    /// Whether the record contains the write, or a value that replaced it.
     func covers(_ write: Sequencer) -> Bool { Self.covers(marks, write, conflicts) }
 
-    /// Leaves the bytes of its values out: it still tells that there are some.
+    /// Drops the bytes of the values, but keeps the fact that they exist.
     public mutating func empty() {
         for place in values.indices { values[place].bytes = [] }
     }
 
-    /// What owners compare: equal for equal records, different for any others.
+    /// The checksum by which owners compare records.
     public func sum(of key: Bytes) -> UInt64 {
         marks.reduce(key.withUnsafeBytes { stableHash($0) }) { hash, mark in
             let last = UInt64(mark.counter) << 32 | UInt64(mark.node.rawValue)
@@ -123,7 +123,7 @@ extension QuorumRecord {
 /// What a replica knows of one key.
 public struct Holding: Hashable, Sendable {
     public var record: QuorumRecord?
-    /// All owners were proven alike up to here: a write at or below it that is not in `record` is over.
+    /// All owners were verified equal up to here, so an older write not in `record` was deleted.
     public var floor: Sequencer
 
     public init(record: QuorumRecord?, floor: Sequencer) {
@@ -133,15 +133,15 @@ public struct Holding: Hashable, Sendable {
 
     func covers(_ write: Sequencer) -> Bool { write <= floor || record?.covers(write) == true }
 
-    /// Holds this version, or what replaced it.
+    /// Whether this holds the given version, or one that replaced it.
     func covers(_ other: QuorumRecord) -> Bool { other.marks.allSatisfy(covers) }
 
     private func has(_ write: Sequencer) -> Bool {
         record?.values.contains { $0.sequencer == write } == true
     }
 
-    /// Keeps each value that both have, or that the other one knows nothing of. The order of merging does
-    /// not matter, nor does merging again.
+    /// Keeps each value that both sides have, or that the other side has not seen. Merging is
+    /// commutative and idempotent.
     public mutating func merge(_ other: Holding) {
         var values = (record?.values ?? []).filter {
             other.has($0.sequencer) || !other.covers($0.sequencer)
@@ -161,6 +161,6 @@ public struct Holding: Hashable, Sendable {
 }
 
 extension QuorumRecord {
-    /// A tombstone that nobody needs: all owners were proven alike up to `floor`.
+    /// Whether this is a tombstone that can be purged, as all owners are equal up to `floor`.
     public func isOver(at floor: Sequencer) -> Bool { values.isEmpty && newest <= floor }
 }

@@ -1,54 +1,55 @@
-// The side of an owner or a substitute: what it takes, and from when on it does not any more.
+// The replica's side of quorum operations: which writes an owner or hint replica accepts.
 
 import KVBase
 
-/// What a replica is asked about one key.
+/// A request to a replica about one key.
 public enum KeyRequest: Hashable, Sendable {
-    /// Without values the answer has the marks only.
+    /// Reads the record. Without values, the response has only its marks.
     case ask(withValues: Bool)
-    /// `isNew`: a write on its way from its client; else a copy of what an owner has answered in this epoch,
-    /// or what a substitute keeps.
+    /// `isNew` marks a client's write, as opposed to a copy from an owner in this epoch or a hint.
     case store(QuorumRecord, isNew: Bool)
     /// `CONFLICTS KEEP`: puts a value, or deletes, in place of what the context covers. The only request that must not
     /// come twice.
     case put(Bytes?, context: [Sequencer])
-    /// To a substitute, when all owners have what it kept; `marks` are what it then had.
+    /// Tells a hint replica that all owners have its hint. `marks` identifies the delivered
+    /// version.
     case forget(marks: [Sequencer])
 }
 
-/// Sent when all that the replica wrote before is on its disk.
+/// A replica's response, sent only once all its earlier writes are on disk.
 public enum KeyReply: Hashable, Sendable {
-    /// `isBare`: the values were not asked for, and have no bytes. New writes take a sequencer above `sealed`.
+    /// `isBare` means that the values were omitted. New writes need a sequencer above `sealed`.
     case holding(Holding, sealed: Sequencer, isBare: Bool)
     /// This record or what replaced it is on the disk.
     case stored
     /// The whole record after the put, and the put's sequencer.
     case put(QuorumRecord, Sequencer)
-    /// Nothing was done, and another replica or another moment may do it. Whoever could not send a request says this in
-    /// the replica's place.
+    /// Nothing was done, but another replica or a retry may succeed. A sender that cannot reach the
+    /// replica uses this response too.
     case notTaken
-    /// Nothing was done, and nothing will be; `overloaded`: by this replica, whose disk is full.
+    /// The request was refused for good or, with `overloaded`, by this replica's full disk.
     case refused(DatabaseError)
 }
 
-/// One replica of one virtual range, without its records: they are in the engine, and whoever asks brings the one
-/// that it is about. All that changes here is on disk before anything is answered.
+/// The state of one replica of a virtual range. Its records are in the engine, and the caller
+/// passes in the one concerned. Every change is on disk before any response is sent.
 ///
 /// Invariants: `epoch`, `sealed` and `agreed` never fall; `agreed` is at most `sealed`.
 public struct QuorumReplica: Hashable, Sendable {
     public let id: ReplicaID
-    /// The newest placement that it knows; it answers to no other.
+    /// The epoch of the newest placement that it knows. It refuses requests of any other.
     public private(set) var epoch: Epoch
-    /// It takes no new write at or below this. Nil: none at all, until a round has opened it.
+    /// New writes at or below this sequencer are refused. Nil refuses all, until a round opens it.
     public private(set) var sealed: Sequencer?
     /// Every write up to here that some owner holds is here, or was replaced here.
     public private(set) var agreed: Sequencer = .zero
     /// As a new owner it has stored all pages below this key in this epoch; nil: all pages.
     private var copyCursor: Bytes? = []
-    /// The furthest that it has received, in any epoch. Nil unless the shard came from a backup.
+    /// The furthest restore progress received, in any epoch. Nil unless the shard came from a
+    /// backup.
     public private(set) var refilled: RefillProgress?
 
-    /// `isFirst`: made with the table, so that there is nothing yet that it might lack.
+    /// `isFirst` means that the replica was created with the table, and so lacks nothing.
     public init(id: ReplicaID, epoch: Epoch, isFirst: Bool) {
         self.id = id
         self.epoch = epoch
@@ -109,8 +110,8 @@ public struct QuorumReplica: Hashable, Sendable {
 
     // MARK: One key
 
-    /// Answers, and says what the replica holds of the key from then on. `held`: what it holds now, writes that are on
-    /// their way to the disk included. `wallClock` is in nanoseconds since 1970.
+    /// Returns the response, and the key's new record. `held` is its current record, including
+    /// writes that are not durable yet. `wallClock` is in nanoseconds since 1970.
     public func answer(
         _ request: KeyRequest, epoch: Epoch, held: QuorumRecord?, wallClock: UInt64
     ) -> (reply: KeyReply, record: QuorumRecord?) {
@@ -172,9 +173,9 @@ public struct QuorumReplica: Hashable, Sendable {
 
 extension QuorumReplica {
     private static let openFlag: UInt8 = 1
-    /// The cursor follows. Only `fill` moves it, so the flag is never set below level 6.
+    /// Set if the cursor follows. Only `fill` moves it, so it is never set below format version 6.
     private static let cursorFlag: UInt8 = 2
-    /// Likewise for the progress that `refill` stores.
+    /// Set if the progress that `refill` stores follows.
     private static let refillFlag: UInt8 = 4
 
     public func encode(into writer: inout ByteWriter) {

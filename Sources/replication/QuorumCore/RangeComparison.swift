@@ -2,19 +2,18 @@
 
 import KVBase
 
-/// Asks all members for the sums of the same ranges, looks closer where they differ, and has each
-/// key repaired that does. A range that once was alike, and a key that was repaired, are not looked
-/// at again: so it ends under any load.
+/// Compares the members' checksums of the same ranges, narrows down differences, and has each
+/// differing key repaired. Nothing is examined twice, so it terminates under any load.
 ///
-/// At the end each member holds everything that any of them held when the comparison began, or what
-/// replaced it. That rests on one placement and on answers to this comparison: when an owner
-/// refuses the epoch, or whoever compares dies, it starts over.
+/// Afterwards each member holds everything that any of them held at the start, or its successor.
+/// This requires one placement throughout, so the comparison restarts if an owner refuses the epoch
+/// or its coordinator dies.
 public struct RangeComparison: Sendable {
-    /// Below this many records in a range every key is told.
+    /// A range with fewer records than this is compared key by key.
     static let listedMax = 64
 
     public let members: [ReplicaID]
-    /// The last one is looked at.
+    /// A stack of the ranges to compare. The last one is current.
     private var ranges: [ComparedRange]
     private var answers: [(replica: ReplicaID, parts: [KeyPart])] = []
     /// Keys of the last range to be repaired (`QuorumOperation.Goal.repair` with the members).
@@ -28,7 +27,7 @@ public struct RangeComparison: Sendable {
 
     public var isOver: Bool { ranges.isEmpty && repairing.isEmpty }
 
-    /// What to ask those that have not answered yet. Nil while keys are repaired.
+    /// The range to request from members that have not responded. Nil while keys are repaired.
     public var question: ComparedRange? { repairing.isEmpty ? ranges.last : nil }
 
     public var waiting: [ReplicaID] {
@@ -51,7 +50,7 @@ public struct RangeComparison: Sendable {
         answers = []
     }
 
-    /// Keeps what differs between starts that all members have.
+    /// Queues the differing subranges, bounded by the start keys that all members share.
     private mutating func narrow(_ compared: ComparedRange) {
         var common = Set(answers[0].parts.map(\.start))
         for answer in answers.dropFirst() { common.formIntersection(answer.parts.map(\.start)) }
@@ -75,7 +74,7 @@ public struct RangeComparison: Sendable {
         }
     }
 
-    /// About 16 to 32 parts in the next answer, or every key.
+    /// Chooses a granularity that gives about 16 to 32 parts in the next response, or every key.
     private static func bits(below bits: Int, _ counts: [Int]) -> Int {
         // Where a member has nothing there is nothing to narrow.
         guard let most = counts.max(), let least = counts.min(), least > 0, most > listedMax else {
@@ -84,7 +83,7 @@ public struct RangeComparison: Sendable {
         return max(0, min(bits - 1, Int.bitWidth - 1 - most.leadingZeroBitCount - 4))
     }
 
-    /// Every part is a key, up to where the first answer was full.
+    /// Compares single keys, up to the point where the first response was full.
     private mutating func list(_ range: KeyRange) {
         var end = range.end
         for answer in answers {

@@ -2,18 +2,17 @@
 
 import KVBase
 
-/// By the rules of repairing: the newcomer gets what its sources hold together. It proves nothing,
-/// and the sources are not repaired: the comparison that follows finds what was written meanwhile,
-/// and whatever else differs.
+/// Copies the merged records of some sources to a joining owner. It verifies nothing and does not
+/// repair the sources; the comparison that follows finds later writes and other differences.
 struct RangeCopy {
     let sources: [ReplicaID]
-    /// What the newcomer has yet to get.
+    /// The range that the joining owner has yet to receive.
     private(set) var rest: KeyRange?
     private var asked: PageRequest?
     private var pages: [(replica: ReplicaID, page: RecordPage)] = []
-    /// To be stored, with the key at which the next page starts; nil: it is the last.
+    /// The records to store, and the start of the next page, which is nil after the last.
     private var batch: (entries: [RecordPage.Entry], next: Bytes?)?
-    /// The newcomer stores the progress, and each of its responses says where to continue.
+    /// The joining owner stores the progress, and each of its responses says where to continue.
     private var usesCursor = false
 
     init(of rest: KeyRange?, from sources: [ReplicaID]) {
@@ -21,14 +20,14 @@ struct RangeCopy {
         self.rest = rest
     }
 
-    /// Starts with an empty batch, to read the newcomer's cursor.
+    /// Starts with an empty batch, to read the joining owner's cursor.
     init(resuming range: KeyRange, from sources: [ReplicaID]) {
         self.init(of: range, from: sources)
         usesCursor = true
         batch = ([], range.start)
     }
 
-    /// What is to be answered next, and by whom; nil: over.
+    /// Returns the next request and its recipients, or nil when the copy is done.
     mutating func question(
         to newcomer: ReplicaID, bytesMax: Int
     ) -> (content: QuorumRequest.Content, replicas: [ReplicaID])? {
@@ -57,7 +56,7 @@ struct RangeCopy {
         if entries.isEmpty, !usesCursor || last == nil { stored() }
     }
 
-    /// The newcomer has the batch.
+    /// Records that the joining owner has stored the batch.
     mutating func stored() {
         if let batch { resume(at: batch.next) }
     }

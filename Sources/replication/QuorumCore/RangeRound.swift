@@ -1,9 +1,9 @@
-// What is done with a whole virtual range in several steps: tombstones are let go, a new owner is filled, a new
-// substitute is opened.
+// Multi-step work on a whole virtual range: purging tombstones, filling a new owner, and opening a
+// new hint replica.
 
 import KVBase
 
-/// How far a replica has closed its past (`QuorumReplica`).
+/// A replica's sealed and agreed sequencers; see `QuorumReplica`.
 public struct Floors: Hashable, Sendable {
     public var sealed: Sequencer
     public var agreed: Sequencer
@@ -14,27 +14,27 @@ public struct Floors: Hashable, Sendable {
     }
 }
 
-/// Each step goes to some replicas, and the next one begins when all of them have taken it, in one epoch. Any process
-/// may run a round, and several at once do no harm. One that is stuck, or whose placement is not that of the
-/// map any more, is dropped without a trace.
+/// A sequence of steps for a range's replicas in one epoch. Each step begins when all its replicas
+/// have taken the previous one. Any process may run rounds, even concurrently, and one that is
+/// stuck or outdated can simply be dropped.
 public struct RangeRound: Sendable {
     public enum Step: Hashable, Sendable {
-        /// Say your floors.
+        /// Asks the replica to report its floors.
         case tell
-        /// Take new writes above this from here on.
+        /// The replica accepts new writes above this sequencer from now on.
         case open(above: Sequencer)
-        /// Take no new write up to here.
+        /// The replica refuses new writes up to this sequencer.
         case seal(Sequencer)
-        /// The same, to a substitute, which takes the step when it keeps nothing.
+        /// Like `seal`, for a hint replica, which takes the step only when it holds no hints.
         case drain(Sequencer)
         /// Not sent: the members are compared (`RangeComparison`), beginning now.
         case compare
-        /// You are like the others up to here.
+        /// Tells the replica that it equals the others up to this sequencer.
         case agree(Sequencer)
     }
 
     private var steps: [(step: Step, members: [ReplicaID])]
-    /// Who has not taken the step yet.
+    /// The replicas that have not taken the step yet.
     public private(set) var waiting: [ReplicaID]
 
     private init(_ steps: [(step: Step, members: [ReplicaID])]) {
@@ -42,11 +42,11 @@ public struct RangeRound: Sendable {
         waiting = self.steps[0].members
     }
 
-    /// Lets the tombstones up to `floor` go. Best that is the highest sequencer which an owner had some time ago: what
-    /// is under way is then above it. Precondition: the placement is settled.
+    /// Purges the tombstones up to `floor`, ideally the highest sequencer that an owner had some
+    /// time ago, so that writes in flight are above it. Precondition: the placement is settled.
     ///
-    /// Substitutes are emptied before the comparison, and owners sealed before that: nothing that any of them ever
-    /// held up to the floor can then come to an owner that lacks it.
+    /// Owners are sealed and hint replicas drained before the comparison, so that no write up to
+    /// the floor can later reach an owner that lacks it.
     public init(raising floor: Sequencer, in placement: QuorumPlacement) {
         precondition(placement.isSettled)
         self.init([
@@ -55,7 +55,7 @@ public struct RangeRound: Sendable {
         ])
     }
 
-    /// Finds what owners hold differently, and nothing more.
+    /// Creates a round that only compares the owners.
     public init(comparing owners: [ReplicaID]) {
         self.init([(.compare, owners)])
     }
@@ -69,14 +69,14 @@ public struct RangeRound: Sendable {
         ])
     }
 
-    /// Lets a substitute take new writes.
+    /// Creates a round that lets a hint replica accept new writes.
     public init(opening substitute: ReplicaID, from owner: ReplicaID) {
         self.init([(.tell, [owner]), (.open(above: .zero), [substitute])])
     }
 
-    /// Nil: over.
+    /// The current step, or nil when the round is over.
     public var step: Step? { steps.first?.step }
-    /// Of the step.
+    /// The replicas that must take the current step.
     public var members: [ReplicaID] { steps.first?.members ?? [] }
 
     /// `floors`: those of the replica once it had taken the step.
@@ -87,7 +87,7 @@ public struct RangeRound: Sendable {
         if waiting.isEmpty { advance() }
     }
 
-    /// The comparison is over that began with this step.
+    /// Records that the comparison which this step began has finished.
     public mutating func compared() {
         if step == .compare { advance() }
     }
@@ -97,7 +97,7 @@ public struct RangeRound: Sendable {
         waiting = members
     }
 
-    /// A newcomer begins at the highest floors of its sources: what it lacks up to there is over.
+    /// A joining owner starts at its sources' highest floors: what it lacks below was deleted.
     private mutating func raise(to floors: Floors) {
         for place in steps.indices {
             switch steps[place].step {

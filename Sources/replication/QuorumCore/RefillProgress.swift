@@ -2,12 +2,13 @@
 
 import KVBase
 
-/// All records below `cursor` are on a write quorum. It describes the shard, not the owner that stores it, so any one
-/// owner's copy is enough to resume. Owner changes preserve it, as they preserve acknowledged writes.
+/// The progress of a quorum shard's restore. All records below `cursor` are on a write quorum. It
+/// describes the shard, not the owner that stores it, so any one owner's copy is enough to resume.
+/// Owner changes preserve it, as they preserve acknowledged writes.
 public struct RefillProgress: Hashable, Sendable {
     /// A routed key.
     public var cursor: Bytes
-    /// Below the cursor.
+    /// The number of records below the cursor.
     public var records: UInt64
     public var bytes: UInt64
 

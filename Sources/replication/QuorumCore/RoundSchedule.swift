@@ -2,26 +2,26 @@
 
 import KVBase
 
-/// An owner that was away lacks writes, and substitutes need not have them: there may be none, or they were away too. So it
-/// is compared as soon as it is back, and while it is away the others are compared without it.
+/// Schedules comparisons. An owner that was unavailable may lack writes that no hint replica has,
+/// so it is compared as soon as it returns. Meanwhile the others are compared without it.
 struct RoundSchedule: Sendable {
     private let tuning: AntiEntropyWorker.Tuning
     private(set) var dueAt: Instant
-    /// Who may lack writes, or keeps deletes from being let go.
+    /// The replicas that may lack writes, or that block the purging of tombstones.
     private(set) var awaited: [ReplicaID]
-    /// No connection leads to them.
+    /// The replicas to which there is no connection.
     private(set) var away: [ReplicaID] = []
-    /// The last round waited for them in vain, so the next one does without them.
+    /// The replicas that did not respond in the last round, and that the next one omits.
     private var unheard: [ReplicaID] = []
 
-    /// What happened before is not known: this may be the owner that was away.
+    /// Starts without any history, so this replica itself may be the one that was unavailable.
     init(_ placement: QuorumPlacement, tuning: AntiEntropyWorker.Tuning, now: Instant) {
         self.tuning = tuning
         awaited = placement.owners
         dueAt = now + tuning.returnTime
     }
 
-    /// `interrupted`: a round was under way.
+    /// Switches to a new placement. `interrupted` means that a round was running.
     mutating func place(_ placement: QuorumPlacement, interrupted: Bool) {
         awaited.removeAll { !placement.members.contains($0) }
         unheard = []
@@ -34,8 +34,8 @@ struct RoundSchedule: Sendable {
         wait(for: replicas)
     }
 
-    /// The round that is due, if any. It lets deletes up to `floor` go when everybody is there. Precondition: the placement
-    /// is settled.
+    /// Returns the round that is due, if any. It purges tombstones up to `floor` if all replicas
+    /// are available. Precondition: the placement is settled.
     mutating func next(
         in placement: QuorumPlacement, floor: Sequencer, now: Instant
     ) -> RangeRound? {
@@ -44,7 +44,8 @@ struct RoundSchedule: Sendable {
         let isOwnerUnheard = unheard.contains(where: placement.owners.contains)
         dueAt = now + (isOwnerUnheard ? tuning.retryInterval : tuning.roundInterval)
         unheard = []
-        // A floor waits for substitutes, which an owner that lacks writes must not.
+        // Raising the floor waits for hint replicas, which must not delay an owner that lacks
+        // writes.
         if floor != .zero, absent.isEmpty, !awaited.contains(where: placement.owners.contains) {
             return RangeRound(raising: floor, in: placement)
         }
@@ -52,14 +53,14 @@ struct RoundSchedule: Sendable {
         return present.isEmpty ? nil : RangeRound(comparing: present)
     }
 
-    /// The round is given up for want of their answers.
+    /// Records that the round was abandoned because these replicas did not respond.
     mutating func fail(for replicas: [ReplicaID], now: Instant) {
         unheard = replicas
         wait(for: replicas)
         dueAt = now + tuning.patience
     }
 
-    /// These owners hold the same.
+    /// Records that these owners hold the same records.
     mutating func didCompare(_ compared: [ReplicaID], in placement: QuorumPlacement) {
         awaited.removeAll { compared.contains($0) || placement.substitutes.contains($0) }
         wait(for: away)

@@ -5,17 +5,16 @@ import Glibc
 import KVBase
 import StorageAPI
 
-/// Owned by one thread. Owns the files of the segments until `close`. After an error the state of the newest
-/// is unknown and nothing more may be written.
+/// Appends batches to the log's segment files, on one thread, and owns them until `close`. After an
+/// error the newest segment's state is unknown, and nothing more may be written.
 final class BatchAppender {
-    /// So many zeros go to the disk behind a small batch where nothing was written yet. A file system
-    /// that reserved the space has to note in its own journal what a write first touches; so it does
-    /// that once for all the batches that fit there, not at every sync.
+    /// This many zeros are written after a small batch in untouched space. A file system journals
+    /// the first write to reserved space, so it then does that once instead of at every sync.
     static let aheadBytes = 256 << 10
-    /// Larger batches bear that cost themselves.
+    /// Only batches up to this size are followed by zeros. Larger ones amortize the cost.
     private static let smallBatchBytes = 64 << 10
 
-    /// Asked after an error that passes; waits, and says whether to try again.
+    /// Called after a transient error. It waits, and returns whether to try again.
     var waits: (DatabaseError) -> Bool = { _ in false }
 
     private let directory: SegmentDirectory
@@ -28,12 +27,12 @@ final class BatchAppender {
     var offset: Int { segments.end }
     /// Up to here the segment was written, with batches or with zeros.
     private var touchedEnd: Int
-    /// Up to here the file was written as a former segment.
+    /// Up to this offset, the file holds data from its use as a former segment.
     private var staleEnd = 0
     private var nextBatch: UInt64
     private var parts: [iovec] = []
     private let headerBytes: UnsafeMutableRawBufferPointer
-    /// Zeros.
+    /// A buffer of zeros.
     private let padding: UnsafeMutableRawBufferPointer
 
     init(
@@ -96,7 +95,7 @@ final class BatchAppender {
         return padded
     }
 
-    /// How many zeros to write behind the batch at `offset`. They never make the file longer.
+    /// Returns how many zeros to write after the batch at `offset`. They never extend the file.
     private func zerosBehind(batchBytes: Int) -> Int {
         let end = offset + batchBytes
         if end < staleEnd {
@@ -109,7 +108,7 @@ final class BatchAppender {
         return max(0, min(Self.aheadBytes, segmentBytes - end))
     }
 
-    /// An empty batch where the next one will be written, made durable.
+    /// Writes and syncs an empty batch at the position of the next one.
     func writeProbe() throws(DatabaseError) {
         prepareProbe()
         try writeParts(bytes: LogFormat.alignment)
@@ -139,13 +138,13 @@ final class BatchAppender {
         try check(directory.operations.synchronize(file), "sync", directory.path(of: segment))
     }
 
-    /// The batch written last is durable: the next one follows it.
+    /// Moves past the last written batch once it is durable.
     func advance(past written: Int) {
         segments.end += written
         nextBatch += 1
     }
 
-    /// Goes on in a new segment.
+    /// Continues in a new segment.
     func roll() throws(DatabaseError) {
         let header = SegmentHeader(logID: logID, segment: segment + 1, firstBatch: nextBatch)
         let next = try createNext(header)

@@ -28,7 +28,7 @@ public final class DirectoryLock: Sendable {
             throw DatabaseError(.refused, "\(directory) is in use by process \(holder)")
         }
         var text = Array("\(getpid())\n".utf8)
-        // Cut only behind what is written: a full disk would not give back what was let go.
+        // Truncate only after writing, because a full disk would not give back the freed space.
         guard pwrite(file, &text, text.count, 0) == text.count,
             ftruncate(file, off_t(text.count)) == 0
         else {

@@ -5,7 +5,7 @@ import KVBase
 
 /// Reading and atomic replacement of small files such as identities and settings.
 public enum DurableFile {
-    /// What is written can be read: both have this bound unless the caller knows of larger ones.
+    /// The default size limit. Writes and reads share it, so that what is written can be read.
     public static let bytesMax = 1 << 20
 
     /// Replaces (or creates) `path` with `content`: written beside it, synced, renamed over it, and

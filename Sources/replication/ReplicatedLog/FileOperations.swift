@@ -16,7 +16,7 @@ public struct FileOperations: Sendable {
             _ file: Int32, _ parts: UnsafePointer<iovec>, _ count: Int32, _ offset: Int64
         ) -> Int
     /// Reserves disk space from byte 0 to `size` and makes the file at least that long. A file
-    /// system that cannot reserve answers 0.
+    /// system that cannot reserve returns 0.
     public var allocate: @Sendable (_ file: Int32, _ size: Int64) -> Int32
     public var truncate: @Sendable (_ file: Int32, _ size: Int64) -> Int32
     /// `fdatasync`: the bytes and the length of the file are durable.
@@ -95,8 +95,8 @@ func fileNames(in path: String) throws(DatabaseError) -> [String] {
     return names
 }
 
-/// Reads a whole open file, or its first `limit` bytes. The caller frees the buffer. `progress` hears
-/// of each piece.
+/// Reads a whole open file, or its first `limit` bytes. The caller frees the buffer. `progress` is
+/// called for each piece.
 func readFile(
     _ file: Int32, _ path: String, limit: Int = .max,
     progress: (_ bytesDone: Int) -> Void = { _ in }

@@ -17,7 +17,7 @@ struct GroupReplay {
 
     init(replica: ReplicaID) { self.replica = replica }
 
-    /// Appends; cuts the log first when the entry is not behind the last one.
+    /// Appends an entry, truncating the log first if the entry does not follow the last one.
     mutating func append(_ entry: LogEntry) {
         let first = entries.first?.index ?? compacted.index.next()
         let end = LogIndex(first.rawValue + UInt64(entries.count))
@@ -66,7 +66,6 @@ public struct RecoveredGroup: Sendable {
     /// Contiguous from `compacted.index + 1`.
     public var entries: [LogEntry]
 
-    /// The end of the log.
     public var last: LogPosition {
         entries.last.map { LogPosition(index: $0.index, term: $0.term) } ?? compacted
     }

@@ -7,23 +7,23 @@ import Glibc
 import KVBase
 import StorageAPI
 
-/// Owned by the writer's thread.
+/// Keeps recent segments open so that deleted ones can be restored. Owned by the writer thread.
 struct HeldSegments {
     private struct Held {
         var number: UInt64
         var file: Int32
-        /// Of its last durable batch.
+        /// The offset at which the segment's last durable batch ends.
         var end: Int
     }
 
-    /// Of a longer log only the newest are held: each takes a descriptor.
+    /// Only this many of the newest segments are held, because each takes a descriptor.
     private static let countMax = 32
     private static let pieceBytes = 1 << 20
 
     private let directory: SegmentDirectory
     /// The oldest first; the last one is being written.
     private var held: [Held] = []
-    /// Put back under names that are not known to be durable.
+    /// The segments that were restored under names which are not known to be durable yet.
     private var renamed: [UInt64] = []
 
     init(_ segments: [LogRecovery.Segment], in directory: SegmentDirectory) throws(DatabaseError) {
@@ -39,7 +39,7 @@ struct HeldSegments {
         }
     }
 
-    /// All three of the newest.
+    /// This property and the next two describe the newest segment.
     var file: Int32 { held[held.count - 1].file }
     var number: UInt64 { held[held.count - 1].number }
     var end: Int {
@@ -64,7 +64,7 @@ struct HeldSegments {
 
     var areInPlace: Bool { renamed.isEmpty && !held.contains { isLost($0.number) } }
 
-    /// Writes those again that were deleted, or replaced by an empty file, and returns their numbers.
+    /// Rewrites the segments that were deleted or replaced by an empty file. Returns their numbers.
     mutating func putBack() throws(DatabaseError) -> [UInt64] {
         let lost = held.indices.filter { isLost(held[$0].number) }
         if !lost.isEmpty { try replace(lost) }
@@ -72,7 +72,7 @@ struct HeldSegments {
         return exchange(&renamed, with: []).sorted()
     }
 
-    /// `lost`: places in `held`.
+    /// `lost` lists indices into `held`.
     private mutating func replace(_ lost: [Int]) throws(DatabaseError) {
         let bytes = lost.reduce(0) { $0 + held[$1].end }
         // Writes wait for the copies, so a larger margin could stop the log although they would fit.

@@ -1,4 +1,4 @@
-// Records on their way to the disk: encoded once, into the memory that is written.
+// Records to be written, encoded once, directly into the buffer that goes to disk.
 
 import Glibc
 import KVBase

@@ -77,8 +77,8 @@ struct SegmentHeader: Hashable {
 struct BatchHeader: Hashable {
     /// The body begins with the state table of all groups.
     static let hasStateTable: UInt32 = 1
-    /// Measures the disk, and shows that the batch before it was synced. The next batch takes its place and
-    /// its number; recovery passes over one that was left at the end.
+    /// An empty batch that measures the disk and proves that its predecessor was synced. The next
+    /// batch overwrites it and reuses its number; recovery skips one left at the end.
     static let isProbe: UInt32 = 2
 
     var flags: UInt32
@@ -121,8 +121,8 @@ struct BatchHeader: Hashable {
         records = load(40)
     }
 
-    /// Whether a whole and undamaged header of another form is at `offset`: a later version wrote it. Every form has
-    /// the log's id in the same place, which tells it from a client's value that a reused file still holds.
+    /// Whether an intact header of a newer format is at `offset`. All formats keep the log's id at
+    /// the same offset, which distinguishes a header from old client data in a reused file.
     static func isForeign(_ bytes: UnsafeRawBufferPointer, at offset: Int, logID: UInt64) -> Bool {
         offset + LogFormat.batchHeaderBytes <= bytes.count && isSealed(bytes, at: offset)
             && bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian

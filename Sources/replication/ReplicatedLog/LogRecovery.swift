@@ -1,8 +1,8 @@
 // Reading a log back after a stop, a kill or a power loss, and telling a torn tail from damage.
 //
 // One batch at a time is being written, and the next is not begun before the one before it is
-// durable. So only the last batch can be torn, and nothing valid lies behind a torn batch. An
-// invalid batch with a valid one of a higher number behind it was durable once: that is damage. A probe
+// durable. So only the last batch can be torn, and nothing valid follows a torn batch. An invalid
+// batch with a valid one of a higher number after it was durable once: that is damage. A probe
 // follows each sync, so that this also holds for the last batch.
 
 import Checksum
@@ -17,7 +17,7 @@ public struct RecoverySummary: Hashable, Sendable {
     public var batches: UInt64 = 0
     public var records: UInt64 = 0
     public var bytes: UInt64 = 0
-    /// Where an unfinished batch was cut off, or what the file held as a former segment; nil when there were only zeros.
+    /// Describes the unfinished batch or stale data that was cut off. Nil if there were only zeros.
     public var tornTail: String?
     /// What was cut off began as the next batch, so it was not just stale bytes.
     public var discardedBatch = false
@@ -41,7 +41,7 @@ struct LogRecovery {
 
     init(_ directory: SegmentDirectory) { self.directory = directory }
 
-    /// Reads all segments; the last one is cut behind its last whole batch.
+    /// Reads all segments; the last one is truncated after its last whole batch.
     mutating func run(
         progress: (_ bytesDone: UInt64, _ bytesTotal: UInt64) -> Void
     ) throws(DatabaseError) {
@@ -71,7 +71,7 @@ struct LogRecovery {
         summary.segments = segments.count
     }
 
-    /// Takes the first segment of a log that was made just now, without reading the zeros that are reserved in it.
+    /// Starts with the first segment of a newly created log, without reading its reserved zeros.
     mutating func begin(with header: SegmentHeader) {
         logID = header.logID
         nextBatch = header.firstBatch
@@ -116,10 +116,9 @@ struct LogRecovery {
         return UInt64(bytes.count)
     }
 
-    /// What is read counts as durable from here on. A process that died between write and sync leaves a
-    /// batch in memory that is not on the disk, and so does a sync that failed: it is written out now,
-    /// and read from the disk itself. In segments before the last every batch was synced before the next
-    /// was begun.
+    /// Makes a segment durable before it is read. A crash between write and sync, or a failed sync,
+    /// can leave a batch only in the page cache, so it is flushed and reread from the disk. Only
+    /// the last segment needs this, because earlier ones were fully synced.
     private func settle(_ file: Int32, _ path: String) throws(DatabaseError) {
         try check(directory.operations.synchronize(file), "sync", path)
         try check(
@@ -168,7 +167,7 @@ struct LogRecovery {
         return header
     }
 
-    /// What lies behind the last whole batch of the last segment: nothing, a torn batch, stale bytes, or damage.
+    /// Handles what follows the last whole batch: nothing, a torn batch, stale bytes, or damage.
     private mutating func cut(
         _ file: Int32, _ bytes: UnsafeRawBufferPointer, at end: Int, segment: UInt64, _ path: String
     ) throws(DatabaseError) {
@@ -208,7 +207,7 @@ struct LogRecovery {
                 bytes, at: end, number: nextBatch, logID: logID, segment: segment)
         }
         try check(directory.operations.truncate(file, Int64(end)), "truncate", path)
-        // Somebody else may have taken the room just now. The segment then grows as it is written.
+        // Another process may have just used the space. The segment then grows as it is written.
         let code = directory.operations.allocate(file, Int64(bytes.count))
         if StorageFault(errno: code) != .full { try check(code, "allocate", path) }
         try check(directory.operations.synchronize(file), "sync", path)
@@ -229,7 +228,7 @@ struct LogRecovery {
         segments.removeLast()
     }
 
-    /// Each byte equals the one before it, and the first is zero.
+    /// Tests that the first byte is zero and that each other byte equals its predecessor.
     private func isZero(_ bytes: UnsafeRawBufferPointer) -> Bool {
         guard let base = bytes.baseAddress, !bytes.isEmpty else { return true }
         return bytes[0] == 0 && memcmp(base, base + 1, bytes.count - 1) == 0
@@ -319,7 +318,7 @@ extension LogRecovery {
         }
     }
 
-    /// No entry of the group that was read so far is needed any more.
+    /// Marks all entries of the group that were read so far as no longer needed.
     private mutating func forget(_ group: GroupID) {
         for place in segments.indices { segments[place].highest[group] = nil }
     }

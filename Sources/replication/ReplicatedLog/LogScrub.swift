@@ -18,14 +18,13 @@ struct DurableEnd: Hashable {
 public struct LogScrub: Sendable {
     let directory: SegmentDirectory
     let logID: UInt64
-    /// As of now.
     let durableEnd: @Sendable () -> DurableEnd
 
     private static let pieceBytes = 256 << 10
 
-    /// Checks every segment there is. `willRead` waits as long as it likes, and ends the check with
-    /// false, which is then the answer. Throws an error that names file and offset, with the fault
-    /// `.damaged` when bytes are not those that were written.
+    /// Checks every segment. `willRead` may block, and cancels the check by returning false, which
+    /// is then the result. An error names the file and offset, with the fault `.damaged` for
+    /// corruption.
     public func run(
         willRead: (Int) -> Bool, didRead: (Int) -> Void
     ) throws(DatabaseError) -> Bool {
@@ -48,7 +47,7 @@ public struct LogScrub: Sendable {
         let path = directory.path(of: number)
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else {
-            // Nobody needs it any more.
+            // The segment has been released and deleted.
             if errno == ENOENT { return true }
             throw storageError("open", path, errno: errno)
         }
@@ -80,7 +79,7 @@ public struct LogScrub: Sendable {
         return true
     }
 
-    /// Every batch up to the end is whole, and in its place.
+    /// Checks that every batch up to the end is intact and in sequence.
     private func verify(
         _ bytes: UnsafeRawBufferPointer, _ number: UInt64, end: Int?, _ path: String
     ) throws(DatabaseError) {
@@ -118,7 +117,7 @@ public struct LogScrub: Sendable {
         }
     }
 
-    /// With what the segment begins; nil when it is gone.
+    /// Returns the number of the segment's first batch, or nil if the segment is gone.
     private func firstBatch(of number: UInt64) throws(DatabaseError) -> UInt64? {
         let path = directory.path(of: number)
         let file = open(path, O_RDONLY | O_CLOEXEC)

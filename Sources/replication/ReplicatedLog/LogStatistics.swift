@@ -23,13 +23,13 @@ public struct LogStatistics: Hashable, Sendable {
 
 /// The latency of log writes, including sync.
 public struct LogWriteLatency: Hashable, Sendable {
-    /// How long the newest one took that has ended.
+    /// The duration of the latest finished write.
     public var newest = Nanoseconds.zero
     /// When that one ended, on the monotonic clock that stands still while the machine is suspended.
     public var endedAt: Instant
     /// When the one under way began; nil when none is.
     public var startedAt: Instant?
-    /// What it waits for, if that is neither the disk nor its turn.
+    /// The error that the running write is waiting out, if it is not just waiting for the disk.
     public var obstacle: DatabaseError?
     /// The marker after the last batch is durable.
     var endsWithProbe = false

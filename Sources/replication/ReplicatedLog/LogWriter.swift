@@ -9,13 +9,13 @@ import Glibc
 import KVBase
 import Threads
 
-/// What the owner hands over.
+/// A buffer of records that the log's owner hands to the writer.
 struct Submission {
     var number: UInt64
     var buffer: LogBuffer
     /// The buffer begins with a state table: it must be the first of a new segment.
     var startsSegment: Bool
-    /// Segments that nobody needs once this submission is durable.
+    /// The segments that can be deleted once this submission is durable.
     var obsolete: ClosedRange<UInt64>?
     /// When the writer got it.
     var handed = Instant.origin
@@ -51,9 +51,9 @@ final class LogWriter: @unchecked Sendable {
     private static let pauseMicroseconds: useconds_t = 50_000
     private var taken: [Submission] = []
     private var takenAt = Instant.origin
-    /// Segments that nobody needs any more, and that are still there.
+    /// The segments that are no longer needed, but not deleted yet.
     private var obsolete: ClosedRange<UInt64>?
-    /// When it looks next whether its files are there.
+    /// When the writer next checks that its files exist.
     private var filesDue = Instant.origin
     private var lossWarningDue = Instant.origin
     /// The log failed because its files were deleted. Their content is intact while they are open.
@@ -76,7 +76,7 @@ final class LogWriter: @unchecked Sendable {
         pace = LogWriteLatency(endedAt: Instant.monotonic)
     }
 
-    /// The write under way lacks room or descriptors: waits a moment, and says whether to try again.
+    /// Waits briefly after a write ran out of space or descriptors, and returns whether to retry.
     private func wait(after error: DatabaseError) -> Bool {
         guard waitsForRoom, error.fault?.isPassing == true else { return false }
         // Not put back here: a batch may be half written.
@@ -109,7 +109,7 @@ final class LogWriter: @unchecked Sendable {
     func hand(
         _ submission: Submission, segment: UInt64
     ) throws(DatabaseError) -> (empty: LogBuffer, segmentBytes: Int) {
-        // Behind the lock, or the thread would wake only to wait for that.
+        // Wake the thread after unlocking, or it would only wake to wait for the lock.
         defer { monitor.wakeOne() }
         return try monitor.locked { () throws(DatabaseError) in
             if let failure { throw failure }
@@ -243,7 +243,7 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    /// The write under way has ended, for better or worse. Under the monitor.
+    /// Records the end of the running write, successful or not. The caller holds the monitor.
     private func end() {
         let now = Instant.monotonic
         if let startedAt = pace.startedAt { pace.newest = now - startedAt }
@@ -285,7 +285,7 @@ final class LogWriter: @unchecked Sendable {
         try removeObsolete()
     }
 
-    /// What lacks descriptors for that is removed behind a later batch.
+    /// Deletes obsolete segments. If descriptors run out, it is retried after a later batch.
     private func removeObsolete() throws(DatabaseError) {
         guard let segments = obsolete else { return }
         do throws(DatabaseError) {
@@ -298,7 +298,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked { statistics.segmentsRemoved += UInt64(segments.count) }
     }
 
-    /// Counts the batch, gives its buffers back, and returns whom to tell.
+    /// Counts the batch, recycles its buffers, and returns the callbacks to notify.
     private func finish(
         written: Int, syncTook: Nanoseconds
     ) -> (

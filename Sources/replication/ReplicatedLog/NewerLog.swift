@@ -4,9 +4,9 @@ import Glibc
 import KVBase
 
 extension ReplicatedLog {
-    /// Throws `.newer` when a later version wrote in the log in the directory `path`. Changes nothing, and leaves
-    /// damage and what cannot be read to `open`. Reads one sector of each segment: a slow disk gets no time for more
-    /// before the service manager hears of progress.
+    /// Throws `.newer` if a later release wrote the log in `path`. It changes nothing, and leaves
+    /// damage to `open`. It reads only one sector per segment, because the service manager gets no
+    /// progress reports yet.
     public static func refuseNewer(in path: String) throws(DatabaseError) {
         let directory = SegmentDirectory(path: path, operations: .system)
         guard let numbers = try? directory.numbers() else { return }

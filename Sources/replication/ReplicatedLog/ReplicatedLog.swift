@@ -10,22 +10,22 @@ import ReplicationCore
 public struct LogOptions: Sendable {
     /// Disk space reserved for a segment. A segment may grow over it by one submission.
     public var segmentBytes = 64 << 20
-    /// While the file system has so much free, the file of a segment that nobody needs is kept for the next one.
+    /// While this much space is free, the file of an obsolete segment is kept for reuse.
     public var spareFreeBytesMin = 2 << 30
     /// Staged bytes beyond which a submission is handed over early, and most bytes that the writer
     /// joins into one batch when there is more than one submission.
     public var batchBytesMax = 16 << 20
     /// Refuse to start an empty log: the directory is known to have held one.
     public var expectExisting = false
-    /// A full disk, or a process without descriptors, is waited for. Else it ends the log like any
-    /// other error.
+    /// Whether to wait out a full disk or a lack of descriptors. Otherwise these end the log.
     public var waitsForRoom = false
     public var operations = FileOperations.system
 
     public init() {}
 }
 
-/// One log. Every call is made on the owner thread, except that `statistics` may be read by any.
+/// The write-ahead log that all groups on a disk share. Every call is made on the owner thread,
+/// except that `statistics` may be read by any.
 ///
 /// After a failure of the disk the log is dead: `submit` throws the same error for ever and nothing
 /// later is reported durable.
@@ -67,8 +67,8 @@ public final class ReplicatedLog {
         didSet { writer.setOnDurable(onDurable) }
     }
 
-    /// Hears of each batch that became durable how long its oldest submission had waited for the writer
-    /// and how long the sync took; on the writer's thread.
+    /// Called on the writer thread for each durable batch, with the queueing time of its oldest
+    /// submission and the duration of the sync.
     public var onWritten: @Sendable (_ wait: Nanoseconds, _ sync: Nanoseconds) -> Void = {
         _, _ in
     }
@@ -194,7 +194,7 @@ public final class ReplicatedLog {
 
     /// Hands what is staged to the writer and returns its number, which `onDurable` will reach; nil
     /// when nothing is staged. When the writer's queue is full the records stay staged and the
-    /// answer is nil too: call again after the next `onDurable`.
+    /// result is nil too: call again after the next `onDurable`.
     ///
     /// Throws the error that ended the log.
     public func submit() throws(DatabaseError) -> UInt64? {
@@ -210,8 +210,8 @@ public final class ReplicatedLog {
     /// reason). Their disk space comes back when whole segments are free, at the next change of
     /// segment.
     ///
-    /// `position` may lie behind the last entry: a crash between the two halves of a snapshot leaves the
-    /// engine ahead. The log is then cut there, by a staged record, and goes on behind `position`.
+    /// `position` may lie after the last entry, since a crash while installing a snapshot leaves
+    /// the engine ahead. A staged record then restarts the log after `position`.
     public func release(group: GroupID, upTo position: LogPosition) {
         guard var state = groups[group], position.index > state.compacted.index else { return }
         if position.index > state.last.index {
@@ -224,9 +224,9 @@ public final class ReplicatedLog {
         groups[group] = state
     }
 
-    /// Releases all entries of a group whose replica here has stopped, though its engine lacks them: a later
-    /// start finds the engine behind the log. False, and nothing happens, when there are none or when one
-    /// lies behind `committed`, up to where others are known to hold them.
+    /// Releases all entries of a stopped replica although its engine lacks them, so a later start
+    /// finds the engine behind the log. Returns false, changing nothing, if there are none or if
+    /// one lies after `committed`, up to which other replicas hold them.
     public func giveUp(group: GroupID, committed: LogIndex) -> Bool {
         guard let state = groups[group], state.last.index > state.compacted.index,
             state.last.index <= committed
@@ -253,12 +253,11 @@ public final class ReplicatedLog {
 
     // MARK: Sizes
 
-    /// The error that ended the log.
     public var failure: DatabaseError? { writer.currentFailure }
     public var statistics: LogStatistics { writer.currentStatistics }
     public var pace: LogWriteLatency { writer.currentPace }
 
-    /// For operators, once: recovery has discarded a batch, or somebody has deleted files of this log.
+    /// Returns a warning for operators once: recovery discarded a batch, or log files were deleted.
     public func takeWarning() -> String? { recoveryWarning.take() ?? writer.takeWarning() }
 
     /// Has an idle log write and sync something that leaves no trace, so that `pace` is fresh and a

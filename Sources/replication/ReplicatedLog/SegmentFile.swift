@@ -11,10 +11,10 @@ struct SegmentDirectory: Sendable {
 
     func path(of segment: UInt64) -> String { path + "/" + LogFormat.segmentName(segment) }
 
-    /// The file of a former segment, which is to be that of the next. By its name every version removes it at a start.
+    /// The file of a former segment, kept for reuse. Every release deletes this name at startup.
     var sparePath: String { path + "/spare.log.tmp" }
 
-    /// The numbers of all segments, rising. Left-overs of an interrupted creation are removed.
+    /// Returns all segment numbers in order, and removes what an interrupted creation left.
     func list() throws(DatabaseError) -> [UInt64] {
         let (numbers, unfinished) = try scan()
         for name in unfinished {
@@ -23,7 +23,7 @@ struct SegmentDirectory: Sendable {
         return numbers
     }
 
-    /// The numbers of all segments, rising.
+    /// The numbers of all segments, in ascending order.
     func numbers() throws(DatabaseError) -> [UInt64] { try scan().numbers }
 
     private func scan() throws(DatabaseError) -> (numbers: [UInt64], unfinished: [String]) {
@@ -39,9 +39,9 @@ struct SegmentDirectory: Sendable {
         return (numbers.sorted(), unfinished)
     }
 
-    /// Creates a segment with its header, durably, with room for `bytes`, and opens it. Either the
-    /// whole header is there after a crash or there is no such segment. Where that is more than a quarter of what is
-    /// free, less is reserved: others need room too, and a segment may grow over that.
+    /// Creates and opens a segment, durably: after a crash it has its whole header or does not
+    /// exist. It reserves `bytes`, or less if that exceeds a quarter of the free space, since a
+    /// segment can grow later.
     func create(_ header: SegmentHeader, bytes: Int) throws(DatabaseError) -> Int32 {
         let temporary = path(of: header.segment) + ".tmp"
         _ = operations.remove(temporary)
@@ -72,8 +72,8 @@ struct SegmentDirectory: Sendable {
 
     private static let reservedBytesMin = 256 << 10
 
-    /// As `create`, in the spare file; nil when there is none. What the file held stays in it, up to `staleEnd`: its
-    /// batches name their own segment, so that they are none of this one.
+    /// Like `create`, but reuses the spare file, or returns nil. Its old batches stay up to
+    /// `staleEnd`, and are harmless because each names its own segment.
     func reuseSpare(
         _ header: SegmentHeader
     ) throws(DatabaseError) -> (file: Int32, staleEnd: Int)? {
@@ -92,7 +92,7 @@ struct SegmentDirectory: Sendable {
         return (file, Int(status.st_size))
     }
 
-    /// Of file systems, as a rule. To change a part of one they have to read the rest.
+    /// The usual file system block size. Writing part of a block requires reading the rest.
     static let blockBytes = 4 << 10
 
     private func begin(
@@ -105,7 +105,7 @@ struct SegmentDirectory: Sendable {
         try check(operations.synchronizeDirectory(path), "sync", path)
     }
 
-    /// As `remove`, but where so much is free the oldest becomes the spare.
+    /// Like `remove`, but keeps the oldest as the spare if enough space is free.
     func retire(
         _ segments: ClosedRange<UInt64>, sparingAbove freeBytes: Int
     ) throws(DatabaseError) {

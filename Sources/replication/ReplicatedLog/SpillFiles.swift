@@ -4,7 +4,8 @@ import Glibc
 import KVBase
 import ReplicationCore
 
-/// Blocking and stateless: the name of a file says what it holds. Use it from one thread at a time.
+/// Reads and writes spilled log entries. Calls block, and a file's name says what it holds. Use it
+/// from one thread at a time.
 public struct SpillFiles: Sendable {
     public struct Owner: Hashable, Sendable {
         public let group: GroupID

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Invariant: a message that rests on state which is not durable is in `held`, not on the wire.
+/// Tracks which of a replica's state is on disk. Invariant: a message that depends on state which
+/// is not durable yet is in `held`, and has not been sent.
 struct Durability: Sendable {
     /// The disk holds this term (and the vote given in it).
     private(set) var term: Term
@@ -16,7 +17,7 @@ struct Durability: Sendable {
     /// The lowest entry appended in this step.
     var firstNew: LogIndex?
     var snapshot: LogPosition?
-    /// Messages of this step that rest on everything persisted so far and in this step.
+    /// This step's messages that depend on everything persisted so far, including in this step.
     var waiting: [(to: ReplicaID, message: Message)] = []
 
     private var outstanding: [(ticket: PersistTicket, term: Term, last: LogIndex)] = []
@@ -60,7 +61,7 @@ struct Durability: Sendable {
         return issued
     }
 
-    /// Tickets complete in order: this one and all before it are durable.
+    /// Marks this ticket and all earlier ones as durable, since tickets complete in order.
     mutating func complete(_ ticket: PersistTicket) {
         guard ticket > completed, ticket <= issued else { return }
         completed = ticket
@@ -73,7 +74,7 @@ struct Durability: Sendable {
         outstanding.removeFirst(count)
     }
 
-    /// Moves messages of this step to the held ones, or out when nothing is outstanding.
+    /// Holds this step's messages, or sends them at once if no write is outstanding.
     mutating func hold(into effects: inout Effects) {
         for item in waiting {
             if completed == issued {
@@ -85,8 +86,8 @@ struct Durability: Sendable {
         waiting.removeAll(keepingCapacity: true)
     }
 
-    /// Lets go the messages whose ticket is complete. Those of an older term than `term` serve no
-    /// one and are dropped; of several append acknowledgements to one leader the last says it all.
+    /// Sends the messages whose ticket is complete. Those from before `term` are dropped, and of
+    /// several append acknowledgements to one leader only the last is sent.
     mutating func release(term: Term, into effects: inout Effects) {
         var count = 0
         while count < held.count, held[count].ticket <= completed { count += 1 }
@@ -128,7 +129,7 @@ extension Replica {
         durability.waiting.append((replica, message))
     }
 
-    /// The end of every step: new state to the disk, then what rests on it, then what is committed.
+    /// Ends a step: emits new state to persist, then dependent messages, then committed entries.
     mutating func flush(into effects: inout Effects) {
         if let position = durability.snapshot {
             durability.snapshot = nil
@@ -157,8 +158,8 @@ extension Replica {
         deliver(into: &effects)
     }
 
-    /// Hands out committed entries, but none that is not durable here: the engine must never be
-    /// ahead of the own log.
+    /// Delivers committed entries, but only those that are durable here, because the engine must
+    /// never be ahead of this replica's log.
     private mutating func deliver(into effects: inout Effects) {
         let ready = min(commit, durability.index)
         guard ready > delivered else { return }

@@ -8,7 +8,7 @@ public struct Persist: Sendable {
     public var ticket: PersistTicket
     /// Set when term or vote changed.
     public var hardState: HardState?
-    /// To append. When the first index is not above the last one written, the log is cut there first.
+    /// The entries to append. If they overlap the written log, it is truncated first.
     public var entries: [LogEntry]
     /// Set when a snapshot replaced the log: nothing at or below it is kept, `entries` is empty.
     public var snapshot: LogPosition?
@@ -26,23 +26,23 @@ public struct Persist: Sendable {
 
 public enum ReadRefusal: Hashable, Sendable {
     case notLeader
-    /// Leader, but no lease now, or its term's first entry is not applied yet; may be repeated.
+    /// The leader has no lease, or has not applied its term's first entry. The read may be retried.
     case notReady
 }
 
 /// Why a leadership began or ended.
 public enum LeadershipReason: UInt8, CaseIterable, Sendable {
-    /// It began: the controller named this replica.
+    /// The leadership began because the controller nominated this replica.
     case nominated
-    /// It began: neither a leader nor the controller was heard for long.
+    /// The leadership began because neither a leader nor the controller was heard for long.
     case silence
-    /// It began, or ended: a leader handed over, because it was told to or left the group.
+    /// The leadership began or ended with a transfer, on request or because the leader left.
     case transfer
-    /// It ended: a replica at a higher term was heard.
+    /// The leadership ended because a replica with a higher term was heard.
     case superseded
-    /// It ended: no majority answered for long.
+    /// The leadership ended because no majority responded for a long time.
     case quorumLost
-    /// It ended: the shell found the replica unfit to lead.
+    /// The leadership ended because the runtime found the replica unfit to lead.
     case unfit
 }
 
@@ -70,7 +70,7 @@ public struct Effects: Sendable {
 
     public init() {}
 
-    /// Whether there is more than entries and messages, which are all that most steps bring.
+    /// Whether there are effects besides entries and messages, which most steps do not have.
     @inlinable public var hasOutcomes: Bool {
         proposalsRefused || roleChanged || !readsReady.isEmpty || !readsRefused.isEmpty
             || !membershipOutcomes.isEmpty || !snapshotsNeeded.isEmpty || !leadershipChanges.isEmpty

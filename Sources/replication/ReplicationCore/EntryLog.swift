@@ -7,7 +7,7 @@ import KVBase
 /// Invariants: the first entry has index `compacted.index + 1`, indexes rise by one, terms never
 /// fall, `payloadBytes` is the sum of all payload lengths.
 @usableFromInline struct EntryLog: Sendable {
-    /// The entry before the first one held; its payload is gone, its term is still known.
+    /// The position before the first entry held. Its payload is gone, but its term is still known.
     private(set) var compacted: LogPosition
     private(set) var payloadBytes = 0
     private var entries: [LogEntry] = []
@@ -22,7 +22,7 @@ import KVBase
         return LogPosition(index: entry.index, term: entry.term)
     }
 
-    /// Nil when the entry is compacted away (but for the last such one) or not there yet.
+    /// Nil if the entry does not exist yet, or lies below the compaction point.
     func term(at index: LogIndex) -> Term? {
         if index == compacted.index { return compacted.term }
         guard index > compacted.index, index <= lastIndex else { return nil }
@@ -32,7 +32,7 @@ import KVBase
     /// Precondition: `firstIndex <= index <= lastIndex`.
     subscript(index: LogIndex) -> LogEntry { entries[offset(of: index)] }
 
-    /// Entries from `first` on, at least one if there is one, else as many as stay in both bounds.
+    /// Returns the entries from `first` on that fit both bounds, but at least one if any exists.
     /// Precondition: `first >= firstIndex`.
     func slice(from first: LogIndex, countMax: Int = .max, bytesMax: Int = .max) -> [LogEntry] {
         guard first <= lastIndex else { return [] }
@@ -52,7 +52,7 @@ import KVBase
         entries[offset(of: first)...offset(of: last)]
     }
 
-    /// Of entries `first...last`. Precondition: both are held.
+    /// The payload size of entries `first...last`. Precondition: both are held.
     func payloadBytes(from first: LogIndex, through last: LogIndex) -> Int {
         slice(from: first, through: last).reduce(0) { $0 + $1.payload.count }
     }
@@ -83,7 +83,7 @@ import KVBase
         entries.removeFirst(drop)
     }
 
-    /// Forgets everything: the log is empty and starts behind `position`.
+    /// Empties the log, which then starts after `position`.
     mutating func reset(to position: LogPosition) {
         compacted = position
         entries.removeAll()

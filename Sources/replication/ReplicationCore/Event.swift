@@ -4,9 +4,9 @@ import KVBase
 
 /// How a read is made safe.
 public enum ReadMode: UInt8, Hashable, Sendable {
-    /// By the leader's lease: no message, trusts that monotonic clocks drift by less than the bound.
+    /// Uses the leader's lease. It needs no message, but assumes bounded monotonic clock drift.
     case lease = 0
-    /// By a heartbeat round to a majority after the request arrived: trusts no clock.
+    /// Confirms leadership with a majority after the request arrived. It assumes nothing of clocks.
     case quorum = 1
 }
 
@@ -23,17 +23,17 @@ public enum Event: Sendable {
     /// The controller names this replica candidate for `term`. Ignored when not above its own term.
     case nominate(Term)
     case transferLeadership(to: ReplicaID)
-    /// The majority is gone for good: these, this replica among them, are all that the group has from now
-    /// on. Stands for election above the term.
+    /// The majority is permanently lost, so these members, including this replica, become the whole
+    /// group. The replica campaigns above the term.
     case reform([Member], Term)
-    /// The process begins to take messages. What it found on its disk may be an older copy, of which a reminder will
-    /// tell.
+    /// The process begins to receive messages. Its disk may hold an older copy, which a reminder
+    /// would reveal.
     case restarted
-    /// A controller has admitted the node, and remembers that this replica had this committed entry; the first
-    /// position where it remembers nothing.
+    /// A controller admitted the node, and remembers that this replica had this committed entry.
+    /// The position is the initial one if it remembers nothing.
     case reminded(of: LogPosition)
-    /// The shell finds this replica unfit to lead (its disk does not answer): a leader gives up at
-    /// once, without a successor. Others have no use for it.
+    /// The runtime finds this replica unfit to lead, as when its disk hangs. A leader steps down at
+    /// once, without a successor; other roles ignore the event.
     case stepDown
     case read(token: UInt64, ReadMode)
     /// The state machine has applied everything up to here.
@@ -45,7 +45,7 @@ public enum Event: Sendable {
     case snapshotInstalled(position: LogPosition, membership: Membership, from: ReplicaID)
     /// A connection to the replica's node broke or was refused.
     case unreachable(ReplicaID)
-    /// The snapshot on its way to this replica will hold everything up to `index`.
+    /// The snapshot being sent to this replica will hold everything up to `index`.
     case snapshotAdvanced(to: ReplicaID, index: LogIndex)
     /// The shell gave up (or finished) sending a snapshot to this replica.
     case snapshotSent(to: ReplicaID, position: LogPosition, succeeded: Bool)
@@ -54,11 +54,11 @@ public enum Event: Sendable {
     /// The engine was emptied to make room for a snapshot, after the shell durably stored the end of the log as `owed`.
     /// The log is emptied too; term, vote and promises stay.
     case recordsDropped(Membership)
-    /// About the entries that are kept in files.
+    /// An event about the log entries that are spilled to files.
     case spill(SpillEvent)
 }
 
-/// Names one `persist` effect; rises by one with each.
+/// Identifies a `persist` effect. Tickets are consecutive.
 public struct PersistTicket: Hashable, Comparable, Sendable {
     public var number: UInt64
     public init(_ number: UInt64) { self.number = number }

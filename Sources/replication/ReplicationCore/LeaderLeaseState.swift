@@ -2,22 +2,22 @@
 
 import KVBase
 
-/// A summary as of the replica's last step. Querying the replica itself would copy its whole state
-/// for every request.
+/// A summary of the lease as of the replica's last step. Querying the replica itself would copy its
+/// whole state for every request.
 public struct LeaderLeaseState: Sendable {
-    /// Whether a proposal made now would be taken and its reads-before-writes are sound.
+    /// Whether a proposal would be accepted now, and the reads that it depends on are safe.
     public let canPropose: Bool
-    /// When the heartbeats were sent on which the lease rests; nil while no read may be served.
+    /// When the heartbeats that support the lease were sent. Nil while no read may be served.
     private let leaseBasis: Instant?
     private let leaseLength: Nanoseconds
-    /// Whatever was acknowledged before then is applied; `origin`: not known.
+    /// Every write acknowledged before this instant is applied here. `origin` if that is unknown.
     private let provenAt: Instant
     private let driftPermille: UInt64
 
     static let none = LeaderLeaseState(
         canPropose: false, lease: nil, tuning: Tuning(), provenAt: .origin)
 
-    /// `lease`: of a leader that is settled.
+    /// `lease` is given only for a leader that has applied an entry of its own term.
     init(canPropose: Bool, lease: Lease?, tuning: Tuning, provenAt: Instant) {
         self.canPropose = canPropose
         leaseBasis = lease.flatMap { $0.isForfeited ? nil : $0.basis }
@@ -35,8 +35,8 @@ public struct LeaderLeaseState: Sendable {
     /// Whether a read may be served from the local state machine at `now`: settled, lease valid.
     public func canServeReads(at now: Instant) -> Bool { now < leaseExpiry(at: now) }
 
-    /// The state machine has everything that was acknowledged longer ago; nil: nothing is known of its age. The
-    /// clock may be slower than others by the drift that leases allow for.
+    /// Returns an age such that every write acknowledged longer ago is applied here, or nil if
+    /// unknown. It allows for the same clock drift as leases do.
     public func stateAge(at now: Instant) -> Nanoseconds? {
         if canServeReads(at: now) { return .zero }
         guard provenAt > .origin else { return nil }

@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// One replica's office in one term. It is dropped whole when it ends, so that nothing of it is taken for
-/// the next.
+/// The state of one leadership in one term. It is dropped as a whole when the leadership ends, so
+/// that nothing leaks into the next.
 struct Leadership: Sendable {
     let id: ReplicaID
     let term: Term
@@ -20,12 +20,12 @@ struct Leadership: Sendable {
     var transfer: Transfer?
     /// Clients wait until every voter has the log up to here.
     var awaitedByAll = LogIndex.none
-    /// Who is answered when the change of membership that this leader appended is committed.
+    /// The token to respond to once the membership change that this leader appended is committed.
     var pendingChange: UInt64?
-    /// The last slice sent in this step: followers at the same point share it, and so does the own disk.
+    /// The last slice sent in this step, which followers at the same index and the disk share.
     var sharedSlice: (first: LogIndex, last: LogIndex, entries: [LogEntry])?
 
-    /// Begins above everything in `log`.
+    /// Starts a leadership whose first entry follows all of `log`.
     init(of id: ReplicaID, in term: Term, log: EntryLog, commit: LogIndex, now: Instant) {
         self.id = id
         self.term = term
@@ -50,7 +50,7 @@ struct Leadership: Sendable {
         place(of: replica).map { followers[$0].match }
     }
 
-    /// Keeps what is known of members that stay. `next`: where the others are asked first.
+    /// Updates the followers, keeping the progress of those that stay. New ones start at `next`.
     mutating func follow(_ membership: Membership, next: LogIndex, now: Instant) {
         let known = followers
         followers = membership.all.filter { $0.replica != id }.map { member in
@@ -62,18 +62,18 @@ struct Leadership: Sendable {
 
     // MARK: Majorities
 
-    /// When a majority was last heard. The own term's start counts, so that a new leader has time to.
+    /// When a majority was last heard. The start of the term counts, to give a new leader time.
     func heard(_ membership: Membership, now: Instant) -> Instant? {
         reached(membership, own: now, unknown: since) { max(since, $0.acknowledgedAt ?? .origin) }
     }
 
-    /// What a majority holds durably.
+    /// The highest index that a majority holds durably.
     func held(_ membership: Membership, own: LogIndex) -> LogIndex? {
         reached(membership, own: own, unknown: .none) { $0.match }
     }
 
-    /// What a majority has reached, when the leader itself stands at `own`, and a member that it does not
-    /// follow at `unknown`.
+    /// Returns the value that a majority has reached. The leader counts as `own`, and a member
+    /// without progress as `unknown`.
     func reached<Value: Comparable>(
         _ membership: Membership, own: Value, unknown: Value, _ value: (FollowerProgress) -> Value
     ) -> Value? {
@@ -86,7 +86,8 @@ struct Leadership: Sendable {
 
     // MARK: Heartbeats
 
-    /// `returnsStamps`: no other leader can exist, and all that earlier ones acknowledged is below `commit`.
+    /// `returnsStamps` means that no other leader can exist, and that `commit` covers everything
+    /// that earlier leaders acknowledged.
     mutating func sendHeartbeats(
         commit: LogIndex, returnsStamps: Bool, tuning: Tuning, now: Instant,
         into effects: inout Effects
@@ -104,7 +105,7 @@ struct Leadership: Sendable {
         }
     }
 
-    /// The follower accepted the heartbeat of that instant.
+    /// Records that the follower at index `place` accepted the heartbeat sent at `sentAt`.
     mutating func acknowledged(_ sentAt: Instant, by place: Int, _ membership: Membership) {
         if let newest = followers[place].acknowledgedAt, newest >= sentAt { return }
         followers[place].acknowledgedAt = sentAt
@@ -245,7 +246,7 @@ struct Leadership: Sendable {
         effects.spills.append(.read(read))
     }
 
-    /// Sends what was read, unless the follower needs something else by now.
+    /// Sends the entries read from a spill file, unless the follower needs others by now.
     mutating func finish(
         _ read: SpillRead, with entries: [LogEntry], commit: LogIndex, now: Instant,
         into effects: inout Effects

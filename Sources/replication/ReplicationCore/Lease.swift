@@ -5,9 +5,9 @@
 // clock, and stops `clockDriftPermille` earlier: sent is before received, so the lease ends before
 // a majority of promises can.
 //
-// A leader whose heartbeats come back in good time says in them that it counts on a brief promise only. A follower
-// whose connection to it breaks then keeps no more than that, and a dead leader is replaced sooner. The broken
-// connection proves nothing, and need not.
+// A leader whose heartbeats return promptly asks for only a brief promise. A follower whose
+// connection to it breaks then waits no longer than that, so a dead leader is replaced sooner.
+// Safety does not depend on the broken connection meaning anything.
 
 import KVBase
 
@@ -24,20 +24,21 @@ struct Lease: Sendable {
 
     init(since: Instant) { troubledAt = since }
 
-    /// From `basis` on. Brief as long as the newest heartbeat that one of the majority accepted may have been.
+    /// The lease's length from `basis` on. It is brief if the latest heartbeat that a member of the
+    /// majority accepted may have been brief.
     func length(_ tuning: Tuning) -> Nanoseconds {
         guard let basis, let briefAt else { return tuning.leaseLength(isBrief: false) }
         return tuning.leaseLength(isBrief: basis <= briefAt)
     }
 
-    /// Call before `basis` is renewed or asked for again. Late is half way from when a heartbeat is due to the end of a
-    /// brief lease.
+    /// Call before `basis` is renewed or requested again. A renewal is late halfway between the
+    /// heartbeat's due time and the end of a brief lease.
     mutating func noteLateness(at now: Instant, _ tuning: Tuning) {
         let patience = (tuning.heartbeatInterval + tuning.briefLeaseDuration).count / 2
         if basis.map({ $0 < now && (now - $0).count > patience }) ?? true { troubledAt = now }
     }
 
-    /// Whether the heartbeats that leave now are brief.
+    /// Returns whether the heartbeats sent now ask for a brief lease.
     mutating func ask(at now: Instant, _ tuning: Tuning) -> Bool {
         noteLateness(at: now, tuning)
         guard now - troubledAt >= tuning.briefLeasePatience else { return false }
@@ -62,14 +63,14 @@ extension Leadership {
 }
 
 extension Replica {
-    /// Leads, and has applied an entry of its own term: only then does it know all that earlier terms
-    /// committed.
+    /// Whether this replica leads and has applied an entry of its own term. Only then does it know
+    /// everything that earlier terms committed.
     var isSettled: Bool {
         guard let termStart = leadership?.termStart else { return false }
         return applied >= termStart
     }
 
-    /// No other leader can exist, and this one has applied all that earlier ones acknowledged.
+    /// Whether no other leader can exist, and this one has applied all earlier acknowledged writes.
     func isUnrivalled(at now: Instant) -> Bool {
         guard isSettled, let lease = leadership?.lease, !lease.isForfeited, let basis = lease.basis
         else { return false }
@@ -85,9 +86,8 @@ extension Replica {
 
     /// What is left of the promise that forbids a vote for `candidate`; zero when none does.
     ///
-    /// The lease that a promise serves belongs to the leader of some term below the request's. When
-    /// that leader released it for this very election, or is itself the candidate, nothing is left
-    /// to protect.
+    /// A promise protects the lease of a leader from a term below the request's. If that leader
+    /// released the lease for this election, or is itself the candidate, nothing needs protection.
     func promiseLeft(
         against candidate: ReplicaID, leaseReleased: Bool, now: Instant
     ) -> Nanoseconds {

@@ -16,7 +16,7 @@ public struct LogEntry: Hashable, Sendable {
     public var term: Term
     public var index: LogIndex
     public var kind: Kind
-    /// Opaque here. Shared, never copied: entries of one batch reference the same storage.
+    /// The payload is opaque to Raft. It is shared with the rest of its batch, and never copied.
     public var payload: Bytes
 
     public init(term: Term, index: LogIndex, kind: Kind, payload: Bytes) {
@@ -40,7 +40,7 @@ public struct HardState: Hashable, Sendable {
     }
 }
 
-/// The place in the log where the engine's state stands: everything up to it is applied.
+/// Identifies a log entry by term and index, such as the last one that the engine has applied.
 public struct LogPosition: Hashable, Sendable {
     public var index: LogIndex
     public var term: Term
@@ -62,9 +62,9 @@ public struct RestoredState: Sendable {
     public var entries: [LogEntry]
     /// The entry before the first of `entries`.
     public var compacted: LogPosition
-    /// Where the replica's log ended when it had to be given up (see `Restart.engineBehind`). It may
-    /// count as holding everything up to there, so until it does again it elects as if it did, and does
-    /// not stand.
+    /// Where the log ended when it had to be discarded (see `Restart.engineBehind`). Others may
+    /// count on those entries, so until the replica has them again, it votes as if it had them and
+    /// does not campaign.
     public var owed: LogPosition?
 
     public init(
@@ -79,13 +79,12 @@ public struct RestoredState: Sendable {
         self.owed = owed
     }
 
-    /// The end of the log.
     public var last: LogPosition {
         entries.last.map { LogPosition(index: $0.index, term: $0.term) } ?? compacted
     }
 
-    /// The engine is behind: the log is of no use to it and is given up. To be durable before the replica
-    /// starts, which cuts the log.
+    /// Discards a log that the engine is too far behind to use, and records its end as owed. This
+    /// must be durable before the replica starts and truncates the log.
     public mutating func oweLog() {
         if owed.map({ last.isUpToDate(with: $0) }) ?? true { owed = last }
     }
@@ -100,21 +99,20 @@ public struct RestoredState: Sendable {
     }
 }
 
-/// How what a replica finds in its log and in its engine, or newest snapshot, fits together.
+/// How the log that a restarted replica finds relates to its engine or newest snapshot.
 public enum Restart: Hashable, Sendable {
-    /// The log goes on where the engine stands.
+    /// The log continues from the engine's applied position.
     case whole
-    /// The engine took a snapshot over that the log has not heard of: the log starts over there.
+    /// The engine installed a snapshot that the log has not recorded, so the log restarts there.
     case snapshotTaken
-    /// Entries that the log has let go are not in the engine: it was put back from an older copy.
+    /// The engine lacks entries that the log has compacted: it was restored from an older copy.
     case engineBehind
-    /// The log lacks entries that it had, and with them perhaps a vote: nothing this replica says can be
-    /// relied on.
+    /// The log lost entries, and perhaps a vote, so this replica's responses cannot be trusted.
     case logBehind
-    /// The entry names members in a form that this program does not know.
+    /// The entry has a membership in a format that this program does not know.
     case unreadable(LogIndex)
 
-    /// `snapshot`: the position of the last snapshot that the engine took over.
+    /// `snapshot` is the position of the last snapshot that the engine installed.
     public init(of restored: RestoredState, snapshot: LogPosition?) {
         let applied = restored.applied
         let unreadable = restored.entries.first {

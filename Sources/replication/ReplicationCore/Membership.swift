@@ -1,4 +1,4 @@
-// Who belongs to a group, and what counts as a majority (Ongaro 2014, section 4.3).
+// The members of a group, and what counts as a majority (Ongaro 2014, section 4.3).
 
 import KVBase
 

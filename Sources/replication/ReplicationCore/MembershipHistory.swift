@@ -2,13 +2,14 @@
 
 import KVBase
 
-/// Invariants: never empty; indexes rise; the first is in force at the log's compaction point.
+/// The memberships in the log, by index. Invariants: it is never empty, indexes increase, and the
+/// first is in effect at the log's compaction point.
 @usableFromInline struct MembershipHistory: Sendable {
     private var records: [(index: LogIndex, membership: Membership)]
 
     init(index: LogIndex, membership: Membership) { records = [(index, membership)] }
 
-    /// In force: a membership counts from the moment it is appended, committed or not.
+    /// The current membership. One takes effect as soon as it is appended, committed or not.
     var current: Membership { records[records.count - 1].membership }
     var currentIndex: LogIndex { records[records.count - 1].index }
 

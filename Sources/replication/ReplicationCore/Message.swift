@@ -4,8 +4,9 @@
 import KVBase
 
 public enum Message: Hashable, Sendable {
-    /// `isPreVote`: would you vote for me? Changes nothing at the voter. `leaseReleased`: the leader
-    /// gave up its lease for this transfer, so the voter's promise to it does not bind.
+    /// A pre-vote only asks whether the vote would be granted, and changes nothing.
+    /// `leaseReleased`: the leader gave up its lease for this transfer, so the voter's promise to
+    /// it does not bind.
     case voteRequest(
         term: Term, lastPosition: LogPosition, isPreVote: Bool, leaseReleased: Bool)
     /// `retryAfter`: what is left of the promise that forbids the vote; zero when something else
@@ -23,8 +24,8 @@ public enum Message: Hashable, Sendable {
     case heartbeat(
         term: Term, commit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64? = nil,
         isBrief: Bool = false)
-    /// Promises not to vote for another before the lease duration after receipt, when `accepted`. `stamp`: the
-    /// follower's own clock.
+    /// If `accepted`, promises not to vote for another replica for the lease duration after
+    /// receipt. `stamp` is the follower's own clock.
     case heartbeatResponse(
         term: Term, accepted: Bool, sentAt: Instant, round: UInt64, match: LogIndex,
         stamp: UInt64? = nil)

@@ -7,9 +7,9 @@ public struct FollowerProgress: Sendable {
     public enum State: UInt8, Sendable {
         /// The common prefix is not known: one empty append at a time looks for it.
         case probe = 0
-        /// Entries are sent as they come, many messages ahead of the answers.
+        /// Entries are pipelined: they are sent as they come, without waiting for responses.
         case replicate = 1
-        /// The next entry is compacted away: a snapshot is on its way, no entries are sent.
+        /// The next entry is compacted, so the follower gets a snapshot instead of entries.
         case snapshot = 2
     }
 
@@ -18,31 +18,31 @@ public struct FollowerProgress: Sendable {
     /// follower says that it lost entries.
     public internal(set) var match: LogIndex = .none
     public internal(set) var state: State = .probe
-    /// Entries of the leader's log above `match`, when the progress was asked for.
+    /// The number of leader entries above `match`, as of when the progress was requested.
     public internal(set) var lag: UInt64 = 0
 
     /// Invariant: `next > match`.
     var next: LogIndex
     /// An append was sent in the probe state and neither answered nor given up.
     var isProbing = false
-    /// Last index and payload bytes of the append messages on their way, oldest first.
+    /// Last index and payload bytes of the append messages in flight, oldest first.
     var inFlight: [(last: LogIndex, bytes: Int)] = []
     /// When an append was last sent or answered with progress.
     var activeAt: Instant
-    /// The newest of the leader's own instants that came back in an accepted heartbeat; nil: none.
+    /// The send time, by the leader's clock, of the latest heartbeat that the follower accepted.
     public internal(set) var acknowledgedAt: Instant?
-    /// Since when it answers heartbeats, lacks entries and takes none.
+    /// Since when the follower has responded to heartbeats but accepted no missing entry.
     private(set) var stalledSince: Instant?
-    /// While a snapshot is on its way, and until the follower has caught up behind it: entries above it are
-    /// kept for this follower. nil: no more are kept for it than for any other.
+    /// Entries above this index are retained for the follower while it receives a snapshot and
+    /// catches up after it. Nil means normal retention.
     private(set) var keptFrom: LogIndex?
-    /// What it had at least when this leadership began, according to earlier leaders. Only decides what is retained.
+    /// A lower bound on its log from earlier leaders. It affects only which entries are retained.
     var presumedMatch = LogIndex.none
     /// The first of the spilled entries that are being read for it.
     var reading: LogIndex?
     /// The last `Message.retain` that it was sent.
     var announced: (floor: LogIndex, at: Instant)?
-    /// Its own clock, as it said with its last answer to a heartbeat (`StateAge`).
+    /// The follower's clock, from its latest heartbeat response; see `StateAge`.
     var stamp: UInt64?
     /// The newest quorum-read round that came back in an accepted heartbeat.
     var acknowledgedRound: UInt64 = 0
@@ -53,7 +53,8 @@ public struct FollowerProgress: Sendable {
         self.activeAt = now
     }
 
-    /// It may ask for the entries above the result. Nil if that is below `oldest`, where the leader's log starts.
+    /// Returns the index above which the follower may need entries, or nil if that is below
+    /// `oldest`, where the leader's log starts.
     func needsAbove(oldest: LogIndex) -> LogIndex? {
         // One that requested a snapshot may still go on with the log instead.
         let index = max(match, presumedMatch, match >= oldest ? LogIndex.none : keptFrom ?? .none)
@@ -71,7 +72,7 @@ public struct FollowerProgress: Sendable {
             && inFlight.reduce(0) { $0 + $1.bytes } < tuning.bytesInFlightMax
     }
 
-    /// Takes note that the follower's log is durable and equal up to `index`.
+    /// Records that the follower's log is durable and equal to the leader's up to `index`.
     mutating func matched(_ index: LogIndex, now: Instant) {
         guard index > match else { return }
         match = index
@@ -106,18 +107,19 @@ public struct FollowerProgress: Sendable {
 
     // MARK: Answers
 
-    /// Whether the quorum-read round is a new one.
+    /// Records an acknowledged quorum-read round, and returns whether it is a new one.
     mutating func acknowledged(round: UInt64) -> Bool {
         guard acknowledgedRound < round else { return false }
         acknowledgedRound = round
         return true
     }
 
-    /// Accepted a heartbeat, and holds the log up to `match`. `last`: the end of the leader's.
+    /// Handles an accepted heartbeat. `match` is the follower's index, and `last` the leader's.
     mutating func heard(match: LogIndex, last: LogIndex, interval: Nanoseconds, now: Instant) {
         matched(match, now: now)
         stalledSince = self.match < last ? stalledSince ?? now : nil
-        // One that was restarted says less than before, and commits nothing until an append shows that its log agrees.
+        // A restarted follower reports a lower index, and commits nothing until an append shows
+        // that its log agrees.
         let isWaiting = next <= last || !inFlight.isEmpty || match < self.match
         if state == .replicate, isWaiting, now - activeAt > interval * 4 {
             // Messages were lost, or the follower's disk is slow: the answer to a probe will tell.
@@ -127,7 +129,7 @@ public struct FollowerProgress: Sendable {
         if now - activeAt >= interval { isProbing = false }
     }
 
-    /// Accepted an append, and holds `log` up to `index`.
+    /// Handles an accepted append, after which the follower holds `log` up to `index`.
     mutating func accepted(
         upTo index: LogIndex, of log: EntryLog, _ spilled: SpilledLog, now: Instant
     ) {
@@ -143,7 +145,7 @@ public struct FollowerProgress: Sendable {
         }
     }
 
-    /// Refused an append, and agrees with `log` at `hint` at the furthest. Whether to ask it again at once.
+    /// Handles a refused append; the logs agree at most up to `hint`. Returns whether to retry now.
     mutating func refused(
         _ hint: LogPosition, of log: EntryLog, _ spilled: SpilledLog, now: Instant
     ) -> Bool {
@@ -167,7 +169,7 @@ public struct FollowerProgress: Sendable {
         return false
     }
 
-    /// What was on its way to it is lost.
+    /// Treats all messages in flight to the follower as lost.
     mutating func unreachable() {
         if state == .replicate { probe(from: match.next()) }
     }
@@ -176,7 +178,7 @@ public struct FollowerProgress: Sendable {
         if state == .snapshot { keptFrom = index }
     }
 
-    /// The end of a snapshot's way to it; `index` is nil when it did not arrive.
+    /// Ends a snapshot transfer. `index` is nil if the snapshot did not arrive.
     mutating func snapshotSent(upTo index: LogIndex?, last: LogIndex) {
         guard state == .snapshot else { return }
         probe(from: min(index ?? match, last).next())
@@ -185,18 +187,18 @@ public struct FollowerProgress: Sendable {
         activeAt = .origin
     }
 
-    /// A snapshot is durable in its engine.
+    /// Records that a snapshot is durable in the follower's engine.
     mutating func installed(_ index: LogIndex, now: Instant) {
         matched(index, now: now)
         if state != .replicate { replicate() }
     }
 
-    /// The leader's log is to be compacted up to `index`.
+    /// Ends the extra retention if the follower has the log up to `index`, the compaction target.
     mutating func endKeeping(ifHolding index: LogIndex) {
         if state != .snapshot, match >= index { keptFrom = nil }
     }
 
-    /// `position`: the snapshot is not older.
+    /// Waits for a snapshot that is at least as new as `position`.
     mutating func awaitSnapshot(of position: LogIndex) {
         state = .snapshot
         keptFrom = position

@@ -1,14 +1,14 @@
-// Who holds the log, for writes that a majority is not to decide about.
+// Tracks which replicas hold the log, for writes with other acknowledgement levels than a majority.
 
 import KVBase
 
 extension Replica {
-    /// Durable here.
+    /// The last position that is durable on this replica.
     public var stored: LogPosition {
         LogPosition(index: durability.index, term: log.term(at: durability.index) ?? .none)
     }
 
-    /// Durable at every voter, as far as their leader knows; `.none` elsewhere.
+    /// The index that the leader knows to be durable on every voter. `.none` on other replicas.
     public var storedByAll: LogIndex {
         guard let leadership else { return .none }
         return otherVoters.reduce(durability.index) {
@@ -22,7 +22,7 @@ extension Replica {
         leadership?.awaitedByAll = index
     }
 
-    /// A voter for which a write to all of them would have to wait: it is silent, takes nothing, or is far behind.
+    /// Returns a silent, stalled or lagging voter, which would delay a write to all voters.
     public func straggler(at now: Instant) -> ReplicaID? {
         guard let leadership else { return nil }
         return otherVoters.first { replica in
@@ -30,7 +30,7 @@ extension Replica {
             let follower = leadership.followers[place]
             let heard =
                 follower.stalledSince ?? max(leadership.since, follower.acknowledgedAt ?? .origin)
-            // Of a new leader's followers nothing is known before their first answer.
+            // A new leader knows nothing about a follower until its first response.
             let isBehind =
                 follower.match > .none
                 && follower.match.advanced(by: Int(tuning.caughtUpEntriesMax)) < commit
@@ -38,7 +38,7 @@ extension Replica {
         }
     }
 
-    /// In joint consensus those of both lists.
+    /// The voters other than this replica, from both lists during joint consensus.
     private var otherVoters: [ReplicaID] {
         (membership.voters + membership.outgoing).map(\.replica).filter { $0 != id }
     }

@@ -8,7 +8,7 @@ struct Ballot: Sendable {
     enum State: Sendable { case open, granted, refused }
     let replica: ReplicaID
     var state: State = .open
-    /// When to ask (again).
+    /// When to send or resend the vote request.
     var askAt: Instant
 }
 
@@ -36,8 +36,8 @@ extension Replica {
         maybeStartNominated(now: now, into: &effects)
     }
 
-    /// A nominee, like any voter, first keeps the promise it gave itself: so a mistaken nomination
-    /// does not touch a leader that the nominee still hears.
+    /// A nominee first waits out its own promise, like any voter, so that a mistaken nomination
+    /// cannot depose a leader that the nominee still hears.
     mutating func maybeStartNominated(now: Instant, into effects: inout Effects) {
         guard let pending = nomination else { return }
         if pending.term <= hardState.term || now > pending.until {
@@ -99,8 +99,8 @@ extension Replica {
         }
     }
 
-    /// Asks every open voter whose time has come. A real request leaves only when the own term and
-    /// vote are durable, and with them every entry that its last position speaks of.
+    /// Sends the vote requests that are due. A real request leaves only once this replica's term,
+    /// its vote and all entries up to its last position are durable.
     private mutating func askForVotes(now: Instant, into effects: inout Effects) {
         let isPreVote = role == .preCandidate
         let request = Message.voteRequest(
@@ -146,7 +146,7 @@ extension Replica {
         }
     }
 
-    /// The own vote counts like any other: when it is durable.
+    /// The candidate's own vote counts only once it is durable, like any other.
     mutating func maybeWin(now: Instant, into effects: inout Effects) {
         let isPreVote = role == .preCandidate
         let ownVote = isPreVote || durability.term == hardState.term

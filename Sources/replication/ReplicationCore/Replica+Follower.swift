@@ -59,7 +59,7 @@ extension Replica {
         return true
     }
 
-    /// Bytes from a peer: consecutive indexes, terms that rise and stay within the leader's.
+    /// Validates a peer's entries: indexes are consecutive, and terms never fall or exceed `term`.
     private func isWellFormed(
         _ entries: [LogEntry], after previous: LogPosition, term: Term
     ) -> Bool {
@@ -146,7 +146,7 @@ extension Replica {
         }
     }
 
-    /// Drops what the engine holds durably and no follower is likely to ask for.
+    /// Drops entries that are durable in the engine and that no follower is likely to need.
     mutating func compact(upTo index: LogIndex, now: Instant, into effects: inout Effects) {
         let limit = min(index, min(applied, durability.index))
         updateRetention(now: now, into: &effects)

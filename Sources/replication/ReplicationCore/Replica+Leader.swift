@@ -24,8 +24,8 @@ extension Replica {
         leadership?.probeAll(with: probe, into: &effects)
     }
 
-    /// Gives up what belongs to the leadership, if there is one. The caller sets the new role. `reason`: nil
-    /// when another's term ends it, or the hand-over that went before.
+    /// Ends the leadership, if there is one. The caller sets the new role. `reason` is nil if
+    /// another replica's term, or a preceding transfer, ends it.
     mutating func abandonLeadership(
         because reason: LeadershipReason?, into effects: inout Effects
     ) {
@@ -69,8 +69,9 @@ extension Replica {
         }
     }
 
-    /// What followers are told to be committed: all that this leader may answer by now, being durable here too.
-    /// What it has not answered when it dies, its successor then applies as a leader, and can tell how it ended.
+    /// The commit index that followers are told, which is limited to what is durable here. Writes
+    /// that this leader could not yet acknowledge are then applied by its successor as leader,
+    /// which can report their outcome.
     private var answerable: LogIndex { min(commit, durability.index) }
 
     mutating func sendHeartbeats(now: Instant, into effects: inout Effects) {
@@ -109,7 +110,7 @@ extension Replica {
         maybeCommit(now: now, into: &effects)
     }
 
-    /// The place of a follower whose answer counts in this term; a higher term deposes.
+    /// Returns the follower's index if its response counts in this term. A higher term deposes.
     private mutating func answeringFollower(
         term: Term, from: ReplicaID, now: Instant, into effects: inout Effects
     ) -> Int? {
@@ -127,7 +128,7 @@ extension Replica {
 
     // MARK: Proposals
 
-    /// Leads, does not hand over, and uncommitted bytes are below the bound.
+    /// Whether this replica leads, is not transferring, and is below the uncommitted bytes limit.
     var takesProposals: Bool {
         guard let bytes = leadership?.uncommittedBytes else { return false }
         return leadership?.transfer == nil && bytes < tuning.uncommittedBytesMax

@@ -18,7 +18,7 @@ extension Replica {
         }
     }
 
-    /// What to append for a change; nil when it is in force already.
+    /// Returns the membership to append for a change, or nil if it is already in effect.
     private func membership(after change: MembershipChange) throws(DatabaseError) -> Membership? {
         guard let leadership else {
             throw DatabaseError(
@@ -114,8 +114,8 @@ extension Replica {
         sendAppendsToAll(now: now, into: &effects)
     }
 
-    /// Call after commit rose: leaves a joint membership, answers a finished change, retires a
-    /// leader that is no voter any more.
+    /// Call after the commit index advanced. Leaves joint consensus, responds to a finished change,
+    /// and retires a leader that is no longer a voter.
     mutating func membershipCommitted(now: Instant, into effects: inout Effects) {
         guard memberships.currentIndex <= commit else { return }
         if membership.isJoint {

@@ -6,13 +6,13 @@
 import KVBase
 
 extension Replica {
-    /// Lacks entries that it may count as holding.
+    /// Whether the replica lacks entries that others may count on it to hold.
     public var owesEntries: Bool { owed.map { !log.last.isUpToDate(with: $0) } ?? false }
 
-    /// Whom this replica votes for has a log at least as complete as this.
+    /// This replica votes only for a candidate whose log is at least as complete as this.
     var electionFloor: LogPosition { owesEntries ? owed ?? log.last : log.last }
 
-    /// What a restart with an empty engine does (`Restart.engineBehind`), in place.
+    /// Discards the log without a restart, as `Restart.engineBehind` does with one.
     mutating func dropLog(keeping membership: Membership, now: Instant, into effects: inout Effects)
     {
         owed = electionFloor
@@ -27,14 +27,14 @@ extension Replica {
         stateAge = StateAge(seed: jitter.next(), now: now)
     }
 
-    /// For as long as a controller has to nominate somebody.
+    /// Stays out of elections until a reminder arrives, at most as long as a nomination may take.
     mutating func awaitReminder(now: Instant) {
         reminderDue = now + tuning.fallbackElectionTimeout
         resetFallback(now)
     }
 
-    /// Nothing on a disk shows that all of it is old, so it takes a witness. `held` is committed, so every rightful
-    /// leader has it: to ask that of candidates keeps none of them out.
+    /// A disk cannot reveal that it is an old copy, so the controller acts as a witness. `held` is
+    /// committed, so requiring it of candidates excludes no legitimate leader.
     mutating func remind(of held: LogPosition, now: Instant, into effects: inout Effects) {
         reminderDue = .origin
         guard !electionFloor.isUpToDate(with: held) else { return }

@@ -2,13 +2,14 @@
 
 import KVBase
 
-/// Reads that wait for a majority to confirm the leadership. One round is on its way at a time;
+/// Reads that wait for a majority to confirm the leadership. One round is in flight at a time;
 /// reads that arrive meanwhile share the next one.
 ///
-/// Invariants: a quorum read's round is sent after the read arrived. No read waits while a later entry is committed: the answer
-/// to a write must not leave before that to a read in front of it, which would see the write if it had to be repeated.
+/// Invariants: a quorum read's round is sent after the read arrived. No read waits while a later
+/// entry is committed: a write must not be acknowledged before an earlier read, which would see the
+/// write if it had to be repeated.
 struct QuorumReads: Sendable {
-    /// `index`: the commit index when it arrived; `last`: the end of the log then.
+    /// `index` is the commit index when the read arrived, and `last` the end of the log then.
     private typealias Read = (token: UInt64, round: UInt64, index: LogIndex, last: LogIndex)
 
     private var pending: [Read] = []
@@ -17,14 +18,14 @@ struct QuorumReads: Sendable {
     private(set) var confirmed: UInt64 = 0
 
     var count: Int { pending.count }
-    /// Reads wait for a round that was not sent, and none is on its way.
+    /// Whether reads wait for a round that was not sent, while no round is in flight.
     var needsRound: Bool { confirmed >= sent && (pending.last?.round ?? 0) > sent }
 
     mutating func add(token: UInt64, index: LogIndex, last: LogIndex) {
         pending.append((token, sent + 1, index, last))
     }
 
-    /// A read under the lease needs no round, but keeps its place behind those that wait.
+    /// Queues a lease read behind the waiting reads, although it needs no round itself.
     mutating func follow(token: UInt64, into effects: inout Effects) {
         guard let before = pending.last else { return effects.readsReady.append((token, .none)) }
         pending.append((token, before.round, .none, before.last))
@@ -41,7 +42,8 @@ struct QuorumReads: Sendable {
         release(into: &effects) { [confirmed] in $0.round <= confirmed }
     }
 
-    /// A majority that has taken an entry has followed this leader after all reads that came before the entry.
+    /// Confirms the reads that preceded a committed entry, since a majority followed this leader
+    /// after they arrived.
     mutating func confirm(commit: LogIndex, into effects: inout Effects) {
         release(into: &effects) { $0.last < commit }
     }

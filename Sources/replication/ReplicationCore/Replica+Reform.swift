@@ -1,14 +1,14 @@
-// Going on without a majority, because an operator said that it is gone for good.
+// Unsafe quorum recovery: continues without a majority that an operator has declared lost.
 
 import KVBase
 
 extension Replica {
-    /// Makes `voters`, this replica among them, all members that the group has, and stands for election above
-    /// `term`. What only the others had is lost, and so is what they take when they lead on unheard; so
-    /// nothing but an operator's word may ask for it. Ignored while a leader is heard, and by one.
+    /// Makes `voters`, including this replica, the whole group, and campaigns above `term`. Writes
+    /// that only the other members had or later accept are lost, so only an operator may request
+    /// this. It is ignored by a leader, and while a leader is heard.
     ///
-    /// The new membership is in force from the moment it is in the log, like any other. It needs no majority of
-    /// the old one; all else goes as in every election.
+    /// Like any membership, the new one takes effect as soon as it is in the log. It needs no
+    /// majority of the old one; the election is otherwise normal.
     mutating func reform(
         _ voters: [Member], term: Term, now: Instant, into effects: inout Effects
     ) {

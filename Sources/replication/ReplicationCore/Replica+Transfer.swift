@@ -7,11 +7,11 @@
 import KVBase
 
 struct Transfer: Sendable {
-    /// Nil: whoever is furthest, for this leader is no voter any more.
+    /// Nil selects the most up-to-date voter, because this leader is no longer a voter.
     var target: ReplicaID?
-    /// Until then at most it waits for what was proposed to be applied.
+    /// The leader waits until this time at most for its proposals to be applied.
     var drainDeadline: Instant
-    /// Proposals are refused until then at most.
+    /// Proposals are refused until this time at most.
     var deadline: Instant
 
     init(target: ReplicaID?, tuning: Tuning, now: Instant) {
@@ -32,7 +32,7 @@ extension Replica {
         maybeHandOver(now: now, into: &effects)
     }
 
-    /// A membership without this leader is committed: hands over to the voter that is furthest.
+    /// Transfers to the most up-to-date voter once a membership without this leader is committed.
     mutating func retire(now: Instant, into effects: inout Effects) {
         leadership?.transfer = Transfer(target: nil, tuning: tuning, now: now)
         // Tells followers that their own removal or promotion is committed.
@@ -40,9 +40,9 @@ extension Replica {
         maybeHandOver(now: now, into: &effects)
     }
 
-    /// Once everything proposed is answered, or was waited for long enough, and the target holds
-    /// everything: gives up the lease, for good in this term, because from here on the target may
-    /// win without waiting for it; then tells the target.
+    /// Completes a transfer once proposals have drained or timed out and the target has the whole
+    /// log. The lease is first given up for the rest of the term, because the target may then win
+    /// without waiting for it.
     mutating func maybeHandOver(now: Instant, into effects: inout Effects) {
         guard let transfer = leadership?.transfer, isDrained || now >= transfer.drainDeadline
         else { return }
@@ -54,7 +54,7 @@ extension Replica {
         effects.messages.append((target, .timeoutNow(term: term)))
     }
 
-    /// Every proposal has its answer.
+    /// Whether every proposal has been responded to.
     private var isDrained: Bool {
         applied == log.lastIndex && storedByAll >= leadership?.awaitedByAll ?? .none
     }

@@ -4,15 +4,15 @@
 
 import KVBase
 
-/// One door in (`step`), one door out (`Effects`). Deterministic: time is an argument and never goes
-/// back, randomness comes from the seed.
+/// The Raft state machine of one replica. Events enter through `step`, and leave as `Effects`. It
+/// is deterministic: time is an argument that never decreases, and randomness is seeded.
 public struct Replica: Sendable {
     public enum Role: UInt8, Sendable {
         case follower = 0
         case preCandidate = 1
         case candidate = 2
         case leader = 3
-        /// Votes in no membership that may be in force: receives the log, never campaigns.
+        /// The replica receives the log, but is not a voter and never campaigns.
         case learner = 4
     }
 
@@ -22,31 +22,31 @@ public struct Replica: Sendable {
     public internal(set) var role: Role = .learner
     /// The leader of `term`; `.none` when unknown.
     public internal(set) var leader: ReplicaID = .none
-    /// Known to be committed. Never above what is known to equal the leader's log.
+    /// The commit index. It never exceeds the part of the log known to equal the leader's.
     public internal(set) var commit: LogIndex
-    /// The state machine stands here. Invariant: `compacted <= applied <= delivered <= commit`.
+    /// The last applied index. Invariant: `compacted <= applied <= delivered <= commit`.
     public internal(set) var applied: LogIndex
 
     @usableFromInline var hardState: HardState
     @usableFromInline var log: EntryLog
     @usableFromInline var memberships: MembershipHistory
-    /// Handed out for application.
+    /// The last index that was handed to the state machine to apply.
     var delivered: LogIndex
     var stateAge: StateAge
     var jitter: SeededRandom
     var durability: Durability
     public internal(set) var retention = Retention()
-    /// `RestoredState.owed`. A reminder may raise it, and the shell stores it then.
+    /// See `RestoredState.owed`. A reminder may raise it, in which case the runtime stores it.
     public internal(set) var owed: LogPosition?
-    /// Until then it takes no part in elections, unless the reminder comes before.
+    /// The replica stays out of elections until this time, unless a reminder arrives first.
     var reminderDue = Instant.origin
 
     // Follower: promises and timers.
     /// Up to here the log is known to equal that of the leader of `term`.
     var matched: LogIndex
-    /// Until then no vote is given to anyone but `promisedTo`; see `Lease`.
+    /// Until this time, the replica votes only for `promisedTo`; see `Lease`.
     var promiseUntil: Instant
-    /// Until then a leader may count on it. Invariant: not above `promiseUntil`.
+    /// A leader may rely on the promise until this time. Invariant: not above `promiseUntil`.
     var boundUntil: Instant
     var promisedTo: ReplicaID = .none
     /// When the replica nominates itself unless it hears from a leader or a controller.
@@ -57,10 +57,10 @@ public struct Replica: Sendable {
     // Candidate.
     var ballots: [Ballot] = []
     var electionDeadline: Instant = .distantFuture
-    /// Why it stands. One whose leader handed over tells voters that the lease is released.
+    /// Why the replica campaigns. After a transfer, it tells voters that the lease is released.
     var candidacy = LeadershipReason.silence
 
-    /// There is one while `role` is `.leader`.
+    /// Set exactly while `role` is `.leader`.
     var leadership: Leadership?
     /// `storedByAll` at the end of its last leadership.
     public internal(set) var lastStoredByAll = LogIndex.none
@@ -114,9 +114,7 @@ public struct Replica: Sendable {
     }
 
     @inlinable public var term: Term { hardState.term }
-    /// As `mandate` has it.
     @inlinable public var canPropose: Bool { mandate.canPropose }
-    /// As `mandate` has it.
     @inlinable public func canServeReads(at now: Instant) -> Bool {
         mandate.canServeReads(at: now)
     }
@@ -125,12 +123,12 @@ public struct Replica: Sendable {
     public var compacted: LogPosition { log.compacted }
     /// The entries after it can be sent, from memory or from spill files.
     public var logStart: LogIndex { retention.spilled.start(with: log) }
-    /// In force: the latest one in the log, committed or not.
+    /// The membership in effect, which is the latest one in the log, committed or not.
     public var membership: Membership { memberships.current }
     /// Payload bytes of the entries held in memory.
     public var retainedBytes: Int { log.payloadBytes }
 
-    /// As `membership` has it, without a copy of that: it is asked for each message.
+    /// Looks up a member's node without copying the membership, since each message needs it.
     @inlinable public func node(of replica: ReplicaID) -> NodeID? { memberships.node(of: replica) }
 
     /// The membership in force at an applied index that is not compacted.
@@ -273,8 +271,8 @@ public struct Replica: Sendable {
 
     // MARK: Becoming a follower
 
-    /// Follows in `term` (at least the own one) under `leader`, `.none` when it is not known yet. `reason`
-    /// is why a leader does; see `abandonLeadership`.
+    /// Becomes a follower in `term`, which must not be lower than the current one. `leader` is
+    /// `.none` if unknown. For `reason`, see `abandonLeadership`.
     mutating func becomeFollower(
         term: Term, leader: ReplicaID, because reason: LeadershipReason? = nil, now: Instant,
         into effects: inout Effects
@@ -301,7 +299,7 @@ public struct Replica: Sendable {
     /// Whether this replica may have to lead.
     var isElectable: Bool { memberships.isVoter(id, sinceCommit: commit) && !owesEntries }
 
-    /// Memberships came, went or were committed: a follower may have become a learner, or back.
+    /// Switches between follower and learner after memberships changed or were committed.
     mutating func updateRole(now: Instant, into effects: inout Effects) {
         guard role == .follower || role == .learner, isElectable == (role == .learner) else {
             return

@@ -4,7 +4,7 @@
 import KVBase
 
 public struct Retention: Sendable {
-    /// Nil: spilling is not in use.
+    /// The limit on spilled bytes, or nil if spilling is not in use.
     public private(set) var bytesMax: Int?
     /// Set by the last `Event.compact`: the entries above it were not spilled, and should stay in the durable log.
     public private(set) var logHold: LogPosition?
@@ -16,8 +16,8 @@ public struct Retention: Sendable {
     public var spilledBytes: Int { spilled.byteCount }
     var isEnabled: Bool { bytesMax != nil }
 
-    /// Entries above it are kept. Never the first entry, so that an empty replica gets a snapshot instead of the
-    /// group's history.
+    /// Entries above the result are kept. It never covers the first entry, so that an empty replica
+    /// gets a snapshot instead of the group's history.
     func start(with log: EntryLog) -> LogIndex {
         max(floor, spilled.base ?? log.compacted.index, LogIndex(1))
     }
@@ -63,7 +63,7 @@ public struct Retention: Sendable {
             segmentBytes: tuning.spillSegmentBytes, into: &effects.spills)
     }
 
-    /// `log` was compacted or replaced.
+    /// Call after `log` was compacted or replaced.
     mutating func didShorten(_ log: EntryLog, into effects: inout Effects) {
         spilled.removeIfDetached(from: log, into: &effects.spills)
     }

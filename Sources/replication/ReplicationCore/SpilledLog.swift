@@ -55,7 +55,8 @@ public enum SpillEvent: Sendable {
     case failed
 }
 
-/// Invariant: the segments are contiguous, and the last ends at a position of the log in memory.
+/// Log entries spilled to files. The segments are contiguous, and the last ends at a position of
+/// the log in memory.
 struct SpilledLog: Sendable {
     private static let entryOverhead = 8
 

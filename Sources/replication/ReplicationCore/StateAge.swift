@@ -8,16 +8,16 @@
 import KVBase
 
 struct StateAge: Sendable {
-    /// Moments that wait at most. With more the newest gives way, so that a replica which applies slowly proves
-    /// something all the same.
+    /// The most pending proofs. The newest is replaced, so that a slow replica still completes
+    /// some.
     private static let waitingMax = 8
 
-    /// What was acknowledged before then is applied here; `origin`: nothing is proven.
+    /// Every write acknowledged before this instant is applied here. `origin` if nothing is proven.
     private(set) var provenAt = Instant.origin
-    /// The same, once the state machine stands there; both rise.
+    /// Instants that are proven once their index is applied. Both values increase along the list.
     private var waiting: [(moment: Instant, index: LogIndex)] = []
     private let began: Instant
-    /// Added to each stamp, so that one which an earlier process gave away means nothing to this one.
+    /// Added to each stamp, so that stamps from an earlier process mean nothing to this one.
     private let salt: UInt64
 
     init(seed: UInt64, now: Instant) {
@@ -25,10 +25,10 @@ struct StateAge: Sendable {
         salt = SeededRandom.mix(seed ^ 0x6167_6520_6F66_2061)
     }
 
-    /// The own clock, as it goes to the leader.
+    /// Encodes this replica's clock for the leader.
     func stamp(_ now: Instant) -> UInt64 { now.nanoseconds &+ salt }
 
-    /// A leader returns a stamp: at that moment all that was acknowledged lay at or below `index`.
+    /// Handles a stamp returned by the leader: `index` covers all writes acknowledged by then.
     mutating func hear(_ stamp: UInt64, upTo index: LogIndex, applied: LogIndex, now: Instant) {
         let moment = Instant(nanoseconds: stamp &- salt)
         guard moment >= began, moment <= now else { return }

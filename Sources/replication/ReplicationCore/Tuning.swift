@@ -2,16 +2,16 @@
 
 import KVBase
 
-/// Precondition of safety for lease reads: `leaseDuration` here at the leader, shortened by
-/// `clockDriftPermille`, ends before any follower's promise of `leaseDuration` does, and likewise
-/// `briefLeaseDuration`. All replicas of a cluster use the same values.
+/// Raft timeouts and limits, which all replicas of a cluster must share. Lease reads are safe only
+/// if the leader's lease (`leaseDuration` or `briefLeaseDuration`), shortened by
+/// `clockDriftPermille`, ends before any follower's promise does.
 public struct Tuning: Hashable, Sendable {
     public var tickInterval: Nanoseconds = .milliseconds(10)
     public var heartbeatInterval: Nanoseconds = .milliseconds(50)
     public var leaseDuration: Nanoseconds = .milliseconds(250)
-    /// All that a leader counts on while its heartbeats are answered in good time; not above `leaseDuration`.
+    /// The lease that a leader uses while heartbeats return promptly. At most `leaseDuration`.
     public var briefLeaseDuration: Nanoseconds = .milliseconds(100)
-    /// For so long they must have been.
+    /// How long heartbeats must have returned promptly before brief leases are used.
     public var briefLeasePatience: Nanoseconds = .seconds(1)
     /// Most that two monotonic clocks may drift apart, in thousandths.
     public var clockDriftPermille: UInt64 = 20
@@ -25,25 +25,26 @@ public struct Tuning: Hashable, Sendable {
     public var quorumLossTimeout: Nanoseconds = .milliseconds(1_000)
     /// A hand-over that did not succeed by then is given up.
     public var transferTimeout: Nanoseconds = .milliseconds(500)
-    /// Before it hands over, a leader waits this long at most until everything that it was given is
-    /// applied, so that whoever proposed it gets the answer. Below `transferTimeout`.
+    /// How long a leader waits before a transfer for its proposals to be applied, so that their
+    /// clients get responses. It must be below `transferTimeout`.
     public var transferDrainTimeout: Nanoseconds = .milliseconds(250)
-    /// Most bytes and entries in one append message, and most append messages on their way to one follower.
+    /// Most bytes and entries in one append message, and most append messages in flight to one
+    /// follower.
     public var appendBytesMax = 1 << 20
     public var appendEntriesMax = 1_024
     public var appendsInFlightMax = 64
-    /// No further one is sent beyond so many payload bytes: a follower that is far behind gets them all in one turn of
-    /// the leader's loop, and heartbeats wait behind them.
+    /// Limits the payload in flight to a follower. One that is far behind gets all of it in one
+    /// turn of the leader's loop, which delays heartbeats.
     public var bytesInFlightMax = 8 << 20
     /// A follower without entries gets a snapshot if the applied log is longer. Unlike the log, a snapshot is throttled,
     /// and is read and written off the event loop.
     public var replayBytesMax = 4 << 20
     /// Payload bytes kept behind the compaction point for followers that lag a little.
     public var retainedBytesMax = 16 << 20
-    /// The same while a follower gets a snapshot, for what it will ask for afterwards: without it a large
-    /// group that is written to would send one snapshot after the other.
+    /// The retention limit while a follower receives a snapshot. Without it, a large group under
+    /// writes would send one snapshot after another.
     public var restoreBytesMax = 256 << 20
-    /// Nothing more is kept so for a follower that is silent for longer.
+    /// That extra retention ends for a follower that is silent for longer than this.
     public var restorePatience: Nanoseconds = .seconds(10)
     /// A file of spilled entries is closed at this size. Above zero.
     public var spillSegmentBytes = 16 << 20
@@ -61,7 +62,7 @@ public struct Tuning: Hashable, Sendable {
     /// For how long a heartbeat binds the follower that accepts it.
     public func bond(isBrief: Bool) -> Nanoseconds { isBrief ? briefLeaseDuration : leaseDuration }
 
-    /// How long a leader counts on that.
+    /// How long a leader relies on a follower's promise.
     func leaseLength(isBrief: Bool) -> Nanoseconds {
         let bond = bond(isBrief: isBrief)
         return bond - Nanoseconds(bond.count / 1_000 * clockDriftPermille)

@@ -5,9 +5,9 @@ import Glibc
 import KVBase
 import SecurityCore
 
-/// Immutable: safe on every thread.
+/// An X.509 certificate. It is immutable, and therefore thread-safe.
 public final class Certificate: @unchecked Sendable {
-    /// `X509`.
+    /// The underlying OpenSSL `X509`.
     let certificate: OpaquePointer
     public let der: Bytes
     /// SubjectPublicKeyInfo, DER.
@@ -16,7 +16,7 @@ public final class Certificate: @unchecked Sendable {
     public let identity: Identity?
     /// Names and addresses at which clients may reach its holder, as `Signer` writes them.
     public let hosts: [String]
-    /// 0 when it is longer than those of `CertificateSerial`.
+    /// The serial number, or 0 if it is longer than those of `CertificateSerial`.
     public let serial: UInt64
     /// From when until when it is valid, in seconds since 1970.
     public let validity: ClosedRange<Int64>
@@ -52,7 +52,7 @@ public final class Certificate: @unchecked Sendable {
         self.init(taking: certificate)
     }
 
-    /// All certificates of a PEM file, whatever stands around them; nil when one cannot be read.
+    /// All certificates of a PEM file, ignoring other text; nil when one cannot be read.
     public static func all(inPEM pem: Bytes) -> [Certificate]? {
         readPEM(pem) { source in
             var all: [Certificate] = []

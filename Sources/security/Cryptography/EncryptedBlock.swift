@@ -5,12 +5,12 @@ import KVBase
 
 public enum EncryptedBlock {
     public static let keyByteCount = 32
-    /// What sealing adds at the end.
+    /// The size of the authentication tag that encryption appends.
     public static let tagByteCount = 16
     private static let nonceByteCount = 12
 
-    /// Preconditions: there are bytes, and with this key no other block has this number. `bound`: bytes that are not in the block, and without
-    /// which it does not open.
+    /// Encrypts nonempty `bytes`. `number` must be unique for this key. `bound` is additional
+    /// authenticated data, which is needed to decrypt the block.
     public static func seal(_ bytes: Bytes, key: Bytes, number: UInt32, bound: Bytes) -> Bytes {
         precondition(key.count == keyByteCount && !bytes.isEmpty)
         let context = checked(EVP_CIPHER_CTX_new())

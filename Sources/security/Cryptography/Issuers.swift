@@ -1,7 +1,8 @@
 // The CAs that a daemon knows, for certificates that come without their chain: on an open connection, or in a
 // `SignedAuthorization`.
 
-/// `current` and `former` ignore validity periods, so a clock that is briefly wrong has no lasting effect.
+/// The CAs that a daemon knows. `current` and `former` ignore validity periods, so a clock that is
+/// briefly wrong has no lasting effect.
 public struct Issuers: Sendable {
     /// The trusted authorities, and the known intermediates below them.
     public private(set) var current: [Certificate] = []
@@ -33,7 +34,7 @@ public struct Issuers: Sendable {
             certificate, intermediates: current, at: .secondsSince1970(now), asClient: true)
     }
 
-    /// When it ends, or an authority above it if that is earlier: in seconds since 1970.
+    /// The earliest expiry of the certificate and the CAs above it, in seconds since 1970.
     public func end(of certificate: Certificate) -> Int64 {
         var (last, end) = (certificate, certificate.validity.upperBound)
         var rest = current.sorted { $0.validity.upperBound > $1.validity.upperBound }

@@ -13,13 +13,13 @@ func openSSLReason() -> String {
     }
 }
 
-/// What cannot fail but for want of memory, or of an algorithm that every OpenSSL has.
+/// Unwraps a result that can fail only for lack of memory or of a standard algorithm.
 func checked<Value>(_ value: Value?) -> Value {
     guard let value else { fatalError("OpenSSL: \(openSSLReason())") }
     return value
 }
 
-/// Over which hash a key signs: SHA-256, but for kinds that have their own way, as Ed25519 does.
+/// The hash with which a key signs: SHA-256, unless the algorithm has its own, like Ed25519.
 func digest(for key: OpaquePointer?) -> OpaquePointer? {
     defer { ERR_clear_error() }
     var usual: Int32 = 0
@@ -36,7 +36,7 @@ func derBytes(_ encode: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) ->
     }
 }
 
-/// Reads DER with one of the functions `d2i_...`; nil unless all of it was read. `free`: what was read in vain.
+/// Reads DER with a `d2i_...` function. If bytes remain, it frees the result and returns nil.
 func readDER<Value>(
     _ bytes: Bytes, _ read: (UnsafeMutablePointer<UnsafePointer<UInt8>?>, Int) -> Value?,
     free: (Value) -> Void
@@ -55,7 +55,7 @@ func readDER<Value>(
     }
 }
 
-/// Has `read` take from PEM; nil for too much of it. OpenSSL reads where the bytes lie for as long as the source lives.
+/// Lets `read` parse PEM, or returns nil if that is too large. OpenSSL reads the bytes in place.
 func readPEM<Value>(_ pem: Bytes, _ read: (_ source: OpaquePointer) -> Value?) -> Value? {
     pem.withUnsafeBufferPointer { buffer in
         guard let count = Int32(exactly: buffer.count),

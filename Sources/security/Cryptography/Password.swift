@@ -1,11 +1,11 @@
-// Passwords as they are kept: by scrypt (RFC 7914), which costs whoever guesses as much as who knows it.
+// Stores passwords as scrypt hashes (RFC 7914), which make every guess as costly as a login.
 
 import COpenSSL
 import KVBase
 
 public enum Password {
     private static let costBits: UInt8 = 14
-    /// 32 MiB for each look at a password.
+    /// The highest accepted cost, which takes 32 MiB for each password check.
     private static let costBitsMax: UInt8 = 15
     private static let blockSize: UInt64 = 8
     private static let saltByteCount = 16
@@ -24,7 +24,7 @@ public enum Password {
         bytes.count == 1 + saltByteCount + hashByteCount && (1...costBitsMax).contains(bytes[0])
     }
 
-    /// As long as `verifier` takes, whatever the answer is.
+    /// Checks a password. It takes as long as `verifier`, whatever the result is.
     public static func matches(_ password: Bytes, _ verifier: Bytes) -> Bool {
         guard isVerifier(verifier) else { return false }
         let (bits, salt) = (verifier[0], Bytes(verifier[1...saltByteCount]))

@@ -3,9 +3,9 @@
 import COpenSSL
 import KVBase
 
-/// Immutable: safe on every thread.
+/// A private key. It is immutable, and therefore thread-safe.
 public final class PrivateKey: @unchecked Sendable {
-    /// `EVP_PKEY`.
+    /// The underlying OpenSSL `EVP_PKEY`.
     let key: OpaquePointer
 
     private init(taking key: OpaquePointer) { self.key = key }
@@ -13,7 +13,7 @@ public final class PrivateKey: @unchecked Sendable {
 
     fileprivate static let curve = "prime256v1"
 
-    /// Draws a new one.
+    /// Generates a new random key.
     public convenience init() {
         let context = checked(EVP_PKEY_CTX_new_from_name(nil, "EC", nil))
         defer { EVP_PKEY_CTX_free(context) }
@@ -25,8 +25,8 @@ public final class PrivateKey: @unchecked Sendable {
         self.init(taking: checked(isMade ? key : nil))
     }
 
-    /// The key that follows from a secret and what it is for: the same each time, so that whoever has the secret needs
-    /// no copy of the key. 384 bits, of which the curve's order is taken, leave no number of 256 more likely than others.
+    /// Derives a key deterministically from a secret and a purpose, so that the key itself need not
+    /// be stored. Reducing 384 bits modulo the curve's order avoids bias.
     public convenience init(derivedFrom secret: Bytes, for purpose: String) {
         let stream = [UInt8(1), 2].flatMap {
             SecureBytes.authenticationCode(of: Bytes(purpose.utf8) + [$0], key: secret)
@@ -55,7 +55,8 @@ public final class PrivateKey: @unchecked Sendable {
                 rangekeeper_key_from_parts(Self.curve, number, publicKey, publicKey.count)))
     }
 
-    /// Reads PEM, whatever stands around it; nil when there is no key that can be read without a password.
+    /// Reads PEM, ignoring other text. Fails if there is no key that is readable without a
+    /// password.
     public convenience init?(pem: Bytes) {
         // Without a function of ours OpenSSL asks for a password at the terminal.
         let key = readPEM(pem) { PEM_read_bio_PrivateKey($0, nil, { _, _, _, _ in -1 }, nil) }
@@ -70,7 +71,7 @@ public final class PrivateKey: @unchecked Sendable {
     /// SubjectPublicKeyInfo, DER.
     public var publicKey: Bytes { derBytes { i2d_PUBKEY(key, $0) } }
 
-    /// PKCS #10, DER: shows that who asks for a certificate has the key.
+    /// A PKCS #10 request in DER, which proves that the requester has the key.
     public func signingRequest() -> Bytes {
         let request = checked(X509_REQ_new())
         defer { X509_REQ_free(request) }
@@ -96,8 +97,8 @@ public final class PrivateKey: @unchecked Sendable {
 }
 
 public enum SigningRequest {
-    /// The public key of a request that is signed by its private key, one like ours; nil for anything else. Whoever comes
-    /// may ask, and other kinds can take far longer to check.
+    /// Returns the public key of a self-signed request for a key of our type, or nil. Any client
+    /// may send one, and other key types can take far longer to check.
     public static func publicKey(_ der: Bytes) -> Bytes? {
         guard let request = readDER(der, { d2i_X509_REQ(nil, $0, $1) }, free: X509_REQ_free) else {
             return nil

@@ -61,7 +61,7 @@ public enum RootSecret {
         return ranked.sorted { $0.rank < $1.rank }.flatMap(\.secret)
     }
 
-    /// Whether these bytes can be one.
+    /// Whether these bytes are a well-formed root secret.
     public static func isValid(_ seal: Bytes) -> Bool {
         !seal.isEmpty && seal.count % secretByteCount == 0
     }

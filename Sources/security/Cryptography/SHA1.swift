@@ -4,7 +4,7 @@ import COpenSSL
 import KVBase
 
 public enum SHA1 {
-    /// Of a digest.
+    /// The size of a digest.
     public static let byteCount = 20
 
     public static func digest(_ bytes: UnsafeRawBufferPointer) -> Bytes {

@@ -4,7 +4,7 @@ import COpenSSL
 import KVBase
 
 public enum SHA256 {
-    /// Of a digest.
+    /// The size of a digest.
     public static let byteCount = 32
 
     public static func digest(_ bytes: Bytes) -> Bytes {

@@ -3,14 +3,15 @@
 import SecurityCore
 
 extension SecurityState {
-    /// The authority that has signed it; nil for one of the operator's own, or one that was dropped.
+    /// The cluster's CA that signed the certificate. Nil for an external or dropped CA.
     public func clustersAuthority(of certificate: Certificate) -> CertificateAuthority? {
         authorities.first {
             $0.number > 0 && Certificate(der: $0.certificate).map(certificate.isSigned) == true
         }
     }
 
-    /// In milliseconds since 1970. Only the cluster's own serial numbers have it: of others, the start of validity counts.
+    /// The issue time in milliseconds since 1970. It is in the serial numbers of the cluster's own
+    /// certificates; for others, the start of validity is used.
     public func issueTime(of certificate: Certificate) -> UInt64 {
         clustersAuthority(of: certificate) == nil
             ? UInt64(clamping: certificate.validity.lowerBound) * 1_000

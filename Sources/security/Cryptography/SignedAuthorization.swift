@@ -9,7 +9,7 @@ import SecurityCore
 
 public enum SignedAuthorization {
     private static let scheme = "Rangekeeper "
-    /// By how much the clocks of both sides may differ, with the time that it is under way.
+    /// The allowed difference between the two sides' clocks, including the time in transit.
     public static let secondsMax: UInt64 = 60
 
     /// The value of the field. `method`: in capitals; `path`: without the query. `now`: in seconds since 1970.
@@ -68,7 +68,7 @@ public enum SignedAuthorization {
         return identity
     }
 
-    /// Nothing else that this key signs begins so.
+    /// Builds the signed message, with a prefix that nothing else signed by this key has.
     private static func message(_ method: String, _ path: String, _ time: UInt64) -> Bytes {
         Bytes("Rangekeeper page\n\(method) \(path)\n\(time)\n".utf8)
     }

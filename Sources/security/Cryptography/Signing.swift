@@ -5,7 +5,7 @@ import Glibc
 import KVBase
 import SecurityCore
 
-/// An authority with its key.
+/// A CA together with its private key.
 public struct Signer: Sendable {
     public private(set) var certificate: Certificate
     private let key: PrivateKey
@@ -14,8 +14,8 @@ public struct Signer: Sendable {
     // From 2020 to 2120: an authority ends when it is exchanged, and a clock that is wrong does not end it.
     private static let validity: ClosedRange<Int64> = 1_577_836_800...4_733_510_400
 
-    /// The cluster's authority of this number. All who have the seal have the same one: its certificates differ from each
-    /// other in their own signature at most.
+    /// Derives the cluster's CA of this number from the root secret. Every holder of the secret
+    /// gets the same CA, whose certificates differ at most in their signature.
     public init(seal: Bytes, number: UInt32) {
         let key = PrivateKey(derivedFrom: seal, for: "rangekeeper authority \(number)")
         self.key = key
@@ -25,7 +25,7 @@ public struct Signer: Sendable {
             validity: Self.validity, issuer: nil, key: key)
     }
 
-    /// The same authority, shown with the word of the one before: who knows only that one takes its certificates too.
+    /// Returns this CA cross-signed by `former`, for peers that trust only the former one.
     public func vouched(by former: Signer) -> Signer {
         var vouched = self
         vouched.certificate = Self.make(
@@ -109,7 +109,7 @@ public struct Signer: Sendable {
                 (NID_key_usage, "critical,keyCertSign,cRLSign"),
             ]
         case .identity(let identity):
-            // No common name: one way to say who somebody is.
+            // Omit the common name, so that the URI is the only statement of identity.
             extensions += leaf + [(NID_subject_alt_name, "critical,URI:\(identity.uri)")]
         case .hosts(let hosts):
             precondition(!hosts.isEmpty && hosts.allSatisfy(isHost))

@@ -3,13 +3,14 @@
 import COpenSSL
 import KVBase
 
-/// Immutable: safe on every thread. A new certificate or authority wants a new one.
+/// A TLS configuration. It is immutable and thread-safe, so new certificates need a new context.
 public final class TLSContext: @unchecked Sendable {
     public enum Side: Sendable {
         case dials
-        /// Takes whoever answers, for a look at what that one shows: nothing is proven by it.
+        /// Accepts any server, in order to inspect its certificate. It authenticates nothing.
         case dialsAnybody
-        /// `asks`: for a certificate of the other side. It need not have one; who it is then, is for the owner to judge.
+        /// With `asks`, requests an optional client certificate. The owner judges clients without
+        /// one.
         case accepts(asks: Bool)
     }
 
@@ -26,10 +27,10 @@ public final class TLSContext: @unchecked Sendable {
     let fingerprint: Bytes?
     let host: String?
 
-    /// `chain`: own certificate first. Of a side that dials it may be empty, and `key` nil. `authorities`: the other side's
-    /// certificate must be signed by one of them. `fingerprint`, for a dialling side that knows no more, in their place:
-    /// SHA-256 of the public key of the authority, which the other side shows behind its own certificate. `host`: the other
-    /// side's certificate must name it; nil when its identity counts, which the owner looks at.
+    /// `chain` starts with this side's certificate; a client may omit it and `key`. The peer's
+    /// certificate must be signed by one of `authorities` or, for a client that has none, by the CA
+    /// in the peer's chain whose public key has the SHA-256 `fingerprint`. It must also name
+    /// `host`; if that is nil, the owner checks its identity instead.
     ///
     /// Throws `.invalidRequest` when key and certificate do not go together.
     public init(
@@ -83,8 +84,7 @@ public final class TLSContext: @unchecked Sendable {
 
     deinit { SSL_CTX_free(context) }
 
-    /// Why a certificate, with those between it and its authority behind it, would not be accepted in a handshake now; nil
-    /// when it would.
+    /// Why a handshake would reject this chain (leaf first) now, or nil if it would not.
     public func objection(to chain: [Certificate]) -> String? {
         guard let own = chain.first else { return "no certificate was given" }
         return trust.verify(own, intermediates: Array(chain.dropFirst()), at: .now)?.description

@@ -3,8 +3,8 @@
 import COpenSSL
 import KVBase
 
-/// For one thread at a time. Whatever a call did, `output` may have something to send afterwards: also receiving makes
-/// answers.
+/// One TLS session, for one thread at a time. After any call, even one that receives, `output` may
+/// have bytes to send.
 public final class TLSSession {
     private let session: OpaquePointer
     private let context: TLSContext
@@ -57,15 +57,15 @@ public final class TLSSession {
         wire.deallocate()
     }
 
-    /// Whether a side that dialled begins TLS with these bytes; nil when they are too few to tell. No frame begins so, nor
-    /// does a command of the Redis protocol.
+    /// Whether a client begins TLS with these bytes, or nil if they are too few to tell. No frame
+    /// and no Redis command begins that way.
     public static func isBegun(by bytes: Bytes) -> Bool? {
         guard bytes.first == UInt8(SSL3_RT_HANDSHAKE) else { return bytes.isEmpty ? nil : false }
         guard bytes.count >= 3 else { return nil }
         return bytes[1] == 3 && (1...4).contains(bytes[2])
     }
 
-    /// Of the other side, when it has proven one.
+    /// The peer's verified certificate, if it presented one.
     public var peerCertificate: Certificate? {
         guard context.checksPeer || context.fingerprint != nil,
             let certificate = SSL_get1_peer_certificate(session)
@@ -73,8 +73,7 @@ public final class TLSSession {
         return Certificate(taking: certificate)
     }
 
-    /// For the side that dials: all that the other one showed, its own certificate first. Not proven where the context
-    /// takes every certificate.
+    /// For a client, the server's whole chain, leaf first. It is unverified with `dialsAnybody`.
     public var peerChain: [Certificate] {
         guard let chain = SSL_get_peer_cert_chain(session) else { return [] }
         return (0..<OPENSSL_sk_num(chain)).compactMap { place in
@@ -97,12 +96,12 @@ public final class TLSSession {
         }
     }
 
-    /// The side that dials begins; the other one has nothing to say before it received something.
+    /// Starts a client's handshake. A server sends nothing until it has received something.
     public func begin() throws(DatabaseError) { try handshake() }
 
-    /// Takes what came. `plain` gets the bytes that were in it, in as few pieces as `buffer` allows, valid during the call
-    /// only, and answers whether it wants more: it may have closed the connection. `bytes` may lie in `buffer`, behind
-    /// its first `keptBytesMax`: what is written there was read before.
+    /// Decrypts received bytes. `plain` gets the plaintext, valid only during the call, and returns
+    /// whether it wants more. `bytes` may lie in `buffer` after its first `keptBytesMax`, since
+    /// input is always read before it is overwritten.
     ///
     /// Throws `.unauthenticated` when the other side, or this one, is not accepted, and `.malformed` for what is no TLS.
     /// Precondition: `buffer` has room for `keptBytesMax` at least.
@@ -233,7 +232,7 @@ public final class TLSSession {
             return DatabaseError(.unavailable, "connection closed by the peer in the TLS handshake")
         default:
             let verdict = SSL_get_verify_result(session)
-            // Behind an offset OpenSSL has the alerts of the other side, one byte each.
+            // OpenSSL reports the peer's alerts as reason codes above an offset.
             let isAlert = (0...255).contains(
                 ERR_GET_REASON(ERR_peek_last_error()) - SSL_AD_REASON_OFFSET)
             let reason = openSSLReason()

@@ -3,8 +3,8 @@
 import COpenSSL
 import KVBase
 
-/// OpenSSL's own memory would copy all bytes once more, and keep for each connection as much as the most that it ever
-/// held. Behind a pointer, which OpenSSL has too.
+/// The buffers behind a session's BIO, which OpenSSL reaches by pointer. Its own memory BIO would
+/// copy all bytes again, and keep each connection's peak size.
 struct TLSWire {
     /// What came and was not read yet; valid while `TLSSession.receive` runs.
     var incoming = UnsafeRawBufferPointer(start: nil, count: 0)

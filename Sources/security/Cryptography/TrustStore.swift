@@ -27,7 +27,7 @@ public struct ClusterBinding: Sendable {
     }
 }
 
-/// Immutable: safe on every thread.
+/// A set of trusted CAs. It is immutable, and therefore thread-safe.
 public final class TrustStore: @unchecked Sendable {
     struct Failure: CustomStringConvertible {
         /// One of `X509_V_ERR_...`.

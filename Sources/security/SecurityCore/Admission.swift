@@ -13,8 +13,8 @@ public struct AdmissionRequest: Hashable, Sendable {
         /// A possibly expired certificate for the same key, in DER. Replaying the request is
         /// useless without the private key.
         case renewal(certificate: Bytes)
-        /// A daemon that the cluster knew before it had certificates, on its open connection, while the cluster
-        /// goes from `open` to `accept`.
+        /// A daemon that was a member before certificates existed asks on its open connection,
+        /// while the cluster goes from `open` to `accept`.
         case membership
     }
 
@@ -22,7 +22,7 @@ public struct AdmissionRequest: Hashable, Sendable {
     /// PKCS #10, DER: the public key, signed by its own private key.
     public var signingRequest: Bytes
     public var proof: Credential
-    /// Names and addresses at which clients reach it, for the certificate that they are shown. Of routers only.
+    /// For routers only, the names and addresses to put in the certificate that clients see.
     public var hosts: [String]
 
     public init(identity: Identity, signingRequest: Bytes, proof: Credential, hosts: [String] = [])
@@ -72,7 +72,7 @@ public struct AdmissionRequest: Hashable, Sendable {
 
 /// The result of enrollment, which the requester stores.
 public struct Admission: Hashable, Sendable {
-    /// DER.
+    /// The certificate in DER.
     public var certificate: Bytes
     /// Routers only: the DER certificate for clients that verify host names.
     public var hostCertificate: Bytes?

@@ -1,4 +1,4 @@
-// Who may copy records to another name.
+// Permission checks for copying records to another name.
 
 import KVBase
 

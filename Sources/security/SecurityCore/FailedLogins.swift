@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// The first failure is reported at once. The pause between reports then doubles from a minute to an hour, and starts
-/// over after a day without a report.
+/// Rate-limits reports of failed logins. The first failure is reported at once. The pause between
+/// reports then doubles from a minute to an hour, and starts over after a day without a report.
 public struct FailedLogins: Sendable {
     /// Describes the latest of `count` failures.
     public struct Report: Equatable, Sendable {

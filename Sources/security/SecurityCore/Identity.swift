@@ -1,4 +1,4 @@
-// Who speaks on a connection, as its certificate names it.
+// The identity of a connection's peer, as its certificate names it.
 
 import KVBase
 
@@ -8,7 +8,7 @@ public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible 
     /// Raw values stand in certificates.
     public enum Kind: String, CaseIterable, Sendable {
         case node, router, controller
-        /// A person or a program: what it may do stands in the cluster's `User` of that name.
+        /// A person or a program, whose permissions are in the cluster's `User` of that name.
         case user
     }
 

@@ -2,13 +2,13 @@
 
 import KVBase
 
-/// `RKJ1.` and base64 (of URLs) of: SHA-256 of the authority's public key 32, number 8, secret 16, CRC32C of all
-/// that 4. The metadata keeps a hash of the secret only.
+/// `RKJ1.` followed by the base64url of: SHA-256 of the CA's public key 32, number 8, secret 16,
+/// CRC32C of all that 4. The metadata keeps a hash of the secret only.
 public struct JoinToken: Hashable, Sendable {
     public static let fingerprintByteCount = 32
     public static let secretByteCount = 16
 
-    /// Of the authority: whoever dials says the secret to nobody else.
+    /// The CA's fingerprint. The client sends the secret only to a server that this CA signed.
     public var fingerprint: Bytes
     public var number: UInt64
     public var secret: Bytes

@@ -7,7 +7,7 @@ import KVBase
 public struct LoginThrottle: Sendable {
     private static let delayMin = Nanoseconds.milliseconds(100)
     private static let delayMax = Nanoseconds.seconds(10)
-    /// Without a wrong one for so long it starts over.
+    /// The count restarts after this long without a wrong password.
     private static let memory = Nanoseconds.seconds(600)
     private static let sourcesMax = 10_000
 
@@ -24,7 +24,7 @@ public struct LoginThrottle: Sendable {
 
     private struct Record {
         var delay: Nanoseconds
-        /// The next password is looked at then.
+        /// The earliest time at which the next password is checked.
         var next: Instant
     }
 
@@ -33,7 +33,7 @@ public struct LoginThrottle: Sendable {
 
     public init() {}
 
-    /// How long a password waits until it is looked at. Those that come at the same time wait one behind the other.
+    /// Returns how long a password must wait for its check. Concurrent attempts queue up.
     public mutating func wait(
         for user: String, from address: SocketAddress, now: Instant
     ) -> Nanoseconds {
@@ -56,7 +56,8 @@ public struct LoginThrottle: Sendable {
         let source = Source(user: user, network: Self.network(of: address.host))
         if records[source] == nil, records.count >= Self.sourcesMax {
             records = records.filter { now < $0.value.next + Self.memory }
-            // Who tries ever new names has failed once with each. Whoever has so many addresses is not held up by any.
+            // Trying ever new names adds one entry each. A client with so many addresses evades any
+            // limit.
             if records.count >= Self.sourcesMax {
                 records = records.filter { $0.value.delay > Self.delayMin }
             }
@@ -68,7 +69,7 @@ public struct LoginThrottle: Sendable {
             delay: delay, next: max(records[source]?.next ?? now, now + delay))
     }
 
-    /// One machine has all addresses of an IPv6 network of 64 bits. As the system writes them.
+    /// Reduces an IPv6 address in canonical form to its /64 network, which one machine may own.
     public static func network(of host: String) -> String {
         let parts = host.prefix { $0 != "%" }.split(
             separator: ":", omittingEmptySubsequences: false)

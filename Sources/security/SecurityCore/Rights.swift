@@ -2,13 +2,13 @@
 
 import KVBase
 
-/// What an operator may do; each may what the one before it may. Raw values are stored.
+/// What an operator may do. Each role includes the previous one. Raw values are stored.
 public enum OperatorRole: UInt8, Comparable, CaseIterable, Sendable {
-    /// Looks at everything but records.
+    /// May view everything except records.
     case viewer = 1
     /// Runs the cluster: moves, repairs, settings.
     case `operator` = 2
-    /// Also what loses data, and who may do what.
+    /// May also perform operations that lose data, and manage permissions.
     case admin = 3
 
     public init?(named name: String) {
@@ -28,7 +28,7 @@ public struct TablePermissions: OptionSet, Hashable, Sendable {
 
     public static let read = TablePermissions(rawValue: 1)
     public static let write = TablePermissions(rawValue: 2)
-    /// By name, or by writing to a name that has no table yet.
+    /// Allows creating a table, explicitly or by writing to a name that has none yet.
     public static let create = TablePermissions(rawValue: 4)
     public static let drop = TablePermissions(rawValue: 8)
     public static let all: TablePermissions = [.read, .write, .create, .drop]
@@ -71,7 +71,7 @@ public struct AccessRule: Hashable, Sendable {
 
 /// A person or a program.
 public struct User: Hashable, Sendable {
-    /// Two at once, so that one can be exchanged while clients still say the other.
+    /// Two can be valid at once, so that a password can be rotated while clients use the old one.
     public static let passwordsMax = 2
     public static let rulesMax = 128
     /// The user of clients that name none.
@@ -79,9 +79,9 @@ public struct User: Hashable, Sendable {
 
     public var name: String
     public var isEnabled: Bool
-    /// As the verifier of passwords writes them; see `Password` of the module Cryptography.
+    /// The password verifiers; see `Password` in the module Cryptography.
     public var passwords: [Bytes]
-    /// Nil: nothing but tables.
+    /// The operator role, or nil for a user with data access only.
     public var role: OperatorRole?
     /// Permissions from these rules are additive.
     public var rules: [AccessRule]

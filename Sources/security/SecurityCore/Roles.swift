@@ -1,11 +1,11 @@
-// Who operates the cluster.
+// Maps identities to operator roles.
 
 extension SecurityState {
-    /// What somebody may do with the cluster who has proven to be that; nil: nothing.
+    /// Returns the operator role of an authenticated identity, or nil if it has none.
     public func role(of identity: Identity) -> OperatorRole? {
         switch identity.kind {
         case .user: user(named: identity.name).flatMap { $0.isEnabled ? $0.role : nil }
-        // Root on a controller's machine, who can make any user.
+        // This is root on a controller's machine, who could create any user anyway.
         case .controller: .admin
         case .node, .router: nil
         }

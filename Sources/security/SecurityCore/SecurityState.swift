@@ -4,12 +4,11 @@ import KVBase
 
 /// Which connections a cluster takes. Raw values are stored and on the wire.
 public enum SecurityMode: UInt8, Sendable {
-    /// Whoever reaches a port may do everything. So every cluster of the first release is.
+    /// Any client that reaches a port may do everything, as in all clusters of the first release.
     case open = 0
     /// Authentication is optional. Authenticated peers get their own permissions; others keep their
     /// previous access.
     case accept = 1
-    /// Authentication is required.
     case require = 2
 
     public var name: String { "\(self)" }
@@ -22,7 +21,7 @@ public struct CertificateAuthority: Hashable, Sendable {
         /// Trusted, and signs nothing yet.
         case coming = 1
         case signing = 2
-        /// Signs nothing more, and is trusted until nobody holds a certificate of it.
+        /// Signs nothing more, but is trusted until none of its certificates is in use.
         case leaving = 3
     }
 
@@ -30,7 +29,7 @@ public struct CertificateAuthority: Hashable, Sendable {
     /// whose key the cluster does not hold.
     public var number: UInt32
     public var phase: Phase
-    /// DER.
+    /// The CA's certificate in DER.
     public var certificate: Bytes
 
     public init(number: UInt32, _ phase: Phase, certificate: Bytes) {

@@ -11,7 +11,7 @@ import ReplicatedLog
 import SecurityCore
 import StorageAPI
 
-/// A node keeps these files in every data directory, so its identity survives the loss of a disk.
+/// A daemon's keys and certificates. A node keeps a copy on each disk, to survive losing one.
 public struct SecurityDirectory: Sendable {
     public enum File: String, CaseIterable, Sendable {
         case state
@@ -23,7 +23,7 @@ public struct SecurityDirectory: Sendable {
 
     public struct Content: Sendable {
         public var key: PrivateKey?
-        /// Own certificate first. Empty, or of `key`.
+        /// The certificate chain, leaf first. It is empty or belongs to `key`.
         public var chain: [Certificate] = []
         public var hostChain: [Certificate] = []
         public var state: SecurityState?
@@ -52,8 +52,8 @@ public struct SecurityDirectory: Sendable {
 
     // MARK: Reading
 
-    /// What the directories have; nothing where there is none. `remarks`: what a person should look at; with one of
-    /// them all is to be written again, for the directories differ.
+    /// Reads the directories' content, which may be empty. `remarks` has warnings for the operator;
+    /// if there are any, the directories differ and everything must be rewritten.
     ///
     /// Throws when something is there and cannot be read anywhere, and says what to do. Changes nothing.
     public func read() throws(DatabaseError) -> (content: Content, remarks: [String]) {
@@ -149,7 +149,7 @@ public struct SecurityDirectory: Sendable {
         try DurableFile.read(path(file, directory), bytesMax: Self.bytesMax)
     }
 
-    /// Of a state with all users that a cluster may have.
+    /// The file size limit, which fits a state with the most users that a cluster may have.
     private static let bytesMax = 64 << 20
 
     private func path(_ file: File, _ directory: String) -> String {
@@ -197,7 +197,7 @@ extension SecurityDirectory.Content {
         SecurityDirectory.File.allCases.allSatisfy { bytes(of: $0) == other.bytes(of: $0) }
     }
 
-    /// As the file has them; nil when there is nothing to be in it.
+    /// Returns the content of a file, or nil if there is nothing to write to it.
     fileprivate func bytes(of file: SecurityDirectory.File) -> Bytes? {
         switch file {
         case .state: state.map { SecurityStateFile.encode($0) }

@@ -12,25 +12,25 @@ import WireProtocol
 final class CertificateEnroller {
     enum Outcome {
         case admitted(Admission)
-        /// A controller answered so, or this machine's clock is wrong: trying again soon changes nothing.
+        /// A controller refused, or this machine's clock is wrong, so an early retry is pointless.
         case refused(DatabaseError)
-        /// Nobody could be asked, or none of them can answer now.
+        /// No controller could be reached, or none can respond now.
         case unanswered(DatabaseError)
     }
 
     struct Application {
         var request: AdmissionRequest
-        /// By which controllers are known; see `TLSContext`.
+        /// The context by which controllers are authenticated.
         var context: TLSContext
         var controllers: [SocketAddress]
         /// See `KeyringSettings`.
         var namesOwnAddress: Bool
     }
 
-    /// For all controllers together.
+    /// The time allowed for trying all controllers.
     private static let patience = Nanoseconds.seconds(15)
-    /// Certificates begin an hour before they are made: a clock that is further behind would not take them, and one that
-    /// is ahead ends them early. With half of it nobody comes near that.
+    /// Validity starts an hour before issue, so a slower clock would reject a new certificate.
+    /// Limiting the offset to half of that, in seconds, leaves a safe margin.
     private static let clockOffsetMax: Int64 = 1_800
 
     private let loop: EventLoop
@@ -41,7 +41,7 @@ final class CertificateEnroller {
     private var client: RPCClient?
     private var timer: LoopTimer?
     private var lastError: DatabaseError?
-    /// Controllers with which this daemon does not speak, or they not with it, one after the other.
+    /// The number of consecutive controllers that refused this daemon, or that it refused.
     private var refusals = 0
 
     /// `clock`: milliseconds since 1970.
@@ -114,7 +114,7 @@ extension CertificateEnroller: RPCConnectionDelegate {
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
-        // Controllers tell whoever comes this and that.
+        // Ignore the other frames that controllers send to every client.
         guard kind == .admitted, application != nil else { return }
         var reader = ByteReader(body)
         guard let error = try reader.readError() else {
@@ -142,7 +142,7 @@ extension CertificateEnroller: ConnectionSecurity {
     var accepting: TLSContext? { nil }
     var takesPlainText: Bool { false }
 
-    /// Before anything secret is said.
+    /// Checks the controller before any secret is sent.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {
         guard hello.role == .controller, let certificate,
             certificate.identity == Identity(.controller, hello.name)
@@ -150,7 +150,7 @@ extension CertificateEnroller: ConnectionSecurity {
             return DatabaseError(
                 .refused, "\(hello.name) could not be authenticated as a controller")
         }
-        // Who is known by a fingerprint was not asked for its time.
+        // A controller that is trusted by fingerprint has not had its validity period checked.
         let now = Int64(clock() / 1_000)
         guard !certificate.validity.contains(now) else { return nil }
         let isEarly = now < certificate.validity.lowerBound

@@ -1,5 +1,5 @@
-// What a daemon has to prove itself with, and what it does next to have it. Decides by what it is told; time is an
-// argument.
+// A daemon's credentials, and the next step to obtain them. Decisions depend only on its inputs,
+// and time is an argument.
 
 import Checksum
 import Cryptography
@@ -9,30 +9,30 @@ import ReplicatedLog
 import SecurityCore
 import SecurityFiles
 
-/// A value of its own, so that it can be read before there is an event loop.
+/// A daemon's keys, certificates and security state. It can be read before there is an event loop.
 public struct Credentials: Sendable {
     public let settings: KeyringSettings
     public internal(set) var content: SecurityDirectory.Content
-    /// What counts: as a controller said last, or what is safe until one says more.
+    /// The state in effect: the latest from a controller, or a safe default until one arrives.
     public internal(set) var state: SecurityState
-    /// Those of `settings.files`, trusted beside the authorities of `state`.
+    /// The CAs from `settings.files`, which are trusted besides those of `state`.
     var roots: [Certificate] = []
     /// Follows `trusted` and the own chain, by `noteIssuers`.
     public private(set) var issuers = Issuers()
-    /// By which this daemon may join; nil when there is none.
+    /// The join token, or nil if there is none.
     var token: Result<JoinToken, DatabaseError>?
-    /// For a person.
+    /// Warnings for the operator.
     public internal(set) var remarks: [String]
-    /// What is to be written.
+    /// The files that must be written.
     var unsaved: Set<SecurityDirectory.File> = []
-    /// A controller did not take what this daemon proves itself with, or the other way round: it was revoked, or another
-    /// authority has taken over while it was away.
+    /// Whether this daemon and a controller rejected each other's certificates, because one was
+    /// revoked or the CA was rotated while the daemon was down.
     var isOutside = false
-    /// What a controller said to this daemon when it asked for a renewal then: only a token helps.
+    /// The controller's refusal of the renewal that followed. Only a join token helps then.
     private var dismissal: String?
     /// A token that did not help while there was a certificate.
     private var spentToken: UInt64?
-    /// Hosts were asked for since the start: who signs may have left some out.
+    /// Whether host names were requested since the start. The signer may have omitted some.
     var hasAskedForHosts = false
 
     public var identity: Identity { settings.identity }
@@ -59,7 +59,7 @@ public struct Credentials: Sendable {
         noteIssuers()
     }
 
-    /// A daemon with a new name is another one to everybody: it joins again, with a key of its own.
+    /// A renamed daemon is a new identity, so it joins again with a new key.
     private mutating func forgetFormerName() {
         guard let former = certificate?.identity, former != identity else { return }
         remarks.append(
@@ -68,7 +68,7 @@ public struct Credentials: Sendable {
         (content.key, content.chain, content.hostChain) = (nil, [], [])
     }
 
-    /// Before a controller said what counts: who was told of security at all takes nobody who proves nothing.
+    /// The state until a controller sends one. A certificate or token implies mandatory mTLS.
     private var strictest: SecurityState {
         guard certificate != nil || token != nil else { return SecurityState() }
         let known = roots.isEmpty ? content.chain.dropFirst().suffix(1) : roots[...]
@@ -76,7 +76,7 @@ public struct Credentials: Sendable {
             mode: .require, dialsSecurely: true, authorities: Self.authorities(known))
     }
 
-    /// Of which no more is known.
+    /// Wraps certificates as CAs of which nothing else is known.
     private static func authorities(_ certificates: ArraySlice<Certificate>)
         -> [CertificateAuthority]
     {
@@ -95,14 +95,14 @@ public struct Credentials: Sendable {
         }
     }
 
-    /// What the controller on this machine has; nil when there is none, or none with a seal yet.
+    /// Returns the files of the controller on this machine, or nil unless it has a root secret.
     static func neighbour(_ settings: KeyringSettings) -> SecurityDirectory.Content? {
         settings.controller.flatMap {
             try? SecurityDirectory([$0 + "/security"]).read().content
         }.flatMap { $0.seal == nil || $0.state == nil ? nil : $0 }
     }
 
-    /// What the files of an authority of the operator's own have.
+    /// The contents of the files for an operator's own CA.
     typealias Shown = (key: PrivateKey, chain: [Certificate], roots: [Certificate])
 
     static func read(
@@ -138,8 +138,8 @@ public struct Credentials: Sendable {
         return (key, chain, try certificates(files.authorities))
     }
 
-    /// A certificate that others would refuse does not replace one that they take. The authorities count all the same: one
-    /// of them may have been taken out for a reason.
+    /// A certificate that peers would refuse does not replace one that they accept. The CAs are
+    /// updated anyway, since one may have been removed for a reason.
     func usable(of read: Shown) -> (Shown, objection: String?) {
         let objection = Self.objection(to: read)
         guard objection != nil, let key = content.key else { return (read, objection) }
@@ -163,7 +163,7 @@ public struct Credentials: Sendable {
         }
     }
 
-    /// Whether something is new.
+    /// Adopts the files' contents, and returns whether anything changed.
     @discardableResult
     mutating func take(_ shown: Shown) -> Bool {
         guard
@@ -177,8 +177,8 @@ public struct Credentials: Sendable {
 
     // MARK: Founding
 
-    /// A controller takes over the seal that it is given, and founds a closed cluster when it is to. Both are durable
-    /// before anything is signed by them.
+    /// A controller adopts the root secret that it is given, and founds a secure cluster if so
+    /// configured. Both are durable before anything is signed with them.
     private mutating func found() throws(DatabaseError) {
         try loadRootSecret()
         guard !unsaved.isEmpty else { return }
@@ -207,7 +207,7 @@ public struct Credentials: Sendable {
         unsaved.insert(.state)
     }
 
-    /// All founders make the same of the same seal.
+    /// All founders derive the same CAs from the same root secret.
     private mutating func firstAuthorities() throws(DatabaseError) -> [CertificateAuthority] {
         guard roots.isEmpty else { return Self.authorities(roots[...]) }
         if content.seal == nil {
@@ -241,14 +241,14 @@ extension Credentials {
 
     enum Step: Hashable, Sendable {
         case rest
-        /// A controller that has the seal signs for itself.
+        /// A controller that has the root secret signs its own certificate.
         case sign
         case ask(Claim)
-        /// Only a person can help.
+        /// Only an operator can resolve the problem.
         case stuck(String)
     }
 
-    /// `now` in milliseconds since 1970.
+    /// Decides what to do about the certificate at `now`, in milliseconds since 1970.
     func step(at now: UInt64) -> Step {
         guard settings.files == nil, isInNeed(at: now) || wantsHosts else { return .rest }
         let wanted = wantedStep
@@ -273,7 +273,7 @@ extension Credentials {
             {
                 return .ask(.token(token))
             }
-            // Where nobody signs, nobody needs a new one.
+            // Without any CA, no new certificate is needed.
             return trusted.isEmpty ? .rest : .ask(.renewal)
         }
         switch token {
@@ -294,14 +294,14 @@ extension Credentials {
         }
     }
 
-    /// It has no certificate, or one that counts no more, whatever its end is.
+    /// Whether the certificate is missing or revoked, regardless of its expiry.
     var isVoid: Bool { dismissal != nil || certificate.map(state.isRevoked) ?? true }
 
     func isGood(at now: UInt64) -> Bool {
         !isVoid && certificate?.validity.contains(Int64(now / 1_000)) == true
     }
 
-    /// Of a controller with the cluster's seal.
+    /// The signer of a controller that has the cluster's root secret.
     private var signer: Signer? {
         identity.kind == .controller ? Self.signer(content.seal, state) : nil
     }
@@ -324,19 +324,19 @@ extension Credentials {
         return false
     }
 
-    /// Clients look for names or addresses that its certificate may not have: its own address a daemon learns only when it
-    /// asks for one, and it may have another one after each start.
+    /// Whether the certificate may lack host names that clients verify. A daemon learns its own
+    /// address only when it requests a certificate, and that may change with each start.
     private var wantsHosts: Bool {
         let known = Set(content.hostChain.first?.hosts ?? [])
         return !hasAskedForHosts
             && (settings.namesOwnAddress || !known.isSuperset(of: settings.hosts))
     }
 
-    /// Whether it needs what it asks for, and does not only want it.
+    /// Whether the daemon needs a new certificate, rather than merely wanting one.
     func isInNeed(at now: UInt64) -> Bool { isVoid || isOutside || isDue(Int64(now / 1_000)) }
 
-    /// When a certificate is renewed, in seconds since 1970: after a third of its time, spread over a sixth by what was
-    /// drawn for its number, so that daemons that were admitted together do not come back together.
+    /// When to renew, in seconds since 1970: after a third of the lifetime, plus up to a sixth by
+    /// the random part of the serial number, so that daemons do not all renew together.
     static func renewal(of certificate: Certificate) -> Int64 {
         let length = certificate.validity.upperBound - certificate.validity.lowerBound
         let spread = Int64(certificate.serial & 0xFFFF) * (length / 6) / 0x1_0000
@@ -347,12 +347,12 @@ extension Credentials {
 // MARK: - What changes them
 
 extension Credentials {
-    /// Of certificates that controllers sign for themselves, in seconds. It begins an hour ago, for clocks that are behind.
+    /// The lifetime of controllers' self-issued certificates, in seconds. It starts an hour early.
     static let lifetime: Int64 = 30 * 86_400
     static let tolerance: Int64 = 3_600
 
-    /// A daemon keeps its key, but for one whose certificate was revoked: somebody else may have that. Whether there is
-    /// a new one, which is to be durable before anything is asked for.
+    /// Keeps the key unless its certificate was revoked, since it may then be compromised. Returns
+    /// whether there is a new key, which must be durable before any request.
     mutating func prepareKey() -> Bool {
         let isRevoked = certificate != nil && isVoid
         guard content.key == nil || isRevoked else { return false }
@@ -361,8 +361,8 @@ extension Credentials {
         return true
     }
 
-    /// A controller did not grant `claim`, or none was found that it could be said to (`isAnswered`). Whether there is another
-    /// way now.
+    /// Handles a `claim` that was refused or, unless `isAnswered`, reached no controller. Returns
+    /// whether there is another way to try.
     mutating func failed(_ claim: Claim, _ error: DatabaseError, isAnswered: Bool) -> Bool {
         guard isOutside, !isVoid else { return false }
         switch claim {
@@ -375,20 +375,20 @@ extension Credentials {
         return true
     }
 
-    /// A controller speaks with this daemon.
+    /// Records that a controller has accepted this daemon.
     mutating func isHeard() { (isOutside, dismissal, spentToken) = (false, nil, nil) }
 
-    /// Precondition: `step` said so.
+    /// Signs this controller's own certificate. Precondition: `step` returned `.sign`.
     mutating func sign(at now: UInt64) {
         guard let signer else { preconditionFailure("the CA root secret is missing") }
-        // Nobody could tell it more of them.
+        // Asking another controller would not yield more host names.
         hasAskedForHosts = true
         isHeard()
         takeCertificate(of: signer, at: now)
     }
 
-    /// A daemon that has no certificate signs one for itself, by the seal of a controller whose files it can read. Who was
-    /// sent away does not come back so. False when nothing came of it.
+    /// Signs a first certificate with the root secret of a controller whose files this daemon can
+    /// read. A revoked daemon cannot return this way. Returns false on failure.
     @discardableResult
     mutating func join(_ neighbour: SecurityDirectory.Content, at now: UInt64) -> Bool {
         guard certificate == nil, let known = neighbour.state, known.mode != .open,
@@ -425,7 +425,7 @@ extension Credentials {
         ]
     }
 
-    /// Takes over what a controller said; false when this daemon knows better.
+    /// Adopts a controller's state. Returns false if this daemon already has a newer one.
     mutating func learn(_ new: SecurityState) -> Bool {
         guard new.number > state.number else { return false }
         (state, content.state) = (new, new)
@@ -454,7 +454,7 @@ extension Credentials {
         content.chain = chain
         hasAskedForHosts = true
         isHeard()
-        // By a token a daemon may come from another cluster: what that one said does not count here.
+        // With a token, a daemon may come from another cluster, whose state does not count here.
         if case .token = claim,
             !trusted.contains(where: { $0.publicKey == chain[1].publicKey })
         {
@@ -465,14 +465,14 @@ extension Credentials {
 
     // MARK: For TLS
 
-    /// Whose certificates are taken. Of an authority of the operator's own the files know best which ones there are.
+    /// The trusted CAs. For an operator's own CA, the files are authoritative.
     public var trusted: [Certificate] {
         roots
             + state.authorities.filter { roots.isEmpty || $0.number > 0 }
             .compactMap { Certificate(der: $0.certificate) }
     }
 
-    /// What the files have now, where `state` names the operator's own authorities as they were at the founding.
+    /// The CAs in the files now, if `state` still lists the operator's CAs from the founding.
     public var operatorsAuthorities: [CertificateAuthority]? {
         state.hasOperatorsAuthority && !roots.isEmpty ? Self.authorities(roots[...]) : nil
     }
@@ -490,7 +490,7 @@ extension Credentials {
             cluster: clusterBinding)
     }
 
-    /// Of the authority that signs.
+    /// The public key of the signing CA.
     var signingKey: Bytes? {
         state.signing.flatMap { Certificate(der: $0.certificate)?.publicKey }
     }
@@ -512,7 +512,8 @@ extension Credentials {
             hosts: settings.hosts)
     }
 
-    /// Who may be asked so: by a token, who has a certificate of the authority that it names.
+    /// Returns the context for the request. With a token, the server must be of the CA that it
+    /// names.
     func context(_ claim: Claim) throws(DatabaseError) -> TLSContext {
         var fingerprint: Bytes?
         if case .token(let token) = claim { fingerprint = token.fingerprint }

@@ -12,18 +12,18 @@ import Synchronization
 import SystemdSupport
 import WireProtocol
 
-/// Everything here runs on the loop's thread. Files are written by a thread that is there only then, so a disk that does
-/// not answer holds nobody up.
+/// Obtains, renews and stores a daemon's certificates, on the loop's thread. A temporary thread
+/// writes the files, so that a hanging disk blocks nothing.
 public final class Keyring {
     public private(set) var credentials: Credentials
-    /// Why this daemon has no certificate that counts, when it wants one; nil when all is well.
+    /// Why this daemon lacks a valid certificate that it wants, or nil.
     public private(set) var problem: String?
-    /// Whether a node of this id has this name, as far as this daemon knows: a certificate names no id. Controllers say so when
-    /// it registers.
+    /// Whether the node with this id has this name, since a certificate names no id. Controllers
+    /// check that at registration.
     public var knowsNode: (_ id: NodeID, _ name: String) -> Bool = { _, _ in true }
-    /// Where controllers are that may admit this daemon.
+    /// Returns the addresses of controllers that may admit this daemon.
     private var controllers: () -> [SocketAddress] = { [] }
-    /// Whose connections go by this.
+    /// The transport whose connections this keyring secures.
     private weak var transport: RPCTransport?
 
     private let loop: EventLoop
@@ -40,28 +40,29 @@ public final class Keyring {
     private var whenReady: [() -> Void] = []
     private var isReviewDue = false
 
-    /// On their way to the disk.
+    /// The files that are being written.
     private var saving: Set<SecurityDirectory.File> = []
     private var savers: [(DatabaseError?) -> Void] = []
     private var isApplying = false
-    /// One controller may refuse whom the others take, because of its clock say: no renewal for that all the time.
+    /// Limits renewals after refusals, since one controller, as with a wrong clock, may keep
+    /// refusing.
     private var nextComplaint = Instant.origin
-    /// No step before then, but for news.
+    /// No step is taken before this time, unless something changes.
     private var nextStep = Instant.origin
     private var isClosed = false
 
-    /// What follows from credentials and state; made when one of them changed.
+    /// The TLS contexts, which are rebuilt when the credentials or the state change.
     private struct Contexts {
         var dialling: TLSContext?
         var accepting: TLSContext?
         var clients: TLSContext?
     }
 
-    /// For the admin server's thread.
+    /// Values that the admin server's thread reads.
     private final class Figures: Sendable {
         /// When the own certificate ends, in seconds since 1970; 0 without one.
         let end = Atomic<Int64>(0)
-        /// Connections that others made and this daemon ended, by why.
+        /// The incoming connections that this daemon refused, by error code.
         let refusals = Mutex<[ErrorCode: UInt64]>([:])
 
         static let reasons: [ErrorCode] = [
@@ -70,12 +71,12 @@ public final class Keyring {
     }
 
     private static let tickInterval = Nanoseconds.seconds(1)
-    /// Between two looks when all is well, and after a refusal.
+    /// The time between checks when all is well, and after a refusal.
     private static let restInterval = Nanoseconds.seconds(60)
     private static let complaintInterval = Nanoseconds.seconds(600)
-    /// After nobody could be asked.
+    /// The time until a retry if no controller could be reached.
     private static let retryInterval = Nanoseconds.seconds(5)
-    /// Over which daemons spread their renewals when another authority signs.
+    /// The period over which daemons spread their renewals after the signing CA has changed.
     private static let exchangeTime = Nanoseconds.seconds(20)
 
     /// `clock`: milliseconds since 1970.
@@ -98,12 +99,11 @@ public final class Keyring {
             )
         }
         makeContexts()
-        // A controller has its own certificate before anybody comes.
+        // A controller signs its own certificate before any peer connects.
         if credentials.step(at: clock()) == .sign { step() }
     }
 
-    /// Sees to it from here on that this daemon has a certificate when it wants one. `controllers`: where they are that
-    /// may admit it.
+    /// Starts obtaining and renewing the certificate. `controllers` returns where to ask.
     public func start(_ controllers: @escaping () -> [SocketAddress]) {
         self.controllers = controllers
         step()
@@ -113,8 +113,8 @@ public final class Keyring {
         }
     }
 
-    /// Has the connections of `transport` go by this keyring, those that stand as well: each change, and the end of a
-    /// certificate, reaches them.
+    /// Applies this keyring to all connections of `transport`, including established ones, at each
+    /// change and when a certificate expires.
     public func secure(_ transport: RPCTransport) {
         transport.security = self
         self.transport = transport
@@ -122,8 +122,8 @@ public final class Keyring {
         transport.wasRefused = { [weak self] address, _ in self?.wasRefused(by: address) }
     }
 
-    /// Who is not taken by a controller any more asks it for a renewal, and hears why: a state that says so never reaches
-    /// somebody who was revoked.
+    /// A daemon that a controller refuses asks for a renewal to learn why, since the state that
+    /// revokes it never reaches it.
     private func wasRefused(by address: SocketAddress) {
         guard !credentials.isOutside, certificate != nil, loop.now >= nextComplaint,
             controllers().contains(address)
@@ -133,7 +133,7 @@ public final class Keyring {
         nextStep = loop.now
     }
 
-    /// Hosts that were refused again and again of late, and why.
+    /// The hosts that were refused repeatedly in the recent past, and why.
     public var persistent: [(host: String, reason: String)] {
         repeated.list(now: loop.now)
     }
@@ -144,7 +144,7 @@ public final class Keyring {
         }
         let reason = Figures.reasons.contains(error.code) ? error.code : .refused
         figures.refusals.withLock { $0[reason, default: 0] += 1 }
-        // Where nobody proves anything, this is nobody's mistake.
+        // Without any authentication, a refusal is not a misconfiguration.
         guard state.number > 0,
             let times = refusals.take(error.message, from: address.host, at: loop.now)
         else { return }
@@ -182,14 +182,13 @@ public final class Keyring {
     public var chainExpiry: Int64 { figures.end.load(ordering: .relaxed) }
     public var seal: Bytes? { credentials.content.seal }
 
-    /// Of routers: what clients of the Redis protocol are shown. It asks for their certificate, and does without. Nil
-    /// while there is none to show.
+    /// A router's context for Redis clients, whose certificate is optional. Nil without its own.
     public var clients: TLSContext? { contexts.clients }
 
-    /// For who wants TLS whatever the mode is; nil without a certificate.
+    /// A client context that uses TLS in any mode. Nil without a certificate.
     public var secureDialling: TLSContext? { certificate == nil ? nil : contexts.dialling }
 
-    /// Whether this daemon has what its cluster wants of it.
+    /// Whether this daemon meets its cluster's security requirements.
     public var isReady: Bool { state.mode != .require || credentials.isGood(at: clock()) }
 
     /// Runs `body` at once when `isReady`, or else as soon as that is so.
@@ -197,7 +196,7 @@ public final class Keyring {
         if isReady { body() } else { whenReady.append(body) }
     }
 
-    /// After every change of state or certificates.
+    /// Registers `body` to run after every change of the state or the certificates.
     public func onChange(_ body: @escaping () -> Void) { observers.append(body) }
 
     /// Writes what was not written yet. After the loop has ended.
@@ -211,8 +210,8 @@ public final class Keyring {
 
     // MARK: News
 
-    /// Takes over what a controller said, unless this daemon knows better: of two states the one with the higher number
-    /// counts. In force when this returns, on disk a moment later.
+    /// Adopts a controller's state unless this daemon has one with a higher number. It takes effect
+    /// at once, and is written to disk shortly after.
     public func learn(_ new: SecurityState) {
         if credentials.isOutside { nextStep = loop.now }
         credentials.isHeard()
@@ -229,7 +228,7 @@ public final class Keyring {
         if loop.now >= nextStep { step() }
     }
 
-    /// Of controllers: keeps a seal that was drawn, or that another one has sent. Durable when it returns.
+    /// On a controller, durably stores a root secret that was generated or received.
     public func store(seal: Bytes) throws(DatabaseError) {
         var content = credentials.content
         content.seal = seal
@@ -255,7 +254,8 @@ public final class Keyring {
         for body in waiting { body() }
     }
 
-    /// Behind what is still said now: who is cut off by its own request hears that it was granted.
+    /// Reviews connections after pending output, so that a client whose own request cuts it off
+    /// still gets the response.
     private func reviewSoon() {
         guard !isReviewDue else { return }
         isReviewDue = true
@@ -321,14 +321,14 @@ public final class Keyring {
                 log.warning("cannot save certificates", [LogField("reason", failure.message)])
             }
             for saver in waiting { saver(error) }
-            // Who came meanwhile hears of a try of its own.
+            // Callers that arrived meanwhile get the result of another attempt.
             if !savers.isEmpty || (error == nil && !credentials.unsaved.isEmpty) { save() }
         }
     }
 
     // MARK: Certificates
 
-    /// Looks whether something is to be done about this daemon's certificates, and does it.
+    /// Checks whether this daemon's certificates need any action, and takes it.
     private func step() {
         guard !isClosed, !isApplying else { return }
         nextStep = loop.now + Self.restInterval
@@ -366,7 +366,7 @@ public final class Keyring {
             [LogField("reason", why)], event: isAdmitted ? nil : .admissionWaits)
     }
 
-    /// The key is durable before anybody hears of it: whatever is lost on the way, the same daemon asks again.
+    /// The key is made durable before it is used, so a retry comes from the same identity.
     private func ask(_ claim: Credentials.Claim) {
         let addresses = controllers()
         guard !addresses.isEmpty else {
@@ -426,7 +426,7 @@ public final class Keyring {
         }
     }
 
-    /// Somebody may have put another token there.
+    /// Rereads the token file, which an operator may have replaced.
     private func readToken() {
         guard let path = credentials.settings.token else { return }
         jobs.run("join token") { () throws(DatabaseError) in
@@ -440,7 +440,7 @@ public final class Keyring {
         }
     }
 
-    /// A controller may have come to this machine, or have a seal by now.
+    /// Checks again for a local controller, which may have appeared or got its root secret.
     private func lookAround() {
         let settings = credentials.settings
         guard settings.controller != nil, certificate == nil else { return }
@@ -458,7 +458,7 @@ public final class Keyring {
         }
     }
 
-    /// Those of an authority of the operator's own, who replaces them in time.
+    /// Rereads the files of an operator's own CA, which the operator replaces before they expire.
     private func readFiles() {
         guard let files = credentials.settings.files else { return }
         let identity = identity
@@ -486,7 +486,7 @@ public final class Keyring {
 }
 
 extension Keyring: ConnectionSecurity {
-    /// While others still take plain text, a daemon without a certificate that counts does not stay outside.
+    /// While peers still accept plaintext, a daemon without a valid certificate uses that.
     public var dialling: TLSContext? {
         switch state.mode {
         case .require: contexts.dialling
@@ -506,7 +506,8 @@ extension Keyring: ConnectionSecurity {
 
     public func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {
         guard let certificate else {
-            // The connection knows whether that will do. But who was sent away does not come back by saying nothing.
+            // The connection decides whether plaintext is allowed, but a revoked daemon may not use
+            // it.
             guard state.dialsSecurely, let claimed = hello.claimed,
                 state.revocations.contains(where: { $0.identity == claimed })
             else { return nil }
@@ -545,7 +546,7 @@ extension Keyring: ConnectionSecurity {
 }
 
 extension Hello {
-    /// Which daemon it claims to be.
+    /// The identity of the daemon that the hello claims to be.
     fileprivate var claimed: Identity? {
         switch role {
         case .node: Identity(.node, name)

@@ -7,37 +7,37 @@ import KVBase
 import SecurityCore
 
 public struct KeyringSettings: Sendable {
-    /// Certificates of an authority of the operator's own, who replaces the files in time.
+    /// Certificate files from an operator's own CA. The operator replaces them before they expire.
     public struct Files: Hashable, Sendable {
-        /// PEM: own certificate first, then those between it and its authority.
+        /// The PEM file with the certificate chain, leaf first.
         public var certificate: String
-        /// PEM.
+        /// The PEM file with the private key.
         public var key: String
-        /// PEM: all authorities that are trusted, several while one is exchanged.
+        /// The PEM file with all trusted CAs, of which there are several during a rotation.
         public var authorities: String
         /// The OU that their certificates must have; nil accepts all. See `ClusterBinding`.
         public var cluster: String?
     }
 
     public var identity: Identity
-    /// The same files are in each; none where there is no place for any.
+    /// The directories that each hold a copy of the files. Empty if there is nowhere to store them.
     public var directories: [String]
     /// File with a `JoinToken`.
     public var token: String?
-    /// Data directory of a controller on the same machine. Who can read its seal needs no token.
+    /// A local controller's data directory. A daemon that can read its root secret needs no token.
     public var controller: String?
-    /// File with the seal, as `RootSecretText` has it. Of controllers.
+    /// For controllers, the file with the root secret, in the format of `RootSecretText`.
     public var seal: String?
     public var files: Files?
-    /// Of routers: the oldest version that Redis clients may use.
+    /// For routers, the oldest TLS version that Redis clients may use.
     private(set) var clientTLSVersion = TLSContext.Version.tls13
     /// Names and addresses at which clients and browsers reach this daemon.
     public private(set) var hosts: [String] = []
-    /// Beside them the address from which this machine reaches the controllers: it has no other way to tell its own.
+    /// Whether to add the address from which this machine reaches the controllers to `hosts`.
     public private(set) var namesOwnAddress = false
-    /// This controller founds a cluster now that takes nobody who does not prove who it is.
+    /// Whether this controller is founding a cluster that requires authentication.
     public var foundsClosed = false
-    /// Nobody founds it with this controller, so that it may draw the seal.
+    /// Whether this controller is the only founder, and so may generate the root secret.
     public var foundsAlone = true
 
     public init(identity: Identity, directories: [String]) {
@@ -50,7 +50,7 @@ public struct KeyringSettings: Sendable {
 
     // MARK: Declarations
 
-    /// `directory`: where the files are unless told otherwise, in words.
+    /// Declares the common settings. `directory` describes the files' default location.
     public static func declarations(directory: String) -> [Setting] {
         [
             Setting(
@@ -88,7 +88,7 @@ public struct KeyringSettings: Sendable {
         ]
     }
 
-    /// Of nodes and routers, beside the others.
+    /// The additional settings of nodes and routers.
     public static let memberDeclarations: [Setting] = [
         Setting(
             "join.controller", .path,
@@ -97,7 +97,6 @@ public struct KeyringSettings: Sendable {
         )
     ]
 
-    /// Of routers, beside the others.
     public static let routerDeclarations: [Setting] = [
         Setting(
             "clients.tls-min-version", .choice(TLSContext.Version.allCases.map(\.rawValue)),
@@ -107,7 +106,6 @@ public struct KeyringSettings: Sendable {
                 + " ChaCha20-Poly1305.")
     ]
 
-    /// Of controllers, beside the others.
     public static let controllerDeclarations: [Setting] = [
         Setting(
             "security.mode", .choice([SecurityMode.open.name, SecurityMode.require.name]),
@@ -130,7 +128,7 @@ public struct KeyringSettings: Sendable {
 
     // MARK: Reading
 
-    /// `directories`: of the data, each with a directory for this; those of routers are given by systemd.
+    /// `data` lists the data directories, which each get a subdirectory. Routers use systemd's.
     public init(
         _ settings: Settings, _ identity: Identity, data: [String]
     ) throws(DatabaseError) {
@@ -166,13 +164,12 @@ public struct KeyringSettings: Sendable {
         files?.cluster = cluster
     }
 
-    /// Reads `routerDeclarations`.
     public mutating func readRouterSettings(_ settings: Settings) {
         // The choice admits nothing else.
         clientTLSVersion = TLSContext.Version(rawValue: settings.string("clients.tls-min-version"))!
     }
 
-    /// Where `listening` and its announcement lead clients to.
+    /// Adds the hosts at which clients reach `listening` and its announced address.
     public mutating func addHosts(_ listening: SocketAddress?, _ announced: SocketAddress?) {
         var found = hosts + [announced?.host, listening?.host].compactMap(\.self)
         if let listening, listening.isEveryInterface || listening.isLoopback {

@@ -12,17 +12,17 @@ struct RefusalLog {
 
     private struct Note {
         var toldAt: Instant
-        /// Of the same, since then.
+        /// The identical refusals that were suppressed since then.
         var leftOut = 0
     }
 
     static let interval = Nanoseconds.seconds(60)
-    /// Whoever thinks of something new each time is held back by the log itself.
+    /// Bounds the entries. The log's own rate limit handles a client that varies its errors.
     static let notesMax = 500
 
     private var notes: [Subject: Note] = [:]
 
-    /// How often it was since the log was told of it last, this time included; nil when that was a moment ago.
+    /// Returns the occurrences since the last log entry, including this one. Nil if that is recent.
     mutating func take(_ reason: String, from host: String, at now: Instant) -> Int? {
         let subject = Subject(host: host, reason: reason)
         let known = notes[subject]

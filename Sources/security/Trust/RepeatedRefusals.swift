@@ -1,17 +1,17 @@
-// Who keeps coming though what it proves itself with does not count.
+// Tracks hosts that keep connecting with credentials that are not accepted.
 
 import KVBase
 
-/// A daemon that was refused tries again within a second or two, for days if nobody looks.
+/// Detects hosts that keep being refused. Such a daemon retries every second or two, for days.
 struct RepeatedRefusals {
-    /// What stands behind a semicolon says what helps. Not every refusal of one cause says it.
+    /// The text after a semicolon is the remedy, which not every refusal of one cause includes.
     private struct Cause: Hashable {
         var host: String
         var text: Substring
     }
 
     private static let memory = Nanoseconds.seconds(10)
-    /// Fewer in that time may be a matter of a moment, as while certificates are exchanged.
+    /// Fewer refusals in that time may be transient, as during a certificate rotation.
     private static let countMin = 3
     private static let kindsMax = 100
 

@@ -29,7 +29,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     let tree: Tree
     var path: String { tree.path }
     private let options: BTreeOptions
-    /// The owner's. Between reads it holds no state of the tree, so that its pages can be reused.
+    /// The owner's read transaction. It is reset between reads, so that pages can be reused.
     private let transaction: OpaquePointer
     private var readDepth = 0
 
@@ -167,7 +167,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     }
 }
 
-/// Pins the pages of its moment.
+/// A read transaction, which pins the pages as of its start.
 final class TreeState: BaseState, @unchecked Sendable {
     private let tree: Tree
     private let transaction: OpaquePointer

@@ -9,12 +9,12 @@ public struct BTreeOptions: Sendable {
     /// space; when the system refuses, half is tried, and so on down to 1 GiB. Nil: by the size of
     /// the file system.
     public var mapBytes: Int?
-    /// Memory of changes not yet in the tree beyond which `apply` has the tree take some, and waits.
+    /// Beyond this much memory of unwritten changes, `apply` writes some to the tree and waits.
     public var overlayBytesMax = 256 << 20
-    /// Pages that one transaction changes, in bytes: LMDB keeps as much memory. About, and but for a batch
-    /// that changes more by itself.
+    /// The approximate limit on the pages that one transaction changes, which LMDB keeps in memory.
+    /// Only a single larger batch exceeds it.
     public var transactionBytesMax = 64 << 20
-    /// While it has a pace, transactions are small, and rests follow them.
+    /// While the pacer limits the rate, transactions are small and followed by pauses.
     public var pacer: WritePacer?
     /// Snapshots open at once.
     public var snapshotsMax = 500

@@ -19,7 +19,7 @@ enum ChecksummedValue {
         return UInt32(littleEndian: written) == checksum(content, of: name) ? content : nil
     }
 
-    /// Fills `place`, which is `checksumBytes` longer than `content`.
+    /// Writes the value to `place`, which is `checksumBytes` longer than `content`.
     static func write(
         _ content: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer,
         to place: UnsafeMutableRawBufferPointer

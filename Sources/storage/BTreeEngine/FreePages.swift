@@ -8,13 +8,13 @@ import StorageAPI
 struct FreePages {
     /// Shorter runs are not worth a system call and an extent.
     private static let runPagesMin = 8
-    /// About so many are released under one hold of the write lock, for which checkpoints wait.
+    /// About this many pages are released per hold of the write lock, which blocks checkpoints.
     private static let slicePages = 1 << 18
     private let tree: Tree
 
     init(of tree: Tree) { self.tree = tree }
 
-    /// Waits up to 5 s for readers that still see the pages, then throws an error that passes.
+    /// Waits up to 5 s for readers that still see the pages, then throws a transient error.
     func release() throws(DatabaseError) {
         var info = MDB_envinfo()
         try tree.check(mdb_env_info(tree.environment, &info), "inspect")

@@ -14,8 +14,7 @@ final class Tree: @unchecked Sendable {
     let environment: OpaquePointer
     let database: MDB_dbi
     let pacer: WritePacer?
-    /// Memory that LMDB gives back only when the tree is closed, at most: of the pages that its largest
-    /// transaction changed.
+    /// An upper bound on the memory that LMDB keeps until close, from its largest transaction.
     let keptBytes = Atomic<Int>(0)
 
     init(path: String, options: BTreeOptions) throws(DatabaseError) {
@@ -77,9 +76,8 @@ final class Tree: @unchecked Sendable {
         return content
     }
 
-    /// About the most bytes of pages that a transaction changes which takes `writes` behind the `earlier`
-    /// ones that still wait. Each record changes a page of its own at worst, and deleted ranges take
-    /// their pages one after the other, in the same memory.
+    /// Estimates the most page bytes that a transaction changes for `writes`, after the `earlier`
+    /// ones. Each record may change its own page, while deleted ranges reuse the same memory.
     func changedBytes(by writes: RecentSize, behind earlier: [RecentSize] = []) -> Int {
         var status = MDB_stat()
         guard mdb_env_stat(environment, &status) == 0 else { return 0 }
@@ -116,7 +114,7 @@ final class Tree: @unchecked Sendable {
         return mdb_env_info(environment, &info) == 0 ? UInt64(info.me_mapsize) : .max
     }
 
-    /// Of the file, without its holes.
+    /// The size of the file without its holes.
     var allocatedBytes: UInt64 {
         var (status, file) = (stat(), Int32(-1))
         guard mdb_env_get_fd(environment, &file) == 0, fstat(file, &status) == 0 else {
@@ -165,7 +163,7 @@ final class Tree: @unchecked Sendable {
         return error
     }
 
-    /// More than what is given up where a disk is full, which may have been since the write.
+    /// Exceeds what a node frees on a full disk, which it may have done since the failed write.
     private static let nearlyFullBytes: UInt64 = 128 << 20
 
     private static func open(

@@ -23,7 +23,7 @@ final class TreeCursor: BaseCursor {
         cursor = opened!
     }
 
-    /// Nothing is left of what was deleted.
+    /// Always 0, because the tree keeps no tombstones.
     var deletedCount: Int { 0 }
     var stop: Bytes? { nil }
 

@@ -1,4 +1,5 @@
-// Whether the file of a tree has all its pages. LMDB maps it, and a page behind its end ends the process.
+// Whether the file of a tree has all its pages. LMDB maps it, and a page past its end would crash
+// the process.
 
 import CLMDB
 import Glibc
@@ -8,7 +9,8 @@ struct TreeFile {
 
     init(_ environment: OpaquePointer) { self.environment = environment }
 
-    /// A whole file may end early too: pages that a transaction took and gave back are never written. Those are free.
+    /// Whether the file was truncated. An intact one may also end early, since pages that a
+    /// transaction allocated and freed are never written.
     func isCutShort() -> Bool {
         var (info, tree, file) = (MDB_envinfo(), MDB_stat(), stat())
         var descriptor: Int32 = -1
@@ -23,7 +25,7 @@ struct TreeFile {
         return freePages(from: there) < wanted - there
     }
 
-    /// How many there are from this one on, as far as their list can be read.
+    /// Counts the free pages from `first` on, as far as their list can be read.
     private func freePages(from first: Int) -> Int {
         var (transaction, cursor): (OpaquePointer?, OpaquePointer?) = (nil, nil)
         guard mdb_txn_begin(environment, nil, UInt32(MDB_RDONLY), &transaction) == 0 else {

@@ -30,7 +30,7 @@ extension TreeStore {
         let buffer = UnsafeMutableRawBufferPointer.allocate(
             byteCount: Self.pieceBytes, alignment: 4_096)
         defer { buffer.deallocate() }
-        // What lies behind was never written: the file is as long as the map may become.
+        // The rest was never written, since the file may be as long as the map.
         let end = Int(statistics.diskBytes)
         var offset = 0
         while offset < end {
@@ -53,9 +53,9 @@ extension TreeStore {
 }
 
 extension Tree {
-    /// Checks what is stored behind `name` in the order of names, about `bytesMax` bytes of it. Returns how
-    /// much that was, and its last name, nil at the end. A transaction of its own each time: one for the
-    /// whole tree would keep freed pages from being used for as long as that takes.
+    /// Verifies about `bytesMax` bytes stored after `name`. Returns the bytes checked and the last
+    /// name, or nil at the end. Each call has its own transaction, since a long one would keep
+    /// freed pages from being reused.
     fileprivate func verify(
         behind name: Bytes, bytesMax: Int
     ) throws(DatabaseError) -> (bytes: Int, last: Bytes?) {

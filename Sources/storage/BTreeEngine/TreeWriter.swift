@@ -76,7 +76,8 @@ extension Tree {
         records.next()
     }
 
-    /// Rewrites one bucket with all of its changes, which lie side by side in `records`, and moves behind them.
+    /// Rewrites one bucket with all of its changes, which lie side by side in `records`, and moves
+    /// past them.
     private func mergeBucket(
         _ records: some ChangeCursor, _ transaction: OpaquePointer
     ) throws(DatabaseError) {
@@ -119,7 +120,6 @@ extension Tree {
         try check(code, "write to")
     }
 
-    /// Deletes the records of the tree in `range`.
     private func deleteRange(
         _ range: KeyRange, _ transaction: OpaquePointer
     ) throws(DatabaseError) {
@@ -160,7 +160,7 @@ extension Tree {
                 code = copy.withUnsafeBytes { seekBehind(cursor, $0) }
             } else {
                 code = mdb_cursor_del(cursor, 0)
-                // The cursor now stands on the record behind, or behind the last one of a page.
+                // The cursor is now on the next record, or past the last one of a page.
                 if code == 0 { code = mdb_cursor_get(cursor, &name, &data, MDB_NEXT) }
             }
         }

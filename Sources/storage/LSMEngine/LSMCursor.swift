@@ -9,7 +9,7 @@ import StorageOverlay
 final class LSMCursor: BaseCursor {
     private let store: LSMStore
     private let options: OpaquePointer
-    /// Nil: nobody asks.
+    /// Counts the tombstones that the cursor skips. Nil if no caller needs that.
     private let deleted: LSMDeletionCount?
     @exclusivity(unchecked) private var scan: OpaquePointer?
     @exclusivity(unchecked) private(set) var isValid = false
@@ -17,7 +17,7 @@ final class LSMCursor: BaseCursor {
     @exclusivity(unchecked) private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
     @exclusivity(unchecked) private(set) var stop: Bytes?
 
-    /// Ends `options`. `to` outlives the cursor.
+    /// Takes ownership of `options`. `to` must outlive the cursor.
     init(
         _ store: LSMStore, _ options: OpaquePointer, to: UnsafeRawBufferPointer?,
         passing deletedMax: Int

@@ -20,7 +20,7 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
             readers: readers)
     }
 
-    /// What the `readers` came across.
+    /// The block reads of the `readers` threads.
     public var countsOfReaders: LSMReadCounts { store.countsOfOthers.withLock { $0 } }
 
     /// Recent writes, in percent of what is enough for a table file. Cheap, unlike `statistics`.
@@ -33,6 +33,6 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
         store.slicesExpectedUntil.withLock { $0 = until }
     }
 
-    /// Only checkpoints end that, those that have little or nothing to write.
+    /// Whether compactions are deferred. Only a checkpoint with little to write ends that.
     public var defersCompactions: Bool { store.defersCompactions.load(ordering: .relaxed) }
 }

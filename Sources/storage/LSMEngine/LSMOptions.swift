@@ -27,21 +27,20 @@ public final class LSMCache: @unchecked Sendable {
     deinit { rocksdb_cache_destroy(handle) }
 }
 
-/// A compaction writes all again that its files overlap, so the more files it waits for, the less
-/// is written. Meanwhile they take space, and reads have to look into each. So it waits longer only
-/// while all of this holds.
+/// A compaction rewrites all that its files overlap, so waiting for more files writes less. They
+/// take space and slow down reads meanwhile, so it waits only while all these conditions hold.
 struct CompactionDeferral: Sendable {
-    /// Of keys and values in the last checkpoint: there is much to gain.
+    /// The last checkpoint must have written this much, so that there is much to gain.
     var checkpointBytesMin = 16 << 20
     /// A smaller store is cheap to rewrite.
     var storeBytesMin: UInt64 = 512 << 20
-    /// For the files that wait, and for the larger compaction.
+    /// This much must be free, for the waiting files and for the larger compaction.
     var freeBytesMin: UInt64 = 4 << 30
     /// For so long after `expectSlices`, the first two conditions do not apply.
     var sliceInterval = Nanoseconds.seconds(15)
 }
 
-/// What the background writes of an engine follow.
+/// The rate limiters of an engine's background writes.
 public struct LSMPacers: Sendable {
     /// For checkpoints and slices.
     let tableFiles: WritePacer
@@ -54,11 +53,12 @@ public struct LSMPacers: Sendable {
     }
 }
 
-/// The defaults keep an engine's own memory near 100 MiB, plus the caches.
+/// The options of an LSM engine. The defaults keep an engine's own memory near 100 MiB, plus the
+/// caches.
 public struct LSMOptions: Sendable {
     /// Refuse to start without the files of an earlier run.
     public var expectExisting = false
-    /// Memory of writes that are in no table file yet beyond which `apply` has one written, and waits.
+    /// Beyond this much memory of unflushed writes, `apply` writes a table file and waits.
     public var overlayBytesMax = 96 << 20
     /// Writes that take more memory are divided among several table files.
     public var tableBytesMax = 48 << 20
@@ -68,8 +68,8 @@ public struct LSMOptions: Sendable {
     /// Shared with other engines; nil makes one of `cacheBytes`.
     public var cache: LSMCache?
     public var cacheBytes = 64 << 20
-    /// For small records that were read lately, of this engine alone. RocksDB's own cache of rows would answer what a
-    /// range deletion has removed.
+    /// The size of this engine's cache of small records. RocksDB's own row cache would return
+    /// records that a range deletion has removed.
     public var recordCacheBytes = 0
     /// Table files kept open at once.
     public var openFilesMax = 512

@@ -49,7 +49,7 @@ extension LSMStore {
         }
         if result == RANGEKEEPER_TABLE_WHOLE { return true }
         if result == RANGEKEEPER_TABLE_STOPPED { return false }
-        // A file that is no part of the database any more may be gone, and matters to nobody.
+        // A file that is no longer part of the database may be gone, which is harmless.
         guard liveFiles().contains(name) else { return true }
         let text = String(
             decoding: message.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)

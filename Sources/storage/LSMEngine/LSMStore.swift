@@ -22,19 +22,19 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let cache: LSMCache
     /// RocksDB's settings, which table files are written with.
     private let settings: OpaquePointer
-    /// What writers of table files wait for when the disk is full.
+    /// The handle on which writers of table files wait while the disk is full.
     let patience: OpaquePointer
     private let pacedFiles: PacedFiles?
     private let sampler: StatisticsSampler?
     private let readOptions: OpaquePointer
     private let isEnding = Atomic<Bool>(false)
-    /// The place in RocksDB's order of the last table file that deleted a range.
+    /// The RocksDB sequence number of the last table file that deleted a range.
     let lastRangeDeletion = Atomic<UInt64>(0)
     /// Both change only under the engine's checkpoint lock.
     let defersCompactions = Atomic<Bool>(false)
     let defersForSlices = Atomic<Bool>(false)
     let slicesExpectedUntil = Mutex(Instant.origin)
-    /// Of threads that have read ahead for the owner.
+    /// The read counts of the threads that read ahead for the owner.
     let countsOfOthers = Mutex(LSMReadCounts())
 
     init(path: String, options: LSMOptions) throws(DatabaseError) {
@@ -206,7 +206,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
                 try writeTable(records, deleted, file)
             }
         } catch {
-            // Others get its room.
+            // Delete the file to free its space.
             unlink(file)
             throw error
         }
@@ -243,7 +243,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// All records of the file get the same place in RocksDB's order, where the deletion of a range spares them.
+    /// All records of the file share one sequence number, so its range deletions spare them.
     private func writeTable(
         _ records: some ChangeCursor, _ deleted: [KeyRange], _ file: String
     ) throws(DatabaseError) {
@@ -280,8 +280,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     /// 16 MiB a second.
     private static let bytesPerPause = 160 << 10
 
-    /// What `body` writes waits for room and descriptors. Whatever changes RocksDB's manifest must: it would take a
-    /// lack of them for final.
+    /// Makes the writes of `body` wait for disk space and descriptors. Any change to the manifest
+    /// needs this, because RocksDB would treat such a lack as permanent.
     func patiently<Failure>(
         _ waits: Bool = true, _ body: () throws(Failure) -> Void
     ) throws(Failure) {
@@ -290,9 +290,9 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try body()
     }
 
-    /// Where compactions are behind, each further file makes reads slower: they get time first. Not if they lack
-    /// room: this file may have the deletion that frees it.
-    /// `filesMax`, of level 0: slices wait early, so that they rarely slow down checkpoints.
+    /// Waits for lagging compactions, since each further file slows reads. It does not if they lack
+    /// space, which this file's deletions may free. `filesMax` limits level 0 for slices, which
+    /// wait early so that they rarely delay checkpoints.
     private func awaitCompaction(before bytes: Int, filesMax: Int = .max) {
         var left = bytes / Self.bytesPerPause
         while !isEnding.load(ordering: .relaxed),
@@ -380,7 +380,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         throw DatabaseError(fault(in: message), "\(what) \(path): \(message)")
     }
 
-    /// RocksDB tells what was wrong in words alone.
+    /// Classifies an error by its message, which is all that RocksDB provides.
     static func fault(in message: String) -> StorageFault {
         message.contains("Corruption") ? .damaged : StorageFault(words: message)
     }
@@ -396,6 +396,6 @@ extension KeyRange {
 }
 
 extension UnsafeRawBufferPointer {
-    /// As the C interface takes bytes.
+    /// The bytes as the C interface takes them.
     var characters: UnsafePointer<CChar>? { baseAddress?.assumingMemoryBound(to: CChar.self) }
 }

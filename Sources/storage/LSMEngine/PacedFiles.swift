@@ -7,7 +7,7 @@ import StorageAPI
 /// Answers the calls of `rangekeeper_pacing`, on any thread.
 final class PacedFiles: Sendable {
     private let pacers: LSMPacers
-    /// Whoever releases a file last deletes it, and that may be the event loop.
+    /// The last thread to release a file deletes it, and that may be the event loop.
     private let deleter: PacedDeleter
 
     init(_ pacers: LSMPacers, descriptorsMax: Int) throws(DatabaseError) {

@@ -2,13 +2,12 @@
 
 import KVBase
 
-/// Ranges of keys without a record, as the scans of an engine found them. Deleted records cost a scan almost
-/// as much as others until the engine has tidied up; of a table whose first records are taken out all the
-/// time, as of a queue, they would be passed over again and again.
+/// Key ranges that scans found to have no records. Tombstones cost a scan almost as much as records
+/// until they are compacted, so the head of a queue would otherwise be rescanned forever.
 ///
 /// Invariants: the ranges are in order, not empty, and neither overlap nor touch; their ends are not nil.
 public struct EmptySpans: Sendable {
-    /// A range with fewer deleted records is not worth a note, unless it makes a known one longer.
+    /// A range with fewer tombstones is not recorded, unless it extends a known one.
     public static let deletedMin = 64
     private static let spansMax = 1_024
     /// No range begins or ends at a longer key, so that all of them take some megabytes at most.
@@ -20,7 +19,7 @@ public struct EmptySpans: Sendable {
 
     public var isEmpty: Bool { spans.isEmpty }
 
-    /// Where a scan from `key` may begin instead; nil: there.
+    /// Returns a later key at which a scan from `key` may begin, or nil if there is none.
     public func start(for key: UnsafeRawBufferPointer) -> Bytes? {
         guard let place = place(of: key) else { return nil }
         return spans[place].end
@@ -46,7 +45,7 @@ public struct EmptySpans: Sendable {
         if spans.count > Self.spansMax { spans.removeFirst() }
     }
 
-    /// The batch is applied: where it puts records there is something now.
+    /// Removes the keys that an applied batch has written from the empty ranges.
     public mutating func apply(_ batch: EngineBatch) {
         guard !spans.isEmpty else { return }
         batch.forEachOperation { operation in
@@ -65,7 +64,7 @@ public struct EmptySpans: Sendable {
         }
     }
 
-    /// There may be records anywhere in the range now.
+    /// Forgets the spans in a range that may now have records anywhere.
     public mutating func forget(_ range: KeyRange) { spans.removeAll { $0.overlaps(range) } }
 
     private func place(of key: UnsafeRawBufferPointer) -> Int? {
@@ -75,9 +74,9 @@ public struct EmptySpans: Sendable {
 }
 
 extension Array {
-    /// The first place whose element is behind what is looked for.
+    /// Returns the index of the first element for which `isBehind` holds.
     ///
-    /// Precondition: `isBehind` holds for all elements from some place on, and for none before.
+    /// Precondition: `isBehind` is false up to some index, and true from there on.
     @inlinable
     public func firstPlace(where isBehind: (Element) -> Bool) -> Int {
         var low = 0

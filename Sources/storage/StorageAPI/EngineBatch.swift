@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// One change, its bytes where they lie in the batch.
+/// One change, whose bytes point into the batch.
 public enum EngineOperation {
     case put(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
     case delete(key: UnsafeRawBufferPointer)
@@ -22,9 +22,8 @@ public struct EngineBatch: Sendable {
     private static let headBytes = 9
 
     private var bytes: Bytes = []
-    /// Its operations begin there. What lies before is kept of earlier batches.
+    /// The offset of this batch's operations. Earlier bytes are retained from earlier batches.
     private var start = 0
-    /// Number of operations.
     public private(set) var count = 0
 
     public init() {}
@@ -77,7 +76,7 @@ public struct EngineBatch: Sendable {
         }
     }
 
-    /// Drops what was added since the batch had so many operations and bytes.
+    /// Truncates the batch to an earlier number of operations and bytes.
     public mutating func cut(toCount count: Int, byteCount: Int) {
         precondition(count <= self.count && byteCount <= self.byteCount)
         bytes.removeLast(self.byteCount - byteCount)
@@ -99,7 +98,7 @@ public struct EngineBatch: Sendable {
         return start
     }
 
-    /// Of all batches that are kept.
+    /// The size of all retained batches.
     public var keptByteCount: Int { start }
 
     /// Empties the batch and hands out those that are kept. The next ones get a buffer of their own.
@@ -148,13 +147,13 @@ public struct EngineBatch: Sendable {
     }
 }
 
-/// Batches that an engine has taken, one behind the other.
+/// Batches that an engine has applied, concatenated in one buffer.
 public struct KeptBatches: Sendable {
     fileprivate let bytes: Bytes
 
     public var byteCount: Int { bytes.count }
 
-    /// Calls `body` with the operation at that place. Precondition: one begins there.
+    /// Calls `body` with the operation at offset `place`. Precondition: one begins there.
     public func withOperation<R>(at place: Int, _ body: (EngineOperation) -> R) -> R {
         bytes.withUnsafeBytes { body(EngineBatch.operation(in: $0, at: place).0) }
     }

@@ -2,7 +2,8 @@
 
 import Synchronization
 
-/// Whatever is written of a slice lies below everything that the engine's owner applies after `revoke`.
+/// Lets the owner cancel an ingestion. Whatever was written of the slice lies below everything that
+/// the owner applies after `revoke`.
 public final class IngestPermit: Sendable {
     private let revoked = Atomic<Bool>(false)
 

@@ -55,8 +55,8 @@ public final class PacedDeleter: Sendable {
         thread.finish()
     }
 
-    /// The kernel grants a write lease only on a file that nobody else has open. Breaking the lease sends a signal, so
-    /// one is chosen that is ignored by default.
+    /// The kernel grants a write lease only on a file that is not open elsewhere. Breaking the
+    /// lease sends a signal, so one is chosen that is ignored by default.
     private static func isLastReference(_ file: Int32) -> Bool {
         var status = stat()
         guard fstat(file, &status) == 0, status.st_nlink == 0, fcntl(file, setSignal, SIGURG) == 0,

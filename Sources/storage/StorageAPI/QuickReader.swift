@@ -1,9 +1,9 @@
-// Reading on other threads than the owner's, while that stands still.
+// Reading on other threads while the engine's owner waits.
 
-/// The records that an engine has at hand, for one thread. From its making to its end the owner does nothing with the
-/// engine but use such readers; checkpoints go on.
+/// Reads the records that an engine can find quickly, on one thread. While it exists, the owner
+/// uses the engine only through such readers; checkpoints continue.
 public protocol QuickReader: AnyObject {
-    /// As `EngineReader.get`, and returns what `body` does. False without a call: only the owner can tell, for the
-    /// look-up would be slow, or has failed.
+    /// Like `EngineReader.get`, but returns the result of `body`. Returns false without calling it
+    /// if the look-up would be slow or has failed, which leaves it to the owner.
     func get(_ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> Bool) -> Bool
 }

@@ -6,7 +6,7 @@ import KVBase
 /// Layout of a record: key length and value length (4 bytes each, little-endian), key, value. A deletion has the value
 /// length 0xFFFFFFFF. A sealed block ends with the CRC32C of its records.
 public struct RecordBlock: Sendable {
-    /// Of keys and values. A block may exceed it by its last record.
+    /// The target size of keys and values. A block may exceed it by its last record.
     public static let bytesTarget = 256 << 10
 
     /// A block that outgrows this is likely to be filled.
@@ -34,7 +34,7 @@ public struct RecordBlock: Sendable {
         bytes.removeLast(Self.checksumBytes)
     }
 
-    /// Of keys and values.
+    /// The size of the keys and values.
     public var byteCount: Int { bytes.count - count * Self.headerBytes }
     public var isEmpty: Bool { count == 0 }
     public var firstKey: Bytes? { key(at: 0) }

@@ -7,8 +7,8 @@ public struct Slice: Sendable {
     public typealias Replaces =
         @Sendable (_ stored: UnsafeRawBufferPointer, _ incoming: UnsafeRawBufferPointer) -> Bool
 
-    /// A merge seeks after so many stored records in a row that the slice lacks, so that its cost follows the size of
-    /// the slice, not of the range.
+    /// A merge seeks after this many stored records in a row that the slice lacks, so that its cost
+    /// follows the size of the slice, not of the range.
     private static let mergeStepsMax = 64
 
     /// A record's storage key is this prefix followed by its key in the block.
@@ -26,7 +26,7 @@ public struct Slice: Sendable {
         self.blocks = blocks.filter { !$0.isEmpty }
     }
 
-    /// Of the keys and values in the blocks.
+    /// The size of the keys and values in the blocks.
     public var byteCount: Int { blocks.reduce(0) { $0 + $1.byteCount } }
 
     /// The smallest range of storage keys that contains its records; nil without records.

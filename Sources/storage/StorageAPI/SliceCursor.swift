@@ -4,7 +4,7 @@ import KVBase
 
 /// Changes in key order, as a store writes them. The bytes are valid until the next move.
 public protocol ChangeCursor: AnyObject {
-    /// Precondition of all other members.
+    /// Whether the cursor is at a change, which all other members require.
     var isValid: Bool { get }
     var key: UnsafeRawBufferPointer { get }
     /// Nil: the key is deleted.
@@ -21,7 +21,7 @@ public final class SliceCursor: ChangeCursor {
         start: nil, count: 0)
     @exclusivity(unchecked) public private(set) var value: UnsafeRawBufferPointer?
     public var isInDeletedRange: Bool { false }
-    /// Of the current record, among all records of the slice.
+    /// The index of the current record among all records of the slice.
     @exclusivity(unchecked) private(set) var ordinal = -1
 
     private let prefixCount: Int

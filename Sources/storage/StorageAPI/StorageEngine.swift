@@ -17,9 +17,9 @@ public protocol EngineReader: AnyObject, Sendable {
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError)
 
-    /// As `scan`, for whoever must not be kept for long: gives up once it has passed over about
-    /// `deletedMax` deleted records. Then it returns the last key that it looked at, behind which to go
-    /// on; nil when the range is done or `body` ended the scan.
+    /// Like `scan`, but gives up after skipping about `deletedMax` tombstones. It then returns the
+    /// last key examined, after which to continue. Returns nil if the range is done or `body` ended
+    /// the scan.
     func scan(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, passing deletedMax: Int,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
@@ -36,25 +36,26 @@ public typealias PreparedCheckpoint = @Sendable () throws(DatabaseError) -> Void
 /// batches only, that contains at least everything applied before the last completed `checkpoint`.
 /// A record written in each batch (the applied index) is therefore atomic with the batch's data.
 ///
-/// One thread, the owner, calls `apply`, `get` and `scan`; one other may call `checkpoint` meanwhile.
-/// `statistics` may be asked for by any thread. An engine that threw
-/// `.storageFailed` from `apply` or `checkpoint` is not to be written to again. After a fault that passes
+/// One thread, the owner, calls `apply`, `get` and `scan`; one other may call `checkpoint`
+/// meanwhile. `statistics` may be asked for by any thread. An engine that threw `.storageFailed`
+/// from `apply` or `checkpoint` is not to be written to again. After a transient fault,
 /// `checkpoint` may be called again, and nothing is lost.
 public protocol StorageEngine: EngineReader {
     /// Atomically visible when it returns; durable only after a later `checkpoint`.
     func apply(_ batch: EngineBatch) throws(DatabaseError)
 
-    /// Look-ups take so much time at present that it pays to find out beforehand which keys will be read. For the owner.
+    /// Whether look-ups are currently slow enough to make reading ahead pay. For the owner.
     var wantsReadAhead: Bool { get }
 
-    /// About so many keys it wants at once, then: the quicker look-ups are, the more. For the owner.
+    /// The preferred number of keys per read-ahead, higher for quicker look-ups. For the owner.
     var readAheadCount: Int { get }
 
-    /// May have other threads look the keys up from now on, so that `get` need not wait for one after the other. Changes
-    /// no result. Returns how many they got. For the owner, also with no keys: so the engine learns that gathering them is in vain.
+    /// Lets other threads look the keys up in parallel, which changes no result, and returns how
+    /// many they got. The owner calls it even with no keys, so the engine learns that gathering is
+    /// futile.
     func readAhead(_ wanted: WantedKeys) -> Int
 
-    /// Nil when nothing is at hand. For any thread, while the owner stands still.
+    /// Returns nil if nothing can be read quickly. Any thread may call it while the owner waits.
     func quickReader() -> (any QuickReader)?
 
     /// Makes everything that was applied before the call durable. Blocks for as long as the disk
@@ -68,9 +69,9 @@ public protocol StorageEngine: EngineReader {
     /// Writes a slice durably into the store, below the batches that no checkpoint has written yet. Without `replaces`
     /// its records replace all stored ones. False: the permit was revoked before any record was written; ranges may be partly cleared.
     ///
-    /// Not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest` a read may find either
-    /// version of a record. A lack of room is a fault that passes; an invalid slice is `.malformed`. Blocks, in turn with
-    /// checkpoints; for any thread but the owner's.
+    /// Not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest` a
+    /// read may find either version of a record. A lack of space is a transient fault; an invalid
+    /// slice is `.malformed`. Blocks, in turn with checkpoints; for any thread but the owner's.
     func ingest(
         _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
     ) throws(DatabaseError) -> Bool
@@ -86,14 +87,15 @@ public protocol StorageEngine: EngineReader {
     /// appear in it, but only until a checkpoint has written a later batch.
     func snapshot() throws(DatabaseError) -> any EngineSnapshot
 
-    /// Gives back the disk space of keys whose deletion a checkpoint has written, as far as the engine can. The ranges
-    /// have ends, and may come in any order: many in one call cost far less than each in its own. Blocks for as long as
-    /// the disk takes; on a thread of its own. After an error that passes, some of it may be left to do.
+    /// Gives back the disk space of keys whose deletion a checkpoint has written, as far as the
+    /// engine can. The ranges have ends, and may come in any order: many in one call cost far less
+    /// than each in its own. Blocks for as long as the disk takes; on a thread of its own. After a
+    /// transient error, some of it may be left to do.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
 
-    /// As much of that as takes no room, at once, of keys that are deleted and never written or read again. On the
-    /// thread of `reclaim`. An open view either keeps the range, or its reads there throw a transient error; what such
-    /// a read has passed to its closure is then invalid.
+    /// The part of `reclaim` that needs no disk space, for deleted keys that are never used again.
+    /// Call it on the same thread. An open view either keeps the range, or its reads there throw a
+    /// transient error, which invalidates what they passed to their closure.
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
 
     /// Reads what is on disk and checks it against its checksums, as far as the engine has any. False
@@ -102,13 +104,13 @@ public protocol StorageEngine: EngineReader {
     /// `close`.
     func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool
 
-    /// So much waits for the disk that a further batch might have to wait too. To be asked before batches that can:
-    /// each time, for it also tells for how long writes are held back.
+    /// Whether so much is unflushed that another batch might block. Ask before each batch that can
+    /// wait, since the calls also measure how long writes are held back.
     var isHeldUp: Bool { get }
 
     var statistics: EngineStatistics { get }
 
-    /// Nobody waits for room any more: what lacks it fails. The last call but `close`.
+    /// Makes writes fail instead of waiting for disk space. Only `close` may follow.
     func endWaiting()
 
     /// Releases files and memory. Promises nothing about what no checkpoint made durable. No call
@@ -136,7 +138,7 @@ public enum WriteStallReason: UInt8, CaseIterable, Sendable {
     public var name: String { self == .pendingCompaction ? "pending_compaction" : "\(self)" }
 }
 
-/// For how long, by reason.
+/// The time for which writes were stalled, by reason.
 public struct WriteStallTimes: Hashable, Sendable {
     private var times = [Nanoseconds](repeating: .zero, count: WriteStallReason.allCases.count)
 
@@ -162,13 +164,13 @@ public struct EngineStatistics: Hashable, Sendable {
     public var memoryBytes: UInt64 = 0
     /// Bytes applied and not yet on disk: what a checkpoint would write.
     public var unflushedBytes: UInt64 = 0
-    /// The same in percent of the amount at which the engine is held up; of several engines, the highest.
+    /// The unflushed bytes in percent of the stall limit. For several engines, the highest.
     public var memtablePercent = 0
     /// Operations in the batches applied since the engine was opened.
     public var appliedChanges: UInt64 = 0
     /// Identifies the view that has been open for longest. It is not part of a sum of engines.
     public var oldestView: UInt64?
-    /// What waits for a checkpoint makes reads slower.
+    /// Whether unflushed writes have begun to slow down reads.
     public var isCheckpointDue = false
     /// Bytes that wait for compaction; 0 where there is none.
     public var compactionPendingBytes: UInt64 = 0
@@ -178,7 +180,7 @@ public struct EngineStatistics: Hashable, Sendable {
     public var fileOpens: UInt64 = 0
     /// Writes are being slowed down because the disk does not keep up.
     public var isSlowed = false
-    /// Writes stand still because the disk does not keep up.
+    /// Whether writes are stopped because the disk does not keep up.
     public var isStopped = false
     /// How long writes were held back for that, ever since the engine was opened.
     public var stallTimes = WriteStallTimes()
@@ -189,12 +191,12 @@ public struct EngineStatistics: Hashable, Sendable {
 
     public init() {}
 
-    /// The rest of its files is what was deleted or rewritten since, or free.
+    /// The live bytes in the engine's files. The rest is deleted, overwritten or free.
     public var liveBytesOnDisk: UInt64 {
         min(diskBytes, liveBytes - min(liveBytes, unflushedBytes))
     }
 
-    /// Both engines together.
+    /// Adds another engine's statistics to these.
     public mutating func add(_ other: EngineStatistics) {
         liveBytes += other.liveBytes
         diskBytes += other.diskBytes
@@ -225,14 +227,13 @@ extension StorageEngine {
     public func quickReader() -> (any QuickReader)? { nil }
     public func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? { nil }
 
-    /// There may be nothing that is given back without room.
+    /// By default, an engine frees nothing this way.
     public func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
     ) throws(DatabaseError) {}
 }
 
 extension EngineReader {
-    /// The value of `key`, copied.
     public func value(of key: Bytes) throws(DatabaseError) -> Bytes? {
         try key.withRawBytes { (key) throws(DatabaseError) in
             try get(key) { $0.map { Bytes($0) } }

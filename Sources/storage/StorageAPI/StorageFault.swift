@@ -13,7 +13,7 @@ extension StorageFault {
             }
     }
 
-    /// For libraries that tell what was wrong in words alone.
+    /// Classifies an error by its message, for libraries that provide nothing else.
     public init(words: String) {
         let passing = [ENOSPC, EDQUOT, EMFILE, ENFILE, ENOMEM].first {
             words.contains(String(cString: strerror($0)))

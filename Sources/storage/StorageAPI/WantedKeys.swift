@@ -4,10 +4,10 @@ import KVBase
 
 /// Keys in the order in which they will be read, in parts: the keys of one part are read in one go.
 public struct WantedKeys: Sendable {
-    /// All keys, one behind the other, and where each ends.
+    /// All keys concatenated, and the end offset of each.
     @usableFromInline var bytes: Bytes = []
     @usableFromInline var ends: [Int] = []
-    /// Of keys in the parts that have ended.
+    /// The number of keys in the finished parts.
     public private(set) var count = 0
 
     public init() {}

@@ -3,8 +3,9 @@
 import Glibc
 import Synchronization
 
-/// A paced writer syncs after every `stepBytes`, and then rests in proportion to the time that the sync took. The event
-/// loop sets the pace, and any number of threads follow it. A new pacer paces nothing.
+/// Rate-limits background writes. A paced writer syncs after every `stepBytes`, and then rests in
+/// proportion to the time that the sync took. The event loop sets the pace, and any number of
+/// threads follow it. A new pacer paces nothing.
 ///
 /// It really sleeps, by the real clock, so a simulation must never set a pace.
 public final class WritePacer: Sendable {
@@ -55,8 +56,9 @@ public final class WritePacer: Sendable {
     /// How many steps have been paced.
     public var syncCount: Int { state.withLock { $0.syncCount } }
 
-    /// Blocks the calling writer, which has just synced `bytes` in `duration`. A writer that nobody waits for also
-    /// passes the CPU time of the step, and rests in proportion to that, regardless of the minimum rate.
+    /// Blocks the calling writer, which has just synced `bytes` in `duration`. A background writer
+    /// also passes the CPU time of the step, and rests in proportion to that, regardless of the
+    /// minimum rate.
     public func rest(
         afterSyncing bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero
     ) {

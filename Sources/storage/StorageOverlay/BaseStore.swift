@@ -10,8 +10,8 @@ public protocol BaseReader: AnyObject, Sendable {
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R
 
-    /// Lends a cursor that stands nowhere yet. It need not go further than `to`, and may give up once it has
-    /// passed over about `deletedMax` deleted records.
+    /// Lends an unpositioned cursor. It need not go beyond `to`, and may give up after skipping
+    /// about `deletedMax` tombstones.
     func withCursor(
         to: UnsafeRawBufferPointer?, passing deletedMax: Int,
         _ body: (any BaseCursor) throws(DatabaseError) -> Void
@@ -38,7 +38,7 @@ public protocol BaseState: BaseReader {
     func release()
 }
 
-/// The engine's owner reads, one other thread writes; the rest is for any thread.
+/// The on-disk store below the overlay. The owner reads, and one other thread writes.
 public protocol BaseStore: BaseReader {
     /// A state for any thread, one at a time.
     func state() throws(DatabaseError) -> any BaseState
@@ -46,8 +46,8 @@ public protocol BaseStore: BaseReader {
     /// Lends the present records to a thread that is not the owner's, for a moment.
     func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError)
 
-    /// Makes the changes durable, all of them or none. After a fault that passes they may be written again. The
-    /// owner does not wait for room.
+    /// Makes the changes durable atomically. They may be written again after a transient fault. The
+    /// owner's thread does not wait for disk space.
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError)
 
     /// Does the slow work before `write` that need not keep checkpoints waiting.
@@ -59,19 +59,20 @@ public protocol BaseStore: BaseReader {
     /// Makes a valid slice durable; after an error, a prefix of it. Does not wait for room.
     func write(_ slice: Slice) throws(DatabaseError)
 
-    /// A checkpoint has written so many bytes of keys and values, or none. On its thread.
+    /// Called on the checkpoint's thread after it has written `bytes` of keys and values, possibly
+    /// 0.
     func didCheckpoint(bytes: Int) throws(DatabaseError)
 
-    /// Whether writes that came behind `earlier` ones are as many as should be written at once.
+    /// Whether `writes`, following `earlier` ones, have reached the size to write at once.
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool
 
-    /// A write waits for room or descriptors.
+    /// Whether a write is waiting for disk space or descriptors.
     var lacksRoom: Bool { get }
 
     /// Why it takes no writes at present, or only slowly; nil: it does.
     var obstacle: WriteStallReason? { get }
 
-    /// As those of `StorageEngine`.
+    /// This and the following methods behave like those of `StorageEngine`.
     func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]?
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)

@@ -3,8 +3,8 @@
 import KVBase
 import StorageAPI
 
-/// Invariants: the parts are in order, not empty, and do not overlap; their ends are not nil. Where ranges
-/// overlapped the newest counts.
+/// Deleted key ranges. The parts are in order, not empty, and do not overlap; their ends are not
+/// nil. Where ranges overlapped the newest counts.
 public struct DeletedRanges: Sendable {
     struct Part: Sendable {
         var range: KeyRange
@@ -19,7 +19,6 @@ public struct DeletedRanges: Sendable {
     public var isEmpty: Bool { parts.isEmpty }
     public var ranges: some Sequence<KeyRange> { parts.lazy.map(\.range) }
 
-    /// The part that holds `key`.
     func part(around key: UnsafeRawBufferPointer) -> Part? {
         guard !parts.isEmpty else { return nil }
         let next = parts.firstPlace { compareBytes($0.range.start, key) > 0 }

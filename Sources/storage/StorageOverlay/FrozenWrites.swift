@@ -3,7 +3,7 @@
 import KVBase
 import StorageAPI
 
-/// For any thread. Keeps the memory of its records.
+/// An immutable view of recent writes, for any thread. It keeps its records' memory alive.
 public struct FrozenWrites: Sendable {
     let runs: [SortedRun]
     public let deleted: DeletedRanges
@@ -34,7 +34,7 @@ public final class RecentCursor: ChangeCursor {
 
     private let layers: [FrozenWrites]
     private let deletesRanges: Bool
-    /// A heap: the next record is in front, and none is behind those at twice its place plus 1 and 2.
+    /// A binary min-heap with the next record in front.
     private let heads: UnsafeMutablePointer<Head>
     @exclusivity(unchecked) private var count = 0
 

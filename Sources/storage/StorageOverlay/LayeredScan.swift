@@ -2,8 +2,7 @@
 
 import KVBase
 
-/// The store may be newer than the writes were: then it holds what they say, and reading them above it gives the same
-/// answers.
+/// Scans recent writes above a store. The store may already contain them, which changes no result.
 struct LayeredScan {
     /// The newest first.
     let layers: [FrozenWrites]
@@ -38,7 +37,7 @@ struct LayeredScan {
         let recent = RecentCursor(layers, from: from)
         var deleted = 0
         defer { if first == nil { deletedInFront = deleted + base.deletedCount } }
-        /// False: the scan ends here.
+        /// Passes a record to the caller. Returns false if the scan ends here.
         func give(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
             if first == nil {
                 first = Bytes(key)

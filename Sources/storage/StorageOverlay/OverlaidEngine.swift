@@ -13,11 +13,11 @@ import Threads
 
 /// How much may be in memory.
 public struct OverlayBounds: Sendable {
-    /// Of writes that the store lacks. Beyond it `apply` has the store take some, and waits.
+    /// The limit on unflushed writes. Beyond it, `apply` flushes some to the store and waits.
     public var bytesMax: Int
-    /// Beyond it whoever can is to wait with further batches. The rest is for those who cannot.
+    /// Beyond this, callers that can wait must do so. The rest is for those that cannot.
     var heldUpBytes: Int { bytesMax - bytesMax / 6 }
-    /// For records that were read from the store, beside that.
+    /// The additional memory for records that were read from the store.
     public var cacheBytes: Int
 
     public init(bytesMax: Int, cacheBytes: Int = 0) {
@@ -32,9 +32,9 @@ public struct OverlayBounds: Sendable {
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct Layers {
         var recent = RecentLayers()
-        /// The store had no room for the last ones.
+        /// Whether the last flush failed for lack of disk space.
         var lacksRoom = false
-        /// The first failure of a checkpoint that does not pass; final.
+        /// The first permanent failure of a checkpoint.
         var failure: DatabaseError?
         var stalls = StallClock()
         /// How many closed layers the store has taken since the engine was opened.
@@ -56,11 +56,11 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private var emptySpans = EmptySpans()
     private let cache: RecordCache?
     private let ahead: ReadAhead?
-    /// Of the owner's read that is under way.
+    /// The layers that the owner's current read sees.
     @exclusivity(unchecked) private var view: RecentLayers?
     private let isClosed = Atomic<Bool>(false)
 
-    /// `readers`: they help the owner to read ahead; without them nothing is.
+    /// `readers` help the owner to read ahead. Without them, there is no read-ahead.
     public init(above base: any BaseStore, _ bounds: OverlayBounds, readers: Helpers? = nil) {
         ahead = readers.map { ReadAhead($0, in: base) }
         self.base = base
@@ -96,7 +96,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     }
 
     private func makeRoom() throws(DatabaseError) {
-        // Where the store has no room either, nobody knows how long that takes.
+        // If the store has no space either, the wait could be unbounded.
         guard !lacksRoom else { return }
         layers.withLock { $0.stalls.begin(base.obstacle ?? .memtables) }
         defer { layers.withLock { $0.stalls.end() } }
@@ -111,7 +111,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
                 if done == nil { usleep(Self.pauseMicroseconds) }
             }
         } catch {
-            // Of a fault that passes: the batch is taken, and whoever makes checkpoints tries again.
+            // After a transient fault the batch is still accepted, and the next checkpoint retries.
             guard error.fault?.isPassing == true else { throw error }
         }
     }
@@ -120,7 +120,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     public final func checkpoint() throws(DatabaseError) {
         try checkpointing.withLock { (_) throws(DatabaseError) in
-            // First what was left: while there is no room, the newest changes stay together.
+            // Write the leftovers first, so the newest changes stay together while space is short.
             var bytes = try writeClosed(waitsForRoom: true)
             layers.withLock { $0.closeActive() }
             bytes += try writeClosed(waitsForRoom: true)
@@ -140,9 +140,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         }
     }
 
-    /// Has the store take what is closed now, the oldest first. On an error the rest stays, readable as before.
-    /// What is closed meanwhile is for the next checkpoint: this one might never end. Returns the bytes of keys and
-    /// values. It stops early once `Layers.writtenCount` has reached `end`.
+    /// Flushes the layers that are closed now, oldest first, and returns their key and value bytes.
+    /// After an error the rest stays readable. Layers closed meanwhile wait for the next
+    /// checkpoint, so that this one ends. It stops early once `Layers.writtenCount` reaches `end`.
     private func writeClosed(waitsForRoom: Bool, until end: Int = .max) throws(DatabaseError) -> Int
     {
         let found: Result<Int, DatabaseError> = layers.withLock { layers in
@@ -163,7 +163,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
                 }
                 throw error
             }
-            // Its memory is given back behind the lock.
+            // Its memory is freed after the lock is released.
             let written = layers.withLock { layers in
                 layers.lacksRoom = false
                 layers.writtenCount += 1
@@ -400,12 +400,12 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     }
 }
 
-/// For how long writes were held back.
+/// Measures how long writes were held back.
 private struct StallClock {
     private(set) var times = WriteStallTimes()
     private var began: (time: ContinuousClock.Instant, reason: WriteStallReason)?
 
-    /// Unless it is under way.
+    /// Starts a stall, unless one is already being measured.
     mutating func begin(_ reason: WriteStallReason) {
         if began == nil { began = (.now, reason) }
     }

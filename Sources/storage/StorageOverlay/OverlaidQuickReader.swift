@@ -5,8 +5,8 @@ import StorageAPI
 import Threads
 
 final class OverlaidQuickReader: QuickReader {
-    /// The store is asked while its look-ups have taken no more than this each, and `slack` beside. Slower ones go to the
-    /// owner, who thereby learns to read ahead.
+    /// The store is used while look-ups average at most this, plus `slack`. Slower ones go to the
+    /// owner, which thereby learns to read ahead.
     static let lookUpMax = Nanoseconds.microseconds(5)
     static let slack = Nanoseconds.microseconds(50)
 

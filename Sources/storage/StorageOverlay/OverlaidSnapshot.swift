@@ -4,7 +4,7 @@ import KVBase
 import StorageAPI
 import Synchronization
 
-/// Keeps the recent writes of its moment, and a state of the store below.
+/// Keeps the recent writes as of its creation, and a state of the store below.
 final class OverlaidSnapshot: EngineSnapshot {
     private let writes: [FrozenWrites]
     private let base: any BaseState

@@ -4,17 +4,17 @@ import KVBase
 import StorageAPI
 import Threads
 
-/// Invariant: what it hands out of a key is what the engine has. A round gets only keys that no recent write has, so no
-/// checkpoint changes them in the store; and it gives up those of every later batch. The engine's owner alone uses it.
+/// Looks keys up ahead for the engine's owner. Its results always match the engine: a round gets
+/// only keys without recent writes, and drops those that a later batch writes.
 final class ReadAhead {
-    /// While a helper is at a key, the owner looks up so many later ones at most: its turn has to end.
+    /// While a helper reads a key, the owner looks up at most this many others, to bound its turn.
     private static let laterKeysMax = 4
 
     @exclusivity(unchecked) private(set) var pace: ReadAheadPolicy
     private let helpers: Helpers
     private let base: any BaseStore
     @exclusivity(unchecked) private var last: (round: ReadRound, threads: Int)?
-    /// Of the look-ups since it began.
+    /// The longest look-up since it began.
     private var longest = Nanoseconds.zero
 
     init(_ helpers: Helpers, in base: any BaseStore) {
@@ -40,7 +40,7 @@ final class ReadAhead {
         return round.count
     }
 
-    /// Memory is fetched for all keys before it is looked at for one.
+    /// Prefetches memory for all keys before it examines any.
     private static func keys(
         of wanted: WantedKeys, unlessIn recent: RecentLayers, _ cache: RecordCache?
     ) -> [ReadRound.Key] {
@@ -80,7 +80,7 @@ final class ReadAhead {
         longest = max(longest, time)
     }
 
-    /// The engine has taken a batch.
+    /// Drops the results for keys that an applied batch has changed.
     func follow(_ batch: EngineBatch) {
         guard let round = last?.round else { return }
         // No next round would give its memory back.

@@ -2,22 +2,22 @@
 
 import KVBase
 
-/// Adapts to recent lookup latency, so it needs no knowledge of the disk or caches.
+/// Decides when to read ahead, from recent look-up latency rather than knowledge of the disk.
 struct ReadAheadPolicy {
     /// A look-up that takes longer has waited behind too many others.
     static let lookUpMax = Nanoseconds.milliseconds(20)
-    /// Quicker ones cost less than to hand them over.
+    /// Quicker look-ups cost less than handing them to another thread.
     static let lookUpMin = Nanoseconds.microseconds(3)
-    /// About the processor time of one that reads a file. What it takes beyond that, it waits.
+    /// The approximate CPU time of a look-up that reads a file. Any further time is waiting.
     static let lookUpWork = Nanoseconds.microseconds(20)
     /// The least work for which a thread is woken.
     static let shareMin = Nanoseconds.microseconds(200)
-    /// Of look-ups, that a round is to have: a share for each of 20 threads.
+    /// The look-up time that a round should contain: a share for each of 20 threads.
     static let roundWork = shareMin * 20
-    /// Of look-ups, for each time that keys are gathered: a few slow ones do not make all the quick ones pay for that.
+    /// The look-up time that justifies gathering keys, so that a few slow ones do not tax the rest.
     static let gatheringPrice = Nanoseconds.microseconds(200)
     static let creditMax = Nanoseconds.milliseconds(10)
-    /// About so many look-ups make up `average`.
+    /// The approximate number of look-ups that make up `average`.
     private static let memory: UInt64 = 64
 
     private let processors: Int
@@ -43,7 +43,7 @@ struct ReadAheadPolicy {
 
     mutating func didGather() { credit = credit - min(credit, Self.gatheringPrice) }
 
-    /// With the owner's. Below 2 the keys are best looked up as they are needed.
+    /// Returns the number of threads, including the owner's. Below 2, reading ahead does not pay.
     func threads(for keys: Int) -> Int {
         let useful = max(processors, Int(average.count / Self.lookUpWork.count))
         return min(threadsMax, useful, keys, keys * Int(average.count) / Int(Self.shareMin.count))

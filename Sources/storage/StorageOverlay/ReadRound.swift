@@ -5,12 +5,12 @@ import StorageAPI
 import Synchronization
 import Threads
 
-/// For any thread.
+/// One batch of parallel look-ups, which any thread may use.
 final class ReadRound: Sendable {
     /// One of the wanted keys, and its `HashedKey.hash`.
     typealias Key = (place: Int, hash: Int)
 
-    /// Of values, beyond which no further look-up begins.
+    /// No further look-up begins once the values found reach this size.
     static let bytesMax = 4 << 20
 
     /// In the order in which they will be read.
@@ -19,7 +19,7 @@ final class ReadRound: Sendable {
     private let next = Atomic<Int>(0)
     private let byteCount: Atomic<Int>
 
-    /// Each of the keys counts once. Takes over what `former` has begun of them: a turn may have ended in its midst.
+    /// Counts each key once, and adopts the look-ups that `former` began before its turn ended.
     init(_ keys: [Key], of wanted: WantedKeys, after former: ReadRound?) {
         var byHash = [Int: SharedLookUp](minimumCapacity: keys.count)
         var heldBytes = 0
@@ -42,7 +42,7 @@ final class ReadRound: Sendable {
         byteCount = Atomic(heldBytes)
     }
 
-    /// Of the look-ups that it has not taken over.
+    /// The number of look-ups, not counting adopted ones.
     var count: Int { lookUps.count }
 
     var hasMore: Bool {
@@ -56,7 +56,7 @@ final class ReadRound: Sendable {
         byHash[key.hash].flatMap { compareBytes($0.key, key.bytes) == 0 ? $0 : nil }
     }
 
-    /// False when there is none, or it fails: whoever reads the key meets the error, and knows what to do about it.
+    /// Returns false if no key is left or the look-up fails. The key's reader then meets the error.
     func lookUpNext(in reader: any BaseReader) -> Bool {
         guard let lookUp = beginNext() else { return false }
         let began = Instant.monotonic

@@ -1,12 +1,12 @@
 // All writes that a store lacks.
 
-/// The sets of recent writes that a read sees. Other sets make another one: so a read holds one reference.
+/// The layers of recent writes that a read sees. It is immutable, so a read needs one reference.
 ///
 /// `@unchecked`: see `RecentWrites`.
 final class RecentLayers: @unchecked Sendable {
     typealias Closed = [(writes: RecentWrites, size: RecentSize)]
 
-    /// Takes the next batch.
+    /// The layer that receives the next batch.
     let active: RecentWrites
     /// The newest first.
     let closed: Closed
@@ -23,7 +23,7 @@ final class RecentLayers: @unchecked Sendable {
         return RecentLayers(closed: [(active, active.size)] + closed)
     }
 
-    /// The store has taken the oldest.
+    /// Returns the layers without the oldest, which the store has taken.
     func droppingOldest() -> RecentLayers {
         RecentLayers(active: active, closed: closed.dropLast())
     }

@@ -4,7 +4,7 @@ import KVBase
 
 /// One change: a value, or that the key was deleted. Its memory belongs to a `RecordMemory`.
 ///
-/// Layout: place in the order of changes, length of the key, length of the value (4 bytes each), key, value.
+/// Layout: sequence number, length of the key, length of the value (4 bytes each), key, value.
 struct RecentRecord: @unchecked Sendable {
     private static let headBytes = 12
     private static let isDeletion = UInt32.max
@@ -26,7 +26,6 @@ struct RecentRecord: @unchecked Sendable {
             start: address + Self.headBytes + keyCount, count: Int(count))
     }
 
-    /// Of key and value.
     var byteCount: Int { keyCount + (value?.count ?? 0) }
 
     private var keyCount: Int { Int(address.load(fromByteOffset: 4, as: UInt32.self)) }
@@ -49,7 +48,7 @@ struct RecentRecord: @unchecked Sendable {
     }
 }
 
-/// Memory that is handed out once and never moves. Whoever holds the segments may read what is in them.
+/// An arena whose memory never moves. Any holder of its segments may read them.
 struct RecordMemory {
     final class Segment: @unchecked Sendable {
         let start: UnsafeMutableRawPointer
@@ -73,7 +72,7 @@ struct RecordMemory {
         let rounded = (count + 3) & ~3
         byteCount += rounded
         if rounded > left {
-            // A large record has a segment of its own, and the one at hand goes on behind it.
+            // A large record gets its own segment, and the current segment stays in use.
             let isLarge = rounded > Self.segmentBytes / 4
             let segment = Segment(byteCount: isLarge ? rounded : Self.segmentBytes)
             segments.append(segment)

@@ -4,23 +4,23 @@ import CPrefetch
 import KVBase
 import StorageAPI
 
-/// What is known of a key.
+/// The result of looking a key up in recent writes.
 enum RecentAnswer {
     /// Valid as long as the writes are held.
     case value(UnsafeRawBufferPointer)
     /// Deleted here: what is older does not count.
     case deleted
-    /// Nothing: what is older knows.
+    /// The key has no change here, so older layers decide.
     case unknown
 }
 
-/// What a store has to take, but for what later changes replaced.
+/// The size of the writes that a store must take, without those that later changes replaced.
 public struct RecentSize: Hashable, Sendable {
     /// Keys with a value or a deletion.
     public var keys = 0
-    /// Of these keys and their values.
+    /// The size of these keys and their values.
     public var byteCount = 0
-    /// In use, with what was replaced.
+    /// The memory in use, including replaced changes.
     public var memoryBytes = 0
 
     public init(keys: Int = 0, byteCount: Int = 0, memoryBytes: Int = 0) {
@@ -28,10 +28,10 @@ public struct RecentSize: Hashable, Sendable {
     }
 }
 
-/// A key with its place in any `RecentWrites`.
+/// A key with its hash, which is valid for every `RecentWrites`.
 struct HashedKey {
     let bytes: UnsafeRawBufferPointer
-    /// Reseeded by each process, so that nobody can choose keys that meet.
+    /// The hash is seeded per process, so that clients cannot choose colliding keys.
     let hash: Int
 
     init(_ bytes: UnsafeRawBufferPointer) {
@@ -44,8 +44,8 @@ struct HashedKey {
     init(_ bytes: UnsafeRawBufferPointer, hash: Int) { (self.bytes, self.hash) = (bytes, hash) }
 }
 
-/// Changes are appended to memory that never moves, and a hash table leads from a key to its newest one. They are
-/// sorted a run at a time as they come, so that neither a list nor a write-out has to sort all of them.
+/// A memtable. Changes are appended to an arena, and a hash table maps each key to its newest one.
+/// They are sorted in runs as they arrive, so neither a scan nor a flush has to sort them all.
 ///
 /// The owner alone calls `apply` and `find`; `freeze` does not disturb `find`, but excludes `apply` and other
 /// calls of `freeze`.
@@ -59,7 +59,7 @@ public final class RecentWrites: @unchecked Sendable {
     private static let slotsMin = 1_024
     private static let addedMax = 32
 
-    /// A power of two; a third of them is free.
+    /// The hash table. Its size is a power of two, and a third of it is free.
     private var slots: UnsafeMutableBufferPointer<Slot>
     private var keys = 0
     private var liveBytes = 0
@@ -110,8 +110,7 @@ public final class RecentWrites: @unchecked Sendable {
         if added.count == Self.addedMax { enterAdded() }
     }
 
-    /// A slot and the record that it names are seldom in the processor's cache. Asked for together, those of many
-    /// keys come in little more time than those of one.
+    /// Inserts the added records. Prefetching their slots together hides most of the cache misses.
     private func enterAdded() {
         for (_, hash) in added {
             let slot = slots[hash & (slots.count - 1)]
@@ -137,7 +136,7 @@ public final class RecentWrites: @unchecked Sendable {
 
     // MARK: Reading
 
-    /// The key will be looked for soon.
+    /// Prefetches the slot of a key that will be looked up soon.
     func prefetch(_ key: HashedKey) {
         rangekeeper_prefetch(slots.baseAddress! + (key.hash & (slots.count - 1)))
     }
@@ -154,7 +153,7 @@ public final class RecentWrites: @unchecked Sendable {
         return deleted.part(around: key) == nil ? .unknown : .deleted
     }
 
-    /// Everything up to now, for any thread.
+    /// Returns an immutable view of all writes so far, for any thread.
     public func freeze() -> FrozenWrites {
         sort()
         return FrozenWrites(runs: runs, deleted: deleted, size: size, memory: memory.segments)
@@ -162,7 +161,7 @@ public final class RecentWrites: @unchecked Sendable {
 
     // MARK: Helpers
 
-    /// Runs that lists made short are joined, each with one that is not much longer.
+    /// Sorts new records into a run, and merges short runs with ones of similar length.
     private func sort() {
         guard !unsorted.isEmpty else { return }
         var run = SortedRun(sorting: unsorted)

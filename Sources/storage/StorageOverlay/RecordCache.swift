@@ -6,38 +6,38 @@ import KVBase
 import StorageAPI
 import Synchronization
 
-/// Records lie one behind the other in a ring, so that the oldest give way and nothing is ever freed. An index of small
-/// buckets leads to them; a full bucket forgets its oldest. So keys that meet cost look-ups in the store, and no more.
+/// A cache of small records in a ring buffer, which overwrites the oldest. An index of small
+/// buckets finds them, and a full bucket forgets its oldest, so collisions only cause misses.
 ///
-/// Invariant: what it has of a key is what the engine has, for it hears of every batch and slice. The engine's owner alone uses
-/// it, but for `usage` and quick readers.
+/// Invariant: its entries match the engine, since it sees every batch and slice. Only the engine's
+/// owner uses it, except for `usage` and quick readers.
 final class RecordCache {
     private struct Slot {
         var hash: UInt64
-        /// In all that was ever written to the ring.
+        /// The record's offset among all bytes ever written to the ring.
         var position: Int
     }
 
-    /// Of key and value. To copy a larger one costs about as much as to look it up, and pushes many out.
+    /// The size limit of a cached record. A larger one is as costly to copy as to look up.
     static let recordBytesMax = 4 << 10
     private static let bytesMin = 64 << 10
     /// The lengths of key and value.
     private static let headBytes = 4
-    /// Two lines of the processor's cache, which it fetches together. With one, more keys lose their place while the
-    /// ring has room.
+    /// A bucket fills two CPU cache lines, which are fetched together. With one, more keys would be
+    /// evicted while the ring still has space.
     private static let bucketSlots = 8
     /// The index has an eighth of the memory.
     private static let bytesPerBucket = 8 * bucketSlots * MemoryLayout<Slot>.stride
 
-    /// So many deleted ranges are remembered, and so many bytes of them; with more the cache starts
-    /// over.
+    /// The most deleted ranges, and bytes of them, that are tracked. Beyond that the cache is
+    /// cleared.
     static let deletionsMax = 4_096
     private static let deletedBytesMax = 1 << 20
 
     private let memory: UnsafeMutableRawBufferPointer
     private let slots: UnsafeMutableBufferPointer<Slot>
     private let ring: UnsafeMutableRawBufferPointer
-    /// Where the next record is written. It begins at a full round, so that a slot of zeros names none.
+    /// Where the next record is written. It starts after one lap, so that a zeroed slot is invalid.
     @exclusivity(unchecked) private var head: Int
     /// Records before it are overwritten, or forgotten.
     @exclusivity(unchecked) private var tail: Int
@@ -65,7 +65,7 @@ final class RecordCache {
 
     deinit { munmap(memory.baseAddress, memory.count) }
 
-    /// Reads that it has answered, and the most memory that it can have touched. For any thread.
+    /// The number of hits, and an upper bound on the memory touched. For any thread.
     var usage: (hits: UInt64, memoryBytes: Int) {
         (hits.load(ordering: .relaxed), usedBytes.load(ordering: .relaxed))
     }
@@ -79,15 +79,15 @@ final class RecordCache {
         return value
     }
 
-    /// The same without counting it: this writes nothing.
+    /// Like `value(of:)`, but writes nothing, not even the hit count.
     func peek(_ key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         find(key).map { UnsafeRawBufferPointer($0.value) }
     }
 
-    /// Of a quick reader, at its end.
+    /// Adds the hits of a quick reader when it ends.
     func count(hits count: UInt64) { hits.add(count, ordering: .relaxed) }
 
-    /// The key will be looked for soon.
+    /// Prefetches the bucket of a key that will be looked up soon.
     func prefetch(_ key: UnsafeRawBufferPointer) {
         guard head > tail, key.count <= Self.recordBytesMax else { return }
         let bucket = bucket(of: stableHash(key))
@@ -148,7 +148,7 @@ final class RecordCache {
             memory.count - ring.count + min(ring.count, head - ring.count), ordering: .relaxed)
     }
 
-    /// The engine has taken a batch. `isLent`: somebody still looks at a value, which must stay as it is.
+    /// Applies a batch. `isLent` means that a caller still reads a value, which must not change.
     func follow(_ batch: EngineBatch, isLent: Bool) {
         guard head > tail else { return }
         batch.forEachOperation { if case .put(let key, _) = $0 { prefetch(key) } }

@@ -8,13 +8,13 @@ final class SharedLookUp: Sendable {
     struct Finding {
         /// Nil: there is no record.
         var value: Bytes?
-        /// That the look-up took.
+        /// The time that the look-up took.
         var time: Nanoseconds
     }
 
     private enum Stage {
         case open
-        /// With what the owner waits on, once it does.
+        /// The look-up is running. The semaphore is set once the owner waits for it.
         case underWay(Semaphore?)
         case found(Finding)
         /// It was taken, or is left to the owner.
@@ -28,7 +28,7 @@ final class SharedLookUp: Sendable {
 
     var isUnderWay: Bool { stage.withLock { if case .underWay = $0 { true } else { false } } }
 
-    /// Of the value that waits to be taken; nil when none does, or is about to.
+    /// The size of the value that waits to be taken, or nil if none does or is about to.
     var heldByteCount: Int? {
         stage.withLock { stage in
             switch stage {
@@ -39,7 +39,7 @@ final class SharedLookUp: Sendable {
         }
     }
 
-    /// False when it is another thread's. Otherwise the caller has to `end` it.
+    /// Claims the look-up, which the caller must then `end`. False if another thread has it.
     func begin() -> Bool {
         stage.withLock { stage in
             guard case .open = stage else { return false }
@@ -48,7 +48,7 @@ final class SharedLookUp: Sendable {
         }
     }
 
-    /// Nil: it has failed.
+    /// Ends the look-up with its result, or with nil if it failed.
     func end(with finding: Finding?) {
         let awaited: Semaphore? = stage.withLock { stage in
             guard case .underWay(let awaited) = stage else { return nil }
@@ -58,7 +58,7 @@ final class SharedLookUp: Sendable {
         awaited?.signal()
     }
 
-    /// For the owner. Returns when it is not under way; nobody begins with it afterwards.
+    /// The owner waits until the look-up is not running. No thread begins it afterwards.
     func wait() {
         let ended = Semaphore()
         let isUnderWay = stage.withLock { stage in
@@ -70,7 +70,7 @@ final class SharedLookUp: Sendable {
         if isUnderWay { ended.wait() }
     }
 
-    /// For the owner. Nil when nothing is found yet. Nothing comes of it afterwards.
+    /// The owner takes the result, or nil if there is none yet. No result arrives afterwards.
     func take() -> Finding? {
         guard case .found(let finding) = stage.withLock({ exchange(&$0, with: .over) }) else {
             return nil

@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// Never changes. Their memory belongs to whoever made the run.
+/// An immutable sorted array of records, whose memory belongs to the run's creator.
 final class SortedRun: @unchecked Sendable {
-    /// Sorting so many takes less than a millisecond or two.
+    /// Sorting this many records takes at most a millisecond or two.
     static let recordsMax = 8_192
 
     private let records: UnsafeMutableBufferPointer<RecentRecord>
@@ -24,7 +24,7 @@ final class SortedRun: @unchecked Sendable {
         }
     }
 
-    /// Both in one. Of the same key the newer record counts.
+    /// Merges two runs. If both have a key, the newer record wins.
     convenience init(merging left: SortedRun, _ right: SortedRun) {
         self.init(capacity: left.count + right.count) { records in
             var count = 0
@@ -67,7 +67,7 @@ final class SortedRun: @unchecked Sendable {
 /// no record.
 private struct RecordSorter {
     private struct Entry {
-        /// The key's bytes at the present depth, zeros behind its end.
+        /// The key's bytes at the current depth, padded with zeros.
         var word: UInt64 = 0
         /// How many of the key's bytes are left from there on, 9 for more than the word has.
         var left: UInt64 = 0

@@ -11,7 +11,7 @@ extension API {
         public var role: String
         /// The SHA-256 of the token, in hexadecimal.
         public var secret: String
-        /// Until it expires; nil for never.
+        /// The token's lifetime, or nil if it never expires.
         public var seconds: Double?
 
         public init(name: String, role: String, secret: String, seconds: Double? = nil) {

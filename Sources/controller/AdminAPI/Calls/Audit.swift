@@ -43,7 +43,7 @@ public struct AuditedCommandView: Codable, Sendable {
     public var number: UInt64
     /// Milliseconds since 1970.
     public var at: UInt64
-    /// As reported by the client.
+    /// The caller's name, as reported by the client.
     public var caller: String
     /// The authenticated identity.
     public var proven: Nullable<String>
@@ -75,7 +75,7 @@ public struct AuditVerdictView: Codable, Sendable {
     /// The oldest and newest retained entries; `last` is below `first` if the log is empty.
     public var first: UInt64
     public var last: UInt64
-    /// To store outside the cluster for a later verification.
+    /// The newest entry's hash, to store outside the cluster for a later verification.
     public var head: Nullable<String>
     /// Whether the log is intact.
     public var isWhole: Bool

@@ -49,9 +49,9 @@ public struct ColocationView: Codable, Sendable {
     public var set: UInt32
     /// The names of these tables, up to 100. Only when one table is described.
     public var tables: [String]?
-    /// An operator asked for it.
+    /// Whether an operator declared the set.
     public var declared: Bool
-    /// Who sent the transaction that caused it, or that failed last.
+    /// The client whose transaction caused the colocation, or failed last.
     public var client: String?
     /// Its shards are yet to be moved together.
     public var separated: Bool

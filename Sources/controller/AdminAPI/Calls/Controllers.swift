@@ -44,7 +44,7 @@ extension API {
 public struct ControllersView: Codable, Sendable {
     public var name: String
     public var rpc: String
-    /// In the metadata group; `empty` if it has not joined one.
+    /// Its role in the metadata group, or `empty` if it has not joined one.
     public var role: String
     /// The election term of the metadata group.
     public var term: UInt64

@@ -57,7 +57,7 @@ extension API {
             "data-backup.drill", .operator, .changes,
             "Restore a table, compare it with the original, and drop the copy")
 
-        /// By default the least recently tested one.
+        /// The table to test. By default it is the least recently tested one.
         public var table: String?
 
         public init(table: String? = nil) {

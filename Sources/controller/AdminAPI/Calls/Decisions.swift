@@ -11,7 +11,7 @@ public struct DecisionsView: Codable, Sendable {
 public struct DecisionView: Codable, Sendable {
     public var number: UInt64
     public var at: UInt64
-    /// `decision`, `leaders` or `daemon`; below level 3 all are decisions.
+    /// `decision`, `leaders` or `daemon`; below format version 3 all are decisions.
     public var kind: String
     public var text: String
     public var nodes: [String]

@@ -111,7 +111,7 @@ extension API {
 /// What happened, for programs. docs/reference/events.md lists the types and their fields.
 public struct EventView: Codable, Sendable {
     public var type: String
-    /// An object.
+    /// The event's fields, as a JSON object.
     public var fields: JSONValue
 
     public init(type: String, fields: JSONValue) {
@@ -128,7 +128,7 @@ public struct StoryEntryView: Codable, Sendable {
     /// `command`, `operation`, `decision`, `leaders`, `daemon`, `finding`, `relief` or `alert`.
     public var kind: String
     public var text: String
-    /// One per step. Controllers up to 0.3 send none.
+    /// One event per step. Controllers up to release 0.3 send none.
     public var events: [EventView]
     /// For a finding, an alert or its resolution, from format version 6.
     public var subjects: [SubjectView]?
@@ -177,7 +177,7 @@ public struct DifferenceView: Codable, Sendable {
     /// `setting`, `node`, `table`, `shard` or `replicas`.
     public var kind: String
     public var what: String
-    /// Empty if it did not exist. Likewise `now`.
+    /// The earlier value, or empty if there was none. `now` follows the same rule.
     public var then: String
     public var now: String
     /// The last change, in milliseconds since 1970.

@@ -157,7 +157,7 @@ public struct HeatCopy: Codable, Sendable {
     /// The cursor for the next request.
     public var mark: String
     public var more: Bool
-    /// Base64.
+    /// The history records, in Base64.
     public var records: String
 
     public init(mark: String, more: Bool, records: String) {

@@ -45,7 +45,7 @@ public struct LinkView: Codable, Sendable {
     public var roundTripMicros: UInt64?
     /// Thousandths of the TCP segments of about the last 30 seconds that had to be sent again.
     public var lossPermille: UInt64
-    /// In the last five minutes.
+    /// The number of interruptions in the last five minutes.
     public var interruptions: Int
 
     public init(

@@ -117,7 +117,7 @@ public struct BackupStatusView: Codable, Sendable {
     public var snapshotAt: UInt64
     public var lastSuccess: UInt64
     public var lagSeconds: UInt64
-    /// Written since this controller became active.
+    /// The number of objects written since this controller became active.
     public var objects: UInt64
     public var bytes: UInt64
     public var failures: UInt64

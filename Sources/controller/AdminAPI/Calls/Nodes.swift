@@ -121,7 +121,7 @@ public struct NodeView: Codable, Sendable {
     public var replicas: Int?
     public var leaders: Int?
     public var heartbeatAgeMillis: UInt64?
-    /// Share of load and replicas beside other nodes.
+    /// The node's share of load and replicas, relative to other nodes.
     public var weight: UInt8
     /// When its maintenance ends by itself, in milliseconds since 1970.
     public var maintenanceUntil: UInt64?

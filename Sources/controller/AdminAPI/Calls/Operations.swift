@@ -114,11 +114,11 @@ public struct OperationView: Codable, Sendable {
     public var note: String
     public var parent: UInt32?
     public var group: UInt32?
-    /// Nodes; operations on shards have `work`.
+    /// The source and target nodes. Operations on shards use `work` instead.
     public var from: String?
     public var to: String?
     public var work: WorkView?
-    /// It goes no further until it is resumed.
+    /// Whether the operation waits to be resumed.
     public var paused: Bool
     /// It is being rolled back, or has been.
     public var cancelled: Bool

@@ -64,7 +64,7 @@ public struct OverviewView: Codable, Sendable {
     }
 
     public struct Clients: Codable, Sendable {
-        /// Per second.
+        /// The requests per second.
         public var requests: Double
         public var errors: Double
         /// In microseconds; absent without requests.
@@ -87,11 +87,11 @@ public struct OverviewView: Codable, Sendable {
         public var zone: String?
         public var version: String?
         public var uptimeMillis: UInt64?
-        /// Per second.
+        /// The requests per second.
         public var requests: Double?
-        /// In thousandths of a core.
+        /// The CPU use, in thousandths of a core.
         public var cpu: UInt64?
-        /// In bytes.
+        /// The memory use, in bytes.
         public var memory: UInt64?
         public var diskUsed: UInt64?
         public var diskTotal: UInt64?
@@ -120,7 +120,7 @@ public struct OverviewView: Codable, Sendable {
     public var shards: Shards
     public var capacity: Capacity
     public var backup: Backup
-    /// As measured at the routers over the last 10 s.
+    /// Client traffic as measured at the routers over the last 10 s.
     public var clients: Clients?
     public var members: [Member]
 

@@ -15,7 +15,7 @@ extension API {
             self.plan = plan
         }
 
-        /// The planned call instead of the whole document.
+        /// Audits the planned call instead of the whole document.
         public var auditedArguments: [String: JSONValue] {
             var arguments = plan["arguments"].fields.filter { $0.key != "secret" }
             arguments["verb"] = plan["verb"].string.map(JSONValue.string)
@@ -123,7 +123,7 @@ public struct PlanBasis: Codable, Hashable, Sendable {
         }
     }
 
-    /// A place for a replica.
+    /// A node and disk that was chosen for a replica.
     public struct Place: Codable, Hashable, Sendable {
         /// The group that gets a replica there; nil for the group to be formed.
         public var group: UInt32?
@@ -140,7 +140,7 @@ public struct PlanBasis: Codable, Hashable, Sendable {
     public var cluster: String
     public var shards: [ShardState] = []
     public var groups: [GroupState] = []
-    /// Chosen for new replicas.
+    /// The placements chosen for new replicas.
     public var places: [Place] = []
 
     public init(
@@ -156,13 +156,13 @@ public struct PlanBasis: Codable, Hashable, Sendable {
 /// What a group or node has before and after.
 public struct ForecastView: Codable, Sendable {
     public struct Figures: Codable, Sendable {
-        /// Requests per second; of nodes: those of the groups they lead. Written as null when it is
-        /// not known, as are the bytes.
+        /// Requests per second, for a node those to the groups that it leads. Like the bytes, it is
+        /// null if unknown.
         public var operations: Nullable<UInt64>
         public var bytes: Nullable<UInt64>
-        /// Of groups.
+        /// The number of shards. Set only for groups.
         public var shards: Int?
-        /// Of nodes, where the plan is about their number.
+        /// The number of replicas. Set only for nodes, in plans that concern that number.
         public var replicas: Int?
         public var leaders: Int?
 
@@ -178,7 +178,7 @@ public struct ForecastView: Codable, Sendable {
         }
     }
 
-    /// Nil for the group to be formed, and of nodes.
+    /// Nil for a node, and for a group that is yet to be formed.
     public var group: UInt32?
     public var node: String?
     public var before: Figures

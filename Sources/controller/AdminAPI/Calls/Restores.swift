@@ -10,7 +10,6 @@ extension API {
             "Plan the point-in-time recovery of a table; poll data-backup.job for the plan")
 
         public var table: String
-        /// The name of the restored table.
         public var name: String
         /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. `before-flush` and `before-drop` select the point
         /// before the table's last flush or drop, and with `:` and one of the other forms the last one up to then.

@@ -177,7 +177,7 @@ public struct AuthorityView: Codable, Sendable {
     public var phase: String
     /// SHA-256 of the public key, in hexadecimal.
     public var fingerprint: String
-    /// PEM.
+    /// The certificate in PEM format.
     public var certificate: String
 
     public init(number: UInt32, phase: String, fingerprint: String, certificate: String) {

@@ -40,7 +40,7 @@ public struct SettingView: Codable, Sendable {
     public var `default`: String
     public var isDefault: Bool
     public var description: String
-    /// The form of its values.
+    /// Describes the values that the setting accepts.
     public var allowed: String
 
     public init(

@@ -59,12 +59,11 @@ public struct StatusView: Codable, Sendable {
     public var nodes: [NodeView]
     public var groups: [GroupView]
     public var tables: Int
-    /// The routers that are connected.
     public var routers: [RouterView]
-    /// Also those that are down or stopped. Absent in 0.3.
+    /// All routers, including those that are down or stopped. Absent in 0.3.
     public var routerMembers: [RouterMemberView]?
     public var verdict: String
-    /// As in `DoctorView`.
+    /// Whether all replicas are up to date, as in `DoctorView`.
     public var isWhole: Bool?
     public var health: String?
     public var summary: String?

@@ -7,7 +7,6 @@ extension API {
         public typealias Response = TablesView
         public static let endpoint = Endpoint("tables", .viewer, .reads, "List tables")
 
-        /// Only the table with this name.
         public var name: String?
         /// Only tables whose name contains this, ignoring case.
         public var search: String?

@@ -77,7 +77,7 @@ public struct DivergentShardView: Codable, Sendable {
     public var table: String
     public var shard: UInt32
     public var group: UInt32
-    /// Those whose replicas differ from the majority. Without a majority, all that were compared.
+    /// The nodes whose replicas differ from the majority. Without one, all that were compared.
     public var nodes: [String]
     public var hasMajority: Bool
     public var advice: String

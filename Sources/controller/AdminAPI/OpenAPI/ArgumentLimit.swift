@@ -4,7 +4,7 @@ import KVBase
 
 /// Applies to each string and each list within an argument. Members of a nested object have limits of their own.
 struct ArgumentLimit: Equatable, Sendable {
-    /// In UTF-8.
+    /// The most bytes of a string, in UTF-8.
     var bytes: Int?
     /// Elements of a list, or members of a free-form object.
     var items: Int?
@@ -14,7 +14,7 @@ struct ArgumentLimit: Equatable, Sendable {
     /// Values of settings, and URLs with options.
     private static let longText = ArgumentLimit(bytes: 64 << 10)
     private static let secret = ArgumentLimit(bytes: 1 << 20)
-    /// Escaped, a byte of a key takes up to four.
+    /// When a key is escaped, each of its bytes takes up to four.
     private static let key = ArgumentLimit(bytes: 4 * Limits.keyBytesMax + 1_024)
     private static let names = ArgumentLimit(bytes: text.bytes, items: 4_096)
     private static let perTable = ArgumentLimit(items: 2 * Limits.tablesMax)
@@ -47,7 +47,7 @@ struct ArgumentLimit: Equatable, Sendable {
         "settings": ArgumentLimit(items: 4_096),
     ]
 
-    /// By verb and name.
+    /// The limits that differ from `byName`, by verb and argument name.
     private static let exceptions: [String: [String: ArgumentLimit]] = [
         API.Split.endpoint.verb: ["at": key],
         API.PlanTableRestore.endpoint.verb: ["from": key, "to": key],

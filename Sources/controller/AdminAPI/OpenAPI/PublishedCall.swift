@@ -58,7 +58,7 @@ public struct PublishedCall: Sendable {
 }
 
 extension JSONValue {
-    /// Of all objects, at any depth.
+    /// The number of members in all objects, at any depth.
     fileprivate var memberCount: Int {
         switch self {
         case .object(let members): members.values.reduce(members.count) { $0 + $1.memberCount }

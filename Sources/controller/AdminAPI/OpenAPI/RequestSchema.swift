@@ -25,7 +25,7 @@ private struct MemberName: CodingKey {
 }
 
 extension Schema {
-    /// With a limit on each property. `limit`: that of the enclosing property `name`.
+    /// Adds a limit to each property. `limit` is that of the enclosing property `name`.
     fileprivate func limited(by limit: ArgumentLimit?, _ name: String, in verb: String)
         throws(DatabaseError) -> Schema
     {

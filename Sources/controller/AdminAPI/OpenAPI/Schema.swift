@@ -6,7 +6,7 @@ indirect enum Schema: Equatable, Sendable {
     struct Property: Equatable, Sendable {
         var schema: Schema
         var isRequired: Bool
-        /// Only in requests, where `RequestSchema` enforces it.
+        /// Set only in requests, where `RequestSchema` enforces it.
         var limit: ArgumentLimit?
     }
 

@@ -1,4 +1,4 @@
-// Tells a load that comes and goes from one that has changed.
+// Distinguishes a load that comes and goes from one that has changed.
 
 import KVBase
 
@@ -15,7 +15,7 @@ struct BurstDetector: Sendable {
     private var lastSwing = Instant.origin
     private var longestInterval = Nanoseconds.zero
 
-    /// A load that has only started and stopped is not.
+    /// Whether the load is bursty. One that has only started and stopped is not.
     var isBursty: Bool { swings >= 3 }
 
     mutating func observe(_ report: Load, now: Instant) {

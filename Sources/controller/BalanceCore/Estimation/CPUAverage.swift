@@ -1,6 +1,6 @@
 // Smooths the CPU utilization that a node measures once a second.
 
-/// All values are in thousandths of the CPU that the node may use.
+/// Averages of a node's CPU use. All values are in thousandths of the CPU that the node may use.
 struct CPUAverage: Sendable {
     private static let recentSamples = 4
     private static let longSamples = 120
@@ -13,9 +13,9 @@ struct CPUAverage: Sendable {
     /// For how many seconds in a row the node has been saturated.
     private(set) var saturatedSeconds = 0
 
-    /// Over the last few seconds.
+    /// The mean over the last few seconds.
     var recent: Int { latest.reduce(0, +) / max(1, latest.count) }
-    /// Since the last restart, or over about two minutes.
+    /// The mean since the last restart, or over about two minutes.
     var long: Int { (longMean + 500) / 1_000 }
 
     mutating func observe(_ utilization: Int) {

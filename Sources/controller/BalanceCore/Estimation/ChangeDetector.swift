@@ -1,10 +1,11 @@
-// Tells a new problem from an old one. Rounds, backoff and the cooldown of shards all end by its findings.
+// Distinguishes new problems from old ones. Rounds, backoff and the cooldown of shards all end by
+// its findings.
 
 import KVBase
 
 /// When the cluster's capacity, and the load that each node leads, last changed for reasons other than balancing.
 public struct ChangeHistory: Equatable, Sendable {
-    /// Reports show a change at least this late, so one that they show sooner after an event preceded it.
+    /// Reports lag by at least this, so a change that shows sooner after an event preceded it.
     private static let delay = Nanoseconds.seconds(3)
 
     fileprivate var capacity: Instant?
@@ -33,7 +34,7 @@ public struct ChangeHistory: Equatable, Sendable {
 struct ChangeDetector: Sendable {
     /// A new controller first has to learn the nodes and their load.
     private static let warmUp = Nanoseconds.seconds(15)
-    /// Outlasts the disturbance of reports by a move.
+    /// A change must last this long, which exceeds the disturbance of reports by a move.
     private static let persistence = Nanoseconds.seconds(4)
 
     private static let capacityMemory = Nanoseconds.seconds(600)
@@ -66,7 +67,7 @@ struct ChangeDetector: Sendable {
         return known == nil
     }
 
-    /// Once a second.
+    /// Call once a second.
     mutating func observe(_ layout: Layout, now: Instant) {
         let present = Dictionary(
             uniqueKeysWithValues: layout.eligible.map { (layout.id($0), layout.nodes[$0].weight) })

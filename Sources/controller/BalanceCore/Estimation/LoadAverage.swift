@@ -7,10 +7,10 @@ struct LoadAverage: Sendable {
     static let reportSeconds = 10
     private static let samplesMax = 120
 
-    /// Since the load last changed. Both means are in thousandths, so that small steps add up.
+    /// The mean since the load last changed. Both means are in thousandths, so small steps add up.
     private var recent = Load.zero
     private var samples = 0
-    /// Across changes, over a window that all groups share.
+    /// The mean across changes, over a window that all groups share.
     private var long = Load.zero
     private var noise = Noise()
     private var bursts = BurstDetector()

@@ -16,7 +16,7 @@ struct LoadEstimates: Sendable {
 
     private var entries: [GroupID: Entry] = [:]
     private var cpus: [NodeID: CPUAverage] = [:]
-    /// Shared, so that groups with the same bursts stay in proportion at every moment.
+    /// The averaging window is shared, so that groups with the same bursts stay in proportion.
     private var window = 0
 
     subscript(group: GroupID) -> LoadAverage { entries[group]?.average ?? LoadAverage() }
@@ -24,7 +24,7 @@ struct LoadEstimates: Sendable {
     /// Nil for a node that does not measure its CPU time.
     func cpu(of node: NodeID) -> CPUAverage? { cpus[node] }
 
-    /// Once a second.
+    /// Call once a second.
     mutating func observe(_ nodes: [LoadSnapshot.Node]) {
         var present = [NodeID: CPUAverage](minimumCapacity: nodes.count)
         for node in nodes {
@@ -39,7 +39,8 @@ struct LoadEstimates: Sendable {
         }
     }
 
-    /// Once a second. Reports of groups in `moving` may or may not include the move, so they are skipped.
+    /// Call once a second. Reports of groups in `moving` may or may not include the move, so they
+    /// are skipped.
     mutating func observe(_ groups: [LoadSnapshot.Group], except moving: Set<GroupID>, now: Instant)
     {
         window = min(window + 1, Self.windowMax)

@@ -3,12 +3,13 @@
 import KVBase
 
 struct CostGoal: Goal {
-    /// In thousandths of the target. Well below a balanced node, or noise would let a change through sooner or later.
+    /// A node's level limit, in thousandths of the target. It is well below that of a balanced
+    /// node, or noise would let a change through sooner or later.
     private static let limit = 900
 
     let name = GoalName.cost
     var now = Instant.origin
-    /// While a round acts or measures, no load may move behind its back.
+    /// While a round acts or measures, other goals must not move load.
     var isRoundOpen = false
     var isTakingSteps = false
     /// The groups of the round's unfinished steps.

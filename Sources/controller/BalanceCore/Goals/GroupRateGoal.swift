@@ -33,7 +33,7 @@ struct GroupRateGoal: Goal {
     private var excesses: [GroupID: Excess] = [:]
     private var now = Instant.origin
 
-    /// Also those that have not been so for `split.sustain` yet. In order of ids.
+    /// The groups above the limit in order of id, even if not for `split.sustain` yet.
     var groupsAboveLimit: [GroupID] { excesses.keys.sorted() }
 
     func hotGroups(in layout: Layout) -> [HotGroup] {
@@ -48,8 +48,8 @@ struct GroupRateGoal: Goal {
         }
     }
 
-    /// Once a second. A pause ends the excess once it brings the average down to the limit, or has lasted twice
-    /// `split.sustain`.
+    /// Call once a second. A pause ends the excess once it brings the average down to the limit, or
+    /// has lasted twice `split.sustain`.
     mutating func observe(_ layout: Layout, now: Instant) {
         let (known, memory) = (excesses, (layout.policy.reliefSustain ?? .zero) * 2)
         (self.now, excesses) = (now, [:])

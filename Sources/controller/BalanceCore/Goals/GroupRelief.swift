@@ -4,7 +4,7 @@
 
 import KVBase
 
-/// Valid for one search. All rates are requests per second, as last reported.
+/// One search for relief of a hot group. Rates are requests per second, as last reported.
 struct GroupRelief {
     private let layout: Layout
     private let source: any GoalSource
@@ -169,7 +169,8 @@ struct GroupRelief {
         return source.spare() ?? best.map(layout.id)
     }
 
-    /// Of the groups within a tenth of the limit of the lowest rate, the one whose leader's node has the fewest requests.
+    /// Among the groups whose rate is within a tenth of the limit of the lowest, returns the one
+    /// whose leader's node has the fewest requests.
     private func leastBusyGroup() -> (id: GroupID, rate: Int)? {
         var candidates: [(id: GroupID, rate: Int, nodeRate: Int)] = []
         for other in layout.groups

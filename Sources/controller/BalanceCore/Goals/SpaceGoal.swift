@@ -3,7 +3,8 @@
 import KVBase
 
 struct SpaceGoal: Goal {
-    /// Crowded volumes mostly wait for the same running operation, so a search ends after so many have.
+    /// Crowded volumes mostly wait for the same running operation, so a search ends after this many
+    /// have.
     private static let waitingMax = 8
 
     let name = GoalName.space

@@ -90,7 +90,7 @@ struct VolumeRelief {
         }.sorted { $0.merit > $1.merit }
     }
 
-    /// Those that can take the data, with the most room in the long run first.
+    /// The volumes that can take the data, with the most space in the long run first.
     private func receivers(of data: Footprint) -> [Volume] {
         receivers.filter { $0.relieves(volume, of: data, isUrgent: isUrgent) }
             .map { ($0, $0.share($0.used + $0.inflow.outlook + data.bytes + data.outlook)) }

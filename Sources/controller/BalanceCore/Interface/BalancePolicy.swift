@@ -7,13 +7,13 @@ public struct BalancePolicy: Hashable, Sendable {
 
     /// The utilization, in thousandths, from which a node is worth copying data for at once.
     public var busyCPU: Int
-    /// If set, so is a node that leads this many requests per second, whatever its utilization.
+    /// If set, a node that leads this many requests per second is busy, whatever its utilization.
     public var busyRate: Int?
     /// Bytes that may be copied per hour, counted once per move.
     public var budget: Int
-    /// For splits and shard moves that relieve a busy node.
+    /// The mode for splits and shard moves that relieve a busy node.
     public var relief = Mode.auto
-    /// For leader transfers, replica moves, and all steps while no node is busy.
+    /// The mode for leader transfers, replica moves, and all steps while no node is busy.
     public var rebalance = Mode.auto
     /// How long a node must be busy before data is copied; nil leaves it to the balancer.
     public var reliefSustain: Nanoseconds?

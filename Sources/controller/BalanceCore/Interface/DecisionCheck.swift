@@ -2,8 +2,9 @@
 
 import KVBase
 
-/// Imbalances are the load per weight of the busiest node, in thousandths of the cluster's mean. `before` and
-/// `expected` come from the costs of groups, `measured` from the CPU time of nodes.
+/// A balancing prediction and its verdict. Imbalances are the load per weight of the busiest node,
+/// in thousandths of the cluster's mean. `before` and `expected` come from the costs of groups,
+/// `measured` from the CPU time of nodes.
 public struct DecisionCheck: Hashable, Sendable {
     /// The raw values are stored.
     public enum Verdict: UInt8, CaseIterable, Sendable {

@@ -27,7 +27,8 @@ public enum TextSubject: Sendable {
 public struct ShardDivision: Sendable {
     public enum Cut: Sendable {
         case median
-        /// Separates a hot key or an appending writer from other requests. The side with so many requests moves.
+        /// Separates a hot key or an appending writer from other requests. The side with this many
+        /// requests moves.
         case at(Bytes, BalanceStep.Side, requests: Int)
         case blocked(String)
     }

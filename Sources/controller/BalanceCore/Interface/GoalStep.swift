@@ -8,7 +8,7 @@ public struct GoalStep: Sendable {
     /// The group that it changes or takes from.
     public var group: GroupID
     public var reason = ""
-    /// Of the shard, or the part of one, that it moves.
+    /// The load of the shard, or part of a shard, that the step moves.
     public var load = Load.zero
     var bytes = 0
     /// Only for the cost goal, in place of a reason: the node that it relieves.
@@ -58,6 +58,6 @@ public enum LayoutChange: Sendable {
     case leader(GroupID, to: NodeID)
     case replica(GroupID, from: NodeID, to: NodeID)
     case shard(Load, from: GroupID, to: GroupID)
-    /// Of two cold shards. The load is that of the upper one, and the groups are equal if it need not move.
+    /// A merge of two cold shards. The load is the upper one's; the groups are equal if it stays.
     case merge(Load, from: GroupID, to: GroupID)
 }

@@ -5,9 +5,9 @@ public struct Load: Hashable, Sendable {
     public static let zero = Load(leader: 0, follower: 0, requests: 0)
 
     public var leader: Int
-    /// On each follower. In a group without a leader: on each member.
+    /// The cost on each follower or, in a leaderless group, on each member.
     public var follower: Int
-    /// Per second.
+    /// The number of requests per second.
     public var requests: Int
 
     public init(leader: Int, follower: Int, requests: Int) {
@@ -26,7 +26,7 @@ public struct Load: Hashable, Sendable {
             requests: a.requests + b.requests)
     }
 
-    /// Stops at zero.
+    /// Subtracts a load, stopping at zero.
     static func - (a: Load, b: Load) -> Load {
         Load(
             leader: max(0, a.leader - b.leader), follower: max(0, a.follower - b.follower),

@@ -25,11 +25,11 @@ public struct LoadSnapshot: Sendable {
         public var replicaWeight: Int?
         /// Like `mayReceive`, but without the waiting times and limits of balancing by cost.
         public var takesReplicas = true
-        /// Such a node takes replicas, but cannot lead a new group.
+        /// Whether the node's clock is ahead. It then takes replicas, but cannot lead a new group.
         public var isClockAhead = false
         /// The groups that it leads once the transfers under way are done.
         public var leaders = 0
-        /// Shards on their way to groups that it leads.
+        /// The number of shards that are moving to groups that it leads.
         public var incomingMoves = 0
         /// It may have more busy shards than its report names.
         public var isReportFull = false
@@ -54,8 +54,7 @@ public struct LoadSnapshot: Sendable {
         /// As last reported, not smoothed. Nil without a recent report.
         public var load: Load?
         public var isLeaderless = false
-        /// An operation or a leader transfer, whoever started it, involves the group. Proposals do
-        /// not count.
+        /// Whether any operation or leader transfer involves the group. Proposals do not count.
         public var isBusy = false
         public var mayTransferLeader = true
         /// Followers that cannot become the leader now.

@@ -15,10 +15,10 @@ public struct SpaceReport: Sendable {
         public var id: DiskID
         /// Equal for disks of a node that share a file system; 0 if unknown.
         public var fileSystem: UInt64 = 0
-        /// Of the file system.
+        /// The size of the file system.
         public var totalBytes: Int
         public var freeBytes: Int
-        /// In the node's own files.
+        /// The size of the node's own files.
         public var dataBytes: Int
         /// What running copies have yet to bring.
         public var awaitedBytes = 0
@@ -42,7 +42,7 @@ public struct SpaceReport: Sendable {
     public struct Group: Sendable {
         public var id: GroupID
         public var disks: [DiskID]
-        /// Of the records in its own shards.
+        /// The size of the records in the group's own shards.
         public var bytes: Int
         /// False while `bytes` is a guess.
         public var isCounted = true

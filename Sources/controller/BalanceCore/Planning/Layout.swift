@@ -131,13 +131,13 @@ struct Layout: Sendable {
         NodeLoad(id: id(node), cost: nodes[node].cost, imbalance: imbalance(of: [node]))
     }
 
-    /// Of the busiest of these nodes, in thousandths.
+    /// The load of the busiest of these nodes, in thousandths of the mean.
     func imbalance(of nodes: [Int]) -> Int {
         mean == 0 ? 1_000 : (nodes.map { level($0) }.max() ?? mean).scaled(1_000, of: mean)
     }
 
-    /// Of all eligible nodes, by their CPU time, or by the cost of those that do not measure it. The mean is in
-    /// microseconds per second.
+    /// The imbalance of all eligible nodes by CPU time, or by cost where that is not measured. The
+    /// mean is in microseconds per second.
     func cpuImbalance(_ average: (CPUAverage) -> Int) -> (imbalance: Int, mean: Int) {
         let times = eligible.map { node in
             nodes[node].cpu.map { average($0) * nodes[node].facts.cpuLimit } ?? nodes[node].cost
@@ -148,8 +148,8 @@ struct Layout: Sendable {
         return (max(1_000, peak.scaled(1_000, of: meanTime)), meanTime)
     }
 
-    /// The nodes whose level exceeds `ratio` thousandths of the target by more than so many standard
-    /// errors, busiest first.
+    /// The nodes whose level exceeds `ratio` thousandths of the target by more than `errors`
+    /// standard errors, busiest first.
     func nodes(above ratio: Int, errors: Int) -> [Int] {
         eligible.filter { level($0) - errors * nodes[$0].error > target.scaled(ratio) }
             .sorted { (level($1), $0) < (level($0), $1) }
@@ -235,7 +235,7 @@ struct Layout: Sendable {
         if let index = index(of: group) { change(&groups[index].facts) }
     }
 
-    /// Takes in the balancer's running steps.
+    /// Applies the balancer's running steps as if they were done.
     mutating func anticipate(_ steps: [PlannedStep]) {
         let own = Set(steps.flatMap(\.groups))
         for index in groups.indices

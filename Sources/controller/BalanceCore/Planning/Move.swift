@@ -6,7 +6,6 @@ struct PlannedStep: Sendable {
     var action: BalanceStep.Action
     var group: GroupID
     var load: Load
-    /// That it moves.
     var bytes = 0
     var isHandover = false
 
@@ -21,7 +20,7 @@ struct PlannedStep: Sendable {
 
 /// Steps that pay off only together, in order.
 struct Move: Sendable {
-    /// That it relieves.
+    /// The node that the move relieves.
     var node: NodeLoad
     var steps: [PlannedStep]
     /// Useful relief per byte, comparable between copies that relieve the same node.
@@ -64,8 +63,8 @@ extension BalanceStep.Action {
 
 /// Ranks copies by relief per byte.
 struct CopyPrice {
-    /// What an operation costs apart from its bytes, expressed in bytes. Without it the densest crumb
-    /// would always win.
+    /// What an operation costs apart from its bytes, expressed in bytes. Without it the tiniest
+    /// dense piece would always win.
     private let overhead: Int
 
     init(relieving node: Int, in layout: Layout) {

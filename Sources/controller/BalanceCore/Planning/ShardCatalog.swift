@@ -3,7 +3,7 @@
 import KVBase
 
 struct ShardCatalog {
-    /// Of each group, only the busiest shards are considered for splits.
+    /// Only this many of a group's busiest shards are considered for splits.
     private static let dividedMax = 8
     /// With this many shards named, the rest of a group's load is in shards that the report left out.
     private static let crowd = 16

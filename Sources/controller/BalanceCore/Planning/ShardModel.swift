@@ -4,9 +4,9 @@ import KVBase
 
 struct ShardModel: Sendable {
     struct Segment: Sendable {
-        /// Empty for the first of a shard.
+        /// The segment's first key, or empty for the first segment of a shard.
         var start = Bytes()
-        /// On the leader.
+        /// The segment's cost on the leader.
         var cost: Int
         var bytes: Int
         /// Why finer samples would not divide it; nil if they might.
@@ -108,7 +108,7 @@ struct ShardModel: Sendable {
 /// Adjacent segments of a shard, or a part of one segment.
 struct Piece: Sendable {
     var group: GroupID
-    /// Among the models of the group.
+    /// The shard's index among the models of its group.
     var shard: Int
     var range: Range<Int>
     var cost: Int

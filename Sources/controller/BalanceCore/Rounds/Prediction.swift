@@ -14,7 +14,8 @@ struct Prediction: Sendable {
     let madeAt: Instant
     /// The nodes whose load the round changes.
     let affected: [NodeID]
-    /// Of the busiest of them. A node that the round cannot help would mask a failure on the others.
+    /// The imbalance of the busiest affected node. One that the round cannot help would mask a
+    /// failure on the others.
     private let affectedImbalance: (before: Int, expected: Int)
     /// Clients that waited for a saturated node send more once it is relieved.
     private let expectsGrowth: Bool
@@ -23,7 +24,8 @@ struct Prediction: Sendable {
     private var assumed = (cost: 0, requests: 0)
     /// A load that moves on sooner than this was not worth following.
     let payoffTime: Nanoseconds
-    /// Whether it did. The history keeps only a node's last change, so this is noted at once.
+    /// Whether the load moved on that soon. The history keeps only a node's last change, so this is
+    /// noted at once.
     private(set) var wasOutrun = false
 
     init(_ forecast: Forecast, id: UInt64, now: Instant) {

@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Cuts come from a few hundred samples, so the first pass misses by some percent. Later passes move
-/// only that error.
+/// One round of balancing, in passes. Cuts come from a few hundred samples, so the first pass
+/// misses by some percent, and later ones correct that.
 struct Round: Sendable {
     enum Phase: Sendable { case acting, settling, measuring }
 

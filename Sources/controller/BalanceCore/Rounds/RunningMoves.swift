@@ -25,11 +25,11 @@ struct RunningMoves: Sendable {
         var started: BalanceStep?
         var startedAt = Instant.origin
         var lastSeen = Instant.origin
-        /// Of the step's shard, when it started.
+        /// The epoch of the step's shard when the step started.
         var epoch: Epoch?
         /// A group that the step forms has a greater id.
         var lastGroup = GroupID.none
-        /// Likewise a shard that it cuts off.
+        /// A shard that the step splits off has a greater id.
         var lastShard = ShardID.none
         var awaitsHandover = false
     }

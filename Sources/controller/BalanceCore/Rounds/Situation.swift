@@ -3,7 +3,7 @@
 import KVBase
 
 struct Situation {
-    /// As it will be when the running moves have ended.
+    /// The layout as it will be when the running moves have ended.
     var layout: Layout
     var catalog: ShardCatalog
     let policy: BalancePolicy

@@ -3,11 +3,11 @@
 import KVBase
 
 enum Urgency: Comparable, Sendable {
-    /// Worth leader transfers only.
+    /// The imbalance justifies only leader transfers.
     case light
-    /// Worth copies, under the mode `rebalance`.
+    /// The imbalance justifies copies, under the mode `rebalance`.
     case moderate
-    /// Worth copies, under the mode `relief`.
+    /// The imbalance justifies copies, under the mode `relief`.
     case busy
 
     /// The kinds of step whose mode is among `modes`.

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Disks that it does not know, such as very small ones, count as having room for anything.
+/// The use and growth of disk space. Unknown disks, such as very small ones, count as unlimited.
 public struct SpaceMap: Sendable {
     private(set) var volumes: [Volume] = []
     /// Counts the reports, so that expensive searches can take turns.
@@ -104,7 +104,7 @@ public struct SpaceMap: Sendable {
         byNode[to] == nil || !disks(on: to, for: group, from: from).isEmpty
     }
 
-    /// The disks of `to` on which that holds.
+    /// Returns the disks of `to` for which `allowsMove` holds.
     public func disks(on to: NodeID, for group: GroupID, from: NodeID) -> [Int] {
         let data = footprint(of: group, on: from)
         let giver = volume(of: group, on: from)?.adding(data.scaled(-1_000))

@@ -2,12 +2,13 @@
 
 import KVBase
 
-/// A disk's free space jumps with every copy and compaction, so it is no measure of growth. The growth of a disk is
-/// that of the records in its groups, plus that of other programs' files.
+/// Estimates disk growth. Free space jumps with every copy and compaction, so it is no measure of
+/// growth. The growth of a disk is that of the records in its groups, plus that of other programs'
+/// files.
 struct SpaceMonitor: Sendable {
     /// On smaller disks, the log and the reserves outweigh what moves could achieve.
     private static let diskBytesMin = 4 << 30
-    /// In bytes per second, until a copy has been timed.
+    /// The copy rate in bytes per second that is assumed until a copy has been timed.
     private static let usualCopyRate = 64 << 20
     /// How long an urgent decision waits for the space of departed records to become free.
     private static let releaseTime = Nanoseconds.seconds(60)
@@ -22,7 +23,7 @@ struct SpaceMonitor: Sendable {
     private struct VolumeHistory: Sendable {
         var foreignBytes: Int
         var foreign = Trend()
-        /// Of the counted records.
+        /// The size of the counted records.
         var records: Int
         /// What the node's files take beyond those records, now and before records began to leave.
         var overhead: Int

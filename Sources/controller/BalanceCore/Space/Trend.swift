@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Measures over half a minute, to notice a sudden load, and over half an hour, to see through pauses and late reports.
+/// Measures growth over half a minute, to notice a sudden load, and over half an hour, to see
+/// through pauses and late reports.
 struct Trend: Sendable {
     /// Samples of a running total, oldest first. Times are in milliseconds.
     private struct Window: Sendable {

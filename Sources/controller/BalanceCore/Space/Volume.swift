@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// What some data takes, and will take.
+/// The disk space that some data takes now, and is expected to take.
 struct Footprint: Sendable {
     var bytes = 0
-    /// Expected within the lead time, which suffices to move data away.
+    /// The growth expected within the lead time, which suffices to move data away.
     var growth = 0
-    /// Expected within hours. It is too uncertain to start a move, and only ranks them.
+    /// The growth expected within hours. It is too uncertain to start moves, and only ranks them.
     var outlook = 0
     var bytesPerHour = 0
     /// Like `growth`, but only at a rate that has lasted for minutes.
@@ -47,7 +47,7 @@ struct Volume: Sendable {
     private(set) var takesReplicas = true
     private(set) var isReceiving = false
     private(set) var leaving: [GroupID] = []
-    /// Once the running copies have arrived.
+    /// The free space once the running copies have arrived.
     var free: Int
     var groups: [GroupID] = []
     /// The sum of its groups, and the part of their bytes that is no guess.
@@ -92,7 +92,8 @@ struct Volume: Sendable {
     /// The growth of everything on it.
     var inflow: Footprint { stored(records) + foreign }
 
-    /// Until a node refuses writes, at 1 GiB or a sixteenth of the disk. Never zero, so that it can divide.
+    /// The space left until a node refuses writes, at 1 GiB or a sixteenth of the disk. It is never
+    /// zero, so that it can be a divisor.
     var room: Int { max(1, free + (isReleasing ? departed : 0) - min(1 << 30, total / 16)) }
 
     /// The share of its room that the lead time will use up.

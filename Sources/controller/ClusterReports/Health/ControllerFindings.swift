@@ -5,7 +5,7 @@ import HealthCore
 import KVBase
 
 extension HealthInputs {
-    /// Controllers that are missing or not in order.
+    /// Reports controllers that are missing or unhealthy.
     func controllerFindings() -> [Finding] {
         // A controller alone needs no address, nor do those of a cluster on one machine.
         let needsHosts = controllers.count > 1 && hasExternalHost

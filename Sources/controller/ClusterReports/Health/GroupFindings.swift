@@ -221,8 +221,8 @@ extension ClusterViews {
             + "it counts as lagging (RK012) if that continues for lag.after"
     }
 
-    /// The advice where an operation that repairs it is under way, or only waits to be applied.
-    /// `busy`: the groups with an open operation. The search visits all stored operations, so others skip it.
+    /// Returns advice if a repair is running or proposed. The search visits all stored operations,
+    /// so it is done only for the groups in `busy`, which have an open operation.
     private func repairAdvice(for lost: [ReplicaID], of id: GroupID, busy: Set<GroupID>) -> String?
     {
         guard busy.contains(id) else { return nil }

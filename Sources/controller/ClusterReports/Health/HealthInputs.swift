@@ -34,14 +34,14 @@ public struct HealthInputs {
     public init(address: String) { self.address = address }
 }
 
-/// For the checks that run once a second.
+/// The inputs of the checks that run once a second.
 public struct TelemetryInputs {
     let telemetry: ClusterTelemetry
     let checksTraffic: Bool
     /// The names of live daemons whose version sends telemetry.
     public var nodes: [String] = []
     public var routers: Set<String> = []
-    /// Of the active controller, which sends no telemetry.
+    /// The certificates of the active controller, which sends no telemetry.
     public var ownCertificates: [CertificateValidity] = []
     public var ownMemory: (state: MemoryState, uptime: Nanoseconds)?
 

@@ -56,7 +56,7 @@ public struct HealthMonitor {
         return findings + views.hostFindings(inputs, given: findings)
     }
 
-    /// From the active controller's own connections, settings and backups.
+    /// Returns findings from the active controller's own connections, settings and backups.
     private func ownFindings(_ inputs: HealthInputs, _ views: ClusterViews) -> [Finding] {
         let (controller, name) = (views.controller, views.controller.settings.name)
         let holes =

@@ -12,7 +12,7 @@ extension ClusterViews {
             + maintenanceFindings()
     }
 
-    /// Without empty nodes whose name a wiped node has taken over.
+    /// The nodes, except empty ones whose name a wiped node has taken over.
     var currentNodes: [NodeStatus] {
         controller.nodes.elements.filter { $0.replicas > 0 || !$0.record.name.contains("~") }
     }
@@ -89,7 +89,7 @@ extension ClusterViews {
         var findings: [Finding] = []
         let datedAhead = controller.nodes.elements.filter(\.isLive).flatMap(\.datedAhead)
         if let most = datedAhead.map(\.time).max() {
-            // Each owner of a quorum table tells of its group.
+            // Each owner of a quorum table reports its group.
             let numbers = Set(datedAhead.map(\.group)).sorted()
             let groups = numbers.prefix(8).map { "\($0)" }.joined(separator: ", ")
             findings.append(
@@ -132,7 +132,7 @@ extension ClusterViews {
         return minutes < 120 ? "\(minutes) min left" : "\(minutes / 60) h left"
     }
 
-    /// Whether the group has to do without its replica there.
+    /// Whether the group currently lacks its replica on this node.
     private func misses(_ node: NodeStatus, in id: GroupID) -> Bool {
         guard let group = controller.groups[id],
             let index = group.record.placements.firstIndex(where: { $0.node == node.record.id })
@@ -140,7 +140,7 @@ extension ClusterViews {
         return state(group.reports[index], group.record.placements[index]) != "active"
     }
 
-    /// Zones of several nodes that are lost as a whole, with the names of these.
+    /// The zones of several nodes in which every node is lost, with the names of those nodes.
     var silentZones: [(zone: String, names: [String])] {
         let nodes = controller.nodes.elements.filter { !$0.record.name.contains("~") }
         let zones = Dictionary(grouping: nodes, by: \.record.zone)
@@ -181,7 +181,7 @@ extension ClusterViews {
                 + Shell.kvctl("cluster why node", name)
     }
 
-    /// Of a node that holds no replica.
+    /// The advice for removing a node that holds no replica.
     private func removal(of node: NodeStatus) -> String {
         let name = node.record.name
         let drain =

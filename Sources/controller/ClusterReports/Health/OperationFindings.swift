@@ -90,7 +90,7 @@ extension ClusterViews {
         return subjects
     }
 
-    /// Whether replicas reported different digests of the shard at one place of one log.
+    /// Whether replicas reported different digests of the shard at the same log position.
     private func differs(_ shard: ShardID) -> Bool {
         let digests = controller.shards.digests[shard] ?? []
         return digests.contains { one in

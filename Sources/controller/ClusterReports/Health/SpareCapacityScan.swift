@@ -4,7 +4,7 @@ import ControllerCore
 import HealthCore
 import KVBase
 
-/// Each group costs a visit to every node, so groups are scanned in batches.
+/// Counts irreplaceable replicas. Each group costs a scan of all nodes, so it works in batches.
 struct SpareCapacityScan {
     private static let batchSize = 64
 

@@ -4,16 +4,16 @@ import AdminAPI
 import ControllerCore
 import KVBase
 
-/// The commands of the audit log, each with its answer. Entries never change, so each is decoded once.
+/// The commands of the audit log with their results. Each entry is decoded only once.
 public struct AuditedCommands {
     /// Oldest first.
     public private(set) var all: [AuditedCommandView] = []
-    /// The number of the entry behind those that were taken.
+    /// The number of the first entry that has not been decoded yet.
     public private(set) var next: UInt64 = 1
 
     public init() {}
 
-    /// `records`: all that the store has of the log, in order; it may still lack the newest that `head` counts.
+    /// `records` is the whole stored log in order, which may lack the newest entries of `head`.
     public mutating func follow(_ records: [MetadataRecord], head: AuditHead) {
         let new = records.suffix(Int(clamping: head.next - min(next, head.next)))
         take(AuditTrail(Array(new), head: head).entries.filter { $0.number >= next })

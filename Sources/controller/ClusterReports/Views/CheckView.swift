@@ -13,7 +13,7 @@ extension CheckView {
 }
 
 extension [Decision] {
-    /// Gives each prediction its result, which a later entry has, so that a filter or a limit does not part them.
+    /// Attaches each prediction's later verdict to it, so that a filter or limit cannot part them.
     func withVerdicts() -> [Decision] {
         var results: [UInt64: DecisionCheck] = [:]
         var decisions = self

@@ -179,7 +179,7 @@ public struct ClusterOverview {
 }
 
 extension NodeStatus {
-    /// From heartbeats, which older nodes send too.
+    /// The file system usage from heartbeats, which older nodes send too.
     var fileSystems: [FileSystemUsage] {
         disks.map {
             FileSystemUsage(

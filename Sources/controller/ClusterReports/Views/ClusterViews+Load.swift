@@ -54,13 +54,13 @@ extension ClusterViews {
             })
     }
 
-    /// On all replicas of the group.
+    /// Returns the cost summed over all replicas of the group.
     private func totalCost(_ cost: LoadCost, in group: GroupID) -> UInt64 {
         let followers = max(0, (controller.groups[group]?.record.placements.count ?? 0) - 1)
         return UInt64(cost.leader) + UInt64(followers) * UInt64(cost.follower)
     }
 
-    /// Those that get requests. Leaders name their 64 busiest shards.
+    /// Returns the load of the tables that get requests. Leaders report their 64 busiest shards.
     func loadsOfTables() -> SortedRecords<TableID, TopView.TableLine> {
         var loads = SortedRecords<TableID, TopView.TableLine>()
         for load in busyShards {
@@ -123,10 +123,10 @@ extension ClusterViews {
             median: load.median.map { KeyText.bound($0, of: table.partitioning) })
     }
 
-    /// The text of a key for a sentence: it may have a megabyte.
+    /// Shortens a key for use in a sentence, since a key may be a megabyte long.
     func shortened(_ key: String) -> String { key.utf8.count > 64 ? "\(key.prefix(64))..." : key }
 
-    /// A key that was reported as a routed one, as its writer knows it.
+    /// Formats a routed key as the client that wrote it knows it.
     func routedKey(_ routed: Bytes, _ table: Table) -> String {
         guard case .hash = table.partitioning else { return KeyText.text(routed) }
         return KeyText.text(routed.dropFirst(2))

@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// `target`: what was asked for.
+    /// `target` is the target that the request named.
     func document(_ plan: ShardPlan, to target: MoveTarget?) -> PlanDocument {
         var basis = PlanBasis(cluster: hex(controller.cluster))
         basis.shards = [plan.shard, plan.neighbour].compactMap { $0 }.compactMap(state)
@@ -47,7 +47,7 @@ extension ClusterViews {
         return warnings.isEmpty ? nil : warnings.joined(separator: "; ")
     }
 
-    /// The request with everything chosen.
+    /// Returns the request with all of the plan's choices filled in.
     private func call(for plan: ShardPlan, to target: MoveTarget?) -> any PlannableRequest {
         let shard = plan.work.shard.rawValue
         let copy: Bool? = plan.forcesCopy ? true : nil
@@ -110,7 +110,7 @@ extension ClusterViews {
         return steps
     }
 
-    /// After a move of what is not known, nothing is known of those that take part.
+    /// If the moved load or size is unknown, so are the figures of the groups and nodes involved.
     private func figures(
         after plan: ShardPlan, operations: UInt64, bytes: UInt64, shards: Int? = nil
     ) -> ForecastView.Figures {

@@ -11,7 +11,7 @@ public struct ClusterViews {
     public let now: Instant
     /// Nanoseconds since 1970, at `now`.
     public let wallClockNanoseconds: UInt64
-    /// Of the metadata snapshot that is being backed up.
+    /// The progress of the metadata snapshot that is being backed up.
     public var storing: SnapshotProgress?
     /// Objects that verifications of backups have read.
     public var verifying: [(operation: OperationID, done: Int, total: Int)] = []
@@ -77,7 +77,7 @@ public struct ClusterViews {
         }
     }
 
-    /// What they hold is not theirs, so they are no replicas that the group wants.
+    /// Hint replicas hold only the writes of others, so they do not count as the group's replicas.
     private func substitutes(of group: GroupStatus, _ arriving: [OperationRecord]) -> [ReplicaView]
     {
         group.substitutes.filter { place in
@@ -121,7 +121,6 @@ public struct ClusterViews {
         views(of: orderedShards(of: table))
     }
 
-    /// In order of tables and keys.
     func orderedShards(of table: Table?) -> [Shard] {
         let chosen = controller.shards.elements.filter { table == nil || $0.table == table?.id }
         return chosen.sorted { left, right in
@@ -222,7 +221,7 @@ public struct ClusterViews {
 }
 
 extension ControllerView {
-    /// With a wildcard admin address replaced by the host of `rpc`.
+    /// The view with a wildcard admin address replaced by the host of `rpc`.
     public var placed: ControllerView {
         var view = self
         if let host = try? SocketAddress.parse(rpc).host {

@@ -1,4 +1,4 @@
-// What differs between a moment and now, as operators see it.
+// The differences between an earlier time and now, as operators see them.
 
 import AdminAPI
 import ControllerCore
@@ -31,7 +31,7 @@ extension ClusterViews {
         let tables = differences(
             of: TableChanges(
                 commands, decisions, since: since, isWhole: reach == nil))
-        // Of a table that is new or gone there is nothing more to say.
+        // A table that was created or dropped needs no further changes listed.
         let others = Set(tables.filter { $0.then != Self.perhaps }.map(\.table))
         let rest = differences(of: EventChanges(decisions, since: since))
             .filter { !others.contains($0.table) }
@@ -45,8 +45,8 @@ extension ClusterViews {
             omitted: max(0, found.count - limit))
     }
 
-    /// From when on the story has everything, and why not before; nil when it has all that ever happened. `decision`
-    /// and `command`: the oldest that are kept.
+    /// Returns since when the event log is complete, and why not before, or nil if it is complete.
+    /// `decision` and `command` are the oldest retained entries.
     static func reach(
         _ decision: Decision?, _ command: AuditedCommandView?, auditFirst: UInt64,
         restoredAt: UInt64

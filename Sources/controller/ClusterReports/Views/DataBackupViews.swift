@@ -46,7 +46,7 @@ extension RestorePlanView {
         if case .hash(let count, _) = request.source.partitioning { shards = Int(count) }
         self.init(
             table: request.source.name, name: request.name, moment: "\(request.records.moment)",
-            // Of several moments the oldest: what is younger may be lost.
+            // Report the oldest of several recovery points, since later writes may be lost.
             at: (request.moments.min() ?? request.records.moment).time / 1_000_000,
             partitioning: "\(request.source.partitioning)", engine: "\(request.source.engine)",
             replicas: Int(request.source.replicas), shards: shards, bytes: request.bytes,
@@ -123,7 +123,7 @@ extension ClusterViews {
             gapStarts: holes.map { $0.known.time / 1_000_000 }, hasLostChanges: isTorn)
     }
 
-    /// `holes`: as the newest look at the backup found them.
+    /// `holes` is the result of the latest inspection of the backup.
     func dataBackupGap(_ holes: [BackupHole]) -> DataBackupStatusView.GapLine? {
         // What one replica lacks others have.
         let holes = holes.filter { !$0.table.isStream }

@@ -5,11 +5,11 @@ import AdminAPI
 import ControllerCore
 
 public struct DatedEvents {
-    /// In milliseconds, as the next ones. Clocks that are kept may differ by so much.
+    /// Synchronized clocks may differ by this much. This and the next limits are in milliseconds.
     private static let tolerance: UInt64 = 60_000
     /// Up to this it does little harm to blame the wrong clock for a step back.
     private static let smallStep: UInt64 = 3_600_000
-    /// No clock is taken to have been faster from the beginning of a log on.
+    /// The most by which a clock is assumed to have been fast since the beginning of a log.
     private static let leadMax: UInt64 = 30 * 86_400_000
 
     /// In the order of their logs.
@@ -40,9 +40,10 @@ public struct DatedEvents {
         self.commands = Self.inOrder(commands, by: \.at, now: now) { _ in false }
     }
 
-    /// Where time steps back, either the clock before was fast or the one behind is slow. A fast one has left a gap where
-    /// it began, and what it wrote gets the time of what follows; what a slow one wrote gets that of what came before.
-    /// `isBackdated`: on purpose.
+    /// Makes the times of a log monotonic. Where time steps back, either the earlier clock was
+    /// fast, which left a gap where it began, or the later one is slow. Entries of the wrong clock
+    /// get the time of the nearest correct entry. `isBackdated` marks entries dated back on
+    /// purpose.
     private static func inOrder<Entry>(
         _ log: [Entry], by time: WritableKeyPath<Entry, UInt64>, now: UInt64,
         isBackdated: (Entry) -> Bool

@@ -19,16 +19,16 @@ struct EventChanges {
         case revival(GroupID)
     }
 
-    /// Empty values: it is not there.
+    /// A value before and after. An empty value means that the object does not exist.
     struct Change {
         var then: String
         var now: String
-        /// When it changed last; nil when that was before the moment.
+        /// When the value last changed, or nil if that was before `since`.
         var at: UInt64?
     }
 
     struct Cut: Hashable {
-        /// Empty below level 3.
+        /// The table's name. Empty below format version 3.
         var table: String
         var key: String
     }
@@ -39,10 +39,10 @@ struct EventChanges {
     private(set) var cuts: [ShardID: Cut] = [:]
     /// Shards that were merged away since `since`.
     private var merged: [Cut: ShardID] = [:]
-    /// Of nodes that were removed.
+    /// The names of nodes that were removed.
     private(set) var names: [NodeID: String] = [:]
 
-    /// `since`: the moment, in milliseconds since 1970.
+    /// `since` is the start of the comparison, in milliseconds since 1970.
     init(_ decisions: some Sequence<Decision>, since: UInt64) {
         self.since = since
         for decision in decisions where decision.kind == .decision || decision.kind == .daemon {
@@ -50,7 +50,7 @@ struct EventChanges {
         }
     }
 
-    /// What is not as it was, in no order.
+    /// The changes whose current value differs from the original one, in no order.
     var net: [Thing: Change] { changes.filter { $0.value.then != $0.value.now } }
 
     /// `before` counts only without an earlier event: each new controller reports a down node again.
@@ -114,10 +114,10 @@ struct EventChanges {
     }
 }
 
-/// Tables that were created and dropped since a moment. Only the audit log has that.
+/// The tables created and dropped since some time. Only the audit log records these.
 struct TableChanges {
     struct Change {
-        /// Nil: it was asked for in case that it was missing, and nothing is told of the time before.
+        /// Whether the table existed before. Nil if only a create-if-missing request is known.
         var wasThere: Bool?
         var isDropped = false
         var at: UInt64
@@ -126,7 +126,7 @@ struct TableChanges {
     /// By the names of the tables.
     private(set) var changes: [String: Change] = [:]
 
-    /// `isWhole`: the commands are all that there ever were.
+    /// `isWhole` means that `commands` is the cluster's entire history.
     init(
         _ commands: [AuditedCommandView], _ decisions: some Sequence<Decision>, since: UInt64,
         isWhole: Bool
@@ -164,8 +164,8 @@ struct TableChanges {
         }
     }
 
-    /// Not by a decoder of JSON: of long arguments only the beginning is kept. Names are printable ASCII, so a backslash
-    /// only ever stands before what is meant.
+    /// Avoids a JSON decoder, because long arguments are stored truncated. Names are printable
+    /// ASCII, so a backslash only ever escapes the next character.
     private static func name(in arguments: ArraySlice<UInt8>) -> String? {
         let field = Bytes("\"name\":\"".utf8)
         guard let place = arguments.firstIndex(ofBytes: field) else { return nil }

@@ -5,16 +5,16 @@ import ControllerCore
 import KVBase
 import ShardCore
 
-/// What a picture is to show.
+/// The parameters of a requested heat map.
 public struct HeatQuestion: Sendable {
-    /// Beside the measures of the history.
+    /// The name of the measure for slow requests, which is not part of the load history.
     public static let slow = "slow"
 
     public var by: String
     public var frame: HeatMap.Frame
     public var node: String?
     public var client: String?
-    /// What one has to know to read it right.
+    /// Caveats that are needed to read the map correctly.
     public var notes: [String] = []
     /// The note about routers that do not answer.
     public var silence: String?
@@ -56,7 +56,7 @@ extension ClusterViews {
             }, marks: marks, omitted: omitted)
     }
 
-    /// The newest decisions that have to do with keys, and who came to lead them; and how many earlier ones there are.
+    /// Returns the newest decisions about keys or their leaders, and the number of earlier ones.
     private func marks(
         in map: HeatMap, about subject: EventSubject?, among tables: [String]?
     ) -> (marks: [HeatView.Mark], omitted: Int) {
@@ -87,7 +87,7 @@ extension ClusterViews {
         return (marks, told.count - marks.count)
     }
 
-    /// Nil for what has nothing to do with keys.
+    /// Returns the command that shows more about the entry, or nil if it concerns no keys.
     private func wayToMore(of entry: EventEntry) -> String? {
         guard entry.operation == .none else {
             let isAboutKeys = controller.storedOperation(entry.operation)?.record.work != nil

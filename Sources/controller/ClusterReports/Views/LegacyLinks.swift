@@ -2,7 +2,7 @@
 
 import ControllerCore
 
-/// Frozen. It reads entries stored below format version 6, and the `words` argument of the `runbook` call.
+/// A frozen parser for entries below format version 6, and for the `runbook` call's `words`.
 struct LegacyLinks {
     let nodes: Set<String>
     let tables: Set<String>

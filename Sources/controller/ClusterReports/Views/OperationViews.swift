@@ -12,7 +12,7 @@ extension OperationView {
         millisecondsLeft.value = estimate.milliseconds
     }
 
-    /// A third each: the records are encoded, the bytes stored, and read back.
+    /// Encoding the records, storing the bytes and reading them back count as a third each.
     fileprivate mutating func show(_ storing: SnapshotProgress) {
         let (third, done, total) = (storing.stage.rawValue, storing.done, storing.total)
         switch storing.stage {
@@ -86,7 +86,7 @@ extension ClusterViews {
             if !record.isFinished { view.percent = status.verifiedPercent }
         case .transfer, .restore, .revive, .reconcile: break
         }
-        // A copy that is held rests for the sake of nobody.
+        // A paused copy is not throttled for the sake of clients.
         if record.isPaused, view.throttled == true { view.throttled = false }
         return view
     }
@@ -119,7 +119,7 @@ extension ClusterViews {
         }
     }
 
-    /// Of each kind with an operation under way: how far the oldest one is.
+    /// Returns the progress of the oldest running operation of each kind.
     public func percents() -> [OperationRecord.Kind: Int] {
         var percents: [OperationRecord.Kind: Int] = [:]
         for open in openOperations where open.record.step != .proposed {
@@ -228,7 +228,7 @@ extension ClusterViews {
         view.show(TimeEstimate(parallel: estimates, bytesLeft: total - min(total, done)))
     }
 
-    /// Of a rebalance: steps that have ended, of all that were foreseen last.
+    /// Adds a rebalance's progress: its finished steps, out of all that were last planned.
     private func addSteps(_ status: OperationStatus, to view: inout OperationView) {
         guard !status.record.isFinished else { return }
         let parts = controller.storedOperations.filter {
@@ -247,8 +247,8 @@ extension ClusterViews {
         view.percent = min(99, percents / total)
     }
 
-    /// The newest decisions last, at most `limit`. What wants an operator's eye is `kvctl doctor`'s to tell, and the
-    /// story's.
+    /// Returns at most `limit` decisions, newest last. Findings are left to `kvctl doctor` and the
+    /// event log.
     public func decisions(
         about subject: EventSubject?, limit: Int, where isAsked: (UInt64) -> Bool
     ) -> DecisionsView {
@@ -272,7 +272,7 @@ extension ClusterViews {
             check: decision.check.map { CheckView($0) }, event: EventView(decision.event))
     }
 
-    /// With how often a refusal was the same since.
+    /// Returns the decision's text, with the number of times that a refusal has recurred.
     public func text(of decision: Decision) -> String {
         let repeats = controller.repeats(of: decision.number)
         return decision.fullText + (repeats == 0 ? "" : " (\(repeats) times more since)")

@@ -19,7 +19,7 @@ extension PlanDocument {
 }
 
 extension PlanBasis {
-    /// What is not as it was when the plan was made, as sentences; empty when all is.
+    /// Describes what has changed since the plan was made. Empty if nothing has.
     public func changes(until now: PlanBasis) -> [String] {
         guard cluster == now.cluster else {
             return ["it was made for cluster \(cluster), and this is \(now.cluster)"]
@@ -67,7 +67,7 @@ extension PlanBasis {
         return changes
     }
 
-    /// What another choice of places is now made; empty when it is the same.
+    /// Describes how the placements chosen now differ from the plan's. Empty if they are equal.
     public func choices(otherThanIn now: PlanBasis) -> [String] {
         guard places != now.places else { return [] }
         func words(_ places: [Place]) -> String {

@@ -8,11 +8,11 @@ public struct Runbook: Sendable {
 
     public let code: String
     private(set) var title = ""
-    /// As the index has it: `warning`, `warning and critical`; empty when it does not.
+    /// The severity from the index, such as `warning and critical`. Empty if it has none.
     public let severity: String
     private(set) var blocks: [Block] = []
-    /// The commands of kvctl by which the mitigation changes the cluster, in their order: the place of the block, and the
-    /// words behind `kvctl`. A word in capitals means the same in all of them as in the diagnosis.
+    /// The mitigation's kvctl commands that change the cluster, in order, each with its block index
+    /// and arguments. A placeholder in capitals has the same meaning throughout the runbook.
     public private(set) var changes: [(place: Int, words: [String])] = []
 
     public init(_ code: String, page: String, index: String) {

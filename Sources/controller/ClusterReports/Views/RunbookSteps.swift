@@ -6,7 +6,7 @@ import KVBase
 import SettingsCore
 import ShardCore
 
-/// A command of a mitigation of which the cluster shows whether it is done, by whomever. All others stay text.
+/// A mitigation command whose completion shows in the cluster's state. Others remain plain text.
 public enum RunbookStep: Equatable {
     case replace(node: String)
     case replaceReplica(GroupID, node: String)
@@ -22,13 +22,13 @@ public enum RunbookStep: Equatable {
     public enum Standing: Equatable {
         case done
         case due
-        /// An operation is at it.
+        /// An operation is carrying out the step.
         case running(OperationID)
-        /// Not done, and why it should not be now.
+        /// The step is not done, and should not be done now for this reason.
         case needless(String)
     }
 
-    /// `words`: behind `kvctl`, with their names.
+    /// Parses the arguments of a kvctl command whose placeholders are filled in.
     init?(_ words: [String]) {
         var words = words
         if ["--wait", "--yes"].contains(words.last ?? "") { words.removeLast() }
@@ -64,7 +64,7 @@ public enum RunbookStep: Equatable {
         }
     }
 
-    /// What kvctl sends for it.
+    /// The request that kvctl sends for this step.
     public var request: any APIRequest {
         switch self {
         case .replace(let node): API.Replace(node: node)
@@ -82,8 +82,8 @@ public enum RunbookStep: Equatable {
 }
 
 extension StepView {
-    /// Of one behind none but those that are done. `isCalledFor`: what is found or fires now is about its names.
-    /// `isFound`: something is.
+    /// Describes a step whose predecessors are all done. `isCalledFor` means that a current finding
+    /// or alert concerns its names, and `isFound` that there is any.
     init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool, isFound: Bool) {
         var (standing, isCalledFor) = (standing, isCalledFor)
         switch step {
@@ -171,7 +171,7 @@ extension ClusterViews {
         return record.step == .done ? .done : .needless("operation \(id) \(record.step.predicate)")
     }
 
-    /// What moves its replicas away: all of them, or else one.
+    /// Returns the state of an operation that moves all of the node's replicas away, or else one.
     private func emptying(_ node: NodeStatus) -> RunbookStep.Standing? {
         let moving = openOperations.map(\.record).filter {
             $0.old.node == node.record.id && $0.step != .proposed

@@ -16,11 +16,11 @@ public struct AlertState: Sendable {
 
     /// By kind.
     var names: [String: String]
-    /// What is found or fires now, as far as it is about these names.
+    /// The current findings and alerts that concern these names.
     var cases: [Case]
-    /// For each case those of the names that it is about; all of them for an alert that the story does not know.
+    /// The names that each case concerns. An alert that the event log lacks concerns all of them.
     public var present: [[String: String]]
-    /// Of an alert: the story has its end.
+    /// For an alert, whether the event log has recorded its resolution.
     var isOver: Bool
     /// The first critical finding, with any code.
     var worst: Case?
@@ -47,7 +47,7 @@ extension RunbookView {
         tick(runbook.changes, matter, standing)
     }
 
-    /// One after the other: a step that takes an earlier one back is not done before that one is.
+    /// Evaluates the steps in order, so that one which undoes another is not done before it.
     private mutating func tick(
         _ changes: [(place: Int, words: [String])], _ matter: AlertState,
         _ standing: (RunbookStep) -> RunbookStep.Standing
@@ -88,7 +88,7 @@ extension RunbookView {
         }
         switch runbook.severity {
         case "critical":
-            // Not everybody has Alertmanager tell the controllers.
+            // Alertmanager may not be configured to notify the controllers.
             return matter.cases.isEmpty
                 ? ("perhaps", "Yes, if the alert fires: it is critical.")
                 : ("now", "Yes: this alert is critical.")
@@ -102,8 +102,8 @@ extension RunbookView {
         }
     }
 
-    /// Only the diagnosis and the steps: elsewhere `NODE` may be the one that is to take over, and a wrong name would do
-    /// harm.
+    /// Fills in names only in the diagnosis and the steps. Elsewhere `NODE` may mean the node that
+    /// takes over, and a wrong name would do harm.
     private static func filled(_ block: Block, _ names: [String: String]) -> Block {
         guard let template = block.words else { return block }
         var block = block
@@ -112,7 +112,7 @@ extension RunbookView {
         return block
     }
 
-    /// Nil where a name is lacking.
+    /// Returns nil if a placeholder has no name.
     private static func filled(_ words: [String], _ names: [String: String]) -> [String]? {
         var words = words
         for place in words.indices.dropFirst() where words[place].allSatisfy(\.isUppercase) {
@@ -190,7 +190,7 @@ extension ClusterViews {
                     || isAlert && !one.links.contains { $0.kind == kind }
             }
         }
-        // Not everybody has Alertmanager tell the controllers.
+        // Alertmanager may not be configured to notify the controllers.
         let isUnheard = isAlert && alerts.isEmpty
         return AlertState(
             names: names, cases: cases.map(\.view), present: isUnheard ? [names] : present,

@@ -9,7 +9,7 @@ import ShardCore
 /// What `kvctl cluster why` and `kvctl cluster events` are asked about.
 public enum EventSubject {
     case table(String)
-    /// `.none`: neither the cluster nor the log has a node of this name.
+    /// The id is `.none` if neither the cluster nor the log has a node of this name.
     case node(NodeID, String)
     case group(GroupID)
     case shard(ShardID)
@@ -43,7 +43,7 @@ public enum EventSubject {
 }
 
 extension String {
-    /// Whether `words` stand in it, not as part of a longer name or number.
+    /// Whether `words` occurs in the text, other than as part of a longer name or number.
     func mentions(_ words: String) -> Bool {
         let (text, part) = (Array(utf8), Array(words.utf8))
         guard !part.isEmpty, text.count >= part.count else { return false }
@@ -66,7 +66,7 @@ public struct EventEntry {
     var command: AuditedCommandView?
     /// In order.
     public var decisions: [Decision]
-    /// The one that all of it is part of.
+    /// The top-level operation that all of these decisions belong to.
     public var operation = OperationID.none
 
     public var at: UInt64 { command?.at ?? decisions.first?.at ?? 0 }
@@ -77,8 +77,8 @@ public struct EventEntry {
             ? "operation" : command != nil ? "command" : "\(decisions.first?.kind ?? .decision)"
     }
 
-    /// What a person has changed: no login, nothing that was refused, none of the tables that clients create and drop
-    /// through a router. kvctl calls itself `user@host`.
+    /// Whether a person changed something. Logins, refusals, and tables that clients create or drop
+    /// through a router do not count. kvctl identifies itself as `user@host`.
     public var isChange: Bool {
         guard operation == .none, let command else { return false }
         return (command.caller == "console" || command.caller.contains("@"))
@@ -89,7 +89,7 @@ public struct EventEntry {
 
 /// A case-insensitive filter: an entry must contain all of these words.
 public struct EventWording {
-    /// Each is looked for in thousands of texts, on the loop.
+    /// The most words, since each is searched in thousands of texts on the event loop.
     private static let countMax = 8
     private static let bytesMax = 256
 
@@ -106,7 +106,7 @@ public struct EventWording {
         }
     }
 
-    /// In any step of an operation.
+    /// Whether the words occur in the entry, in any step of its operation.
     public func areIn(_ entry: EventEntry) -> Bool {
         guard !words.isEmpty else { return true }
         var texts = entry.decisions.flatMap { [$0.text, $0.table] }
@@ -160,7 +160,7 @@ extension ClusterViews {
         return arguments.operation.map { .operation(OperationID($0)) }
     }
 
-    /// Their names, as far as the story still has them.
+    /// The names of removed nodes, as far as the event log still has them.
     public var forgottenNodes: [NodeID: String] {
         let told = controller.storedDecisions.filter {
             $0.nodes.contains { controller.nodes[$0] == nil }
@@ -168,7 +168,7 @@ extension ClusterViews {
         return EventChanges(told, since: 0).names
     }
 
-    /// It is looked for in thousands of texts, on the loop.
+    /// Bounds a name, since it is searched in thousands of texts on the event loop.
     private func checked(
         _ name: String, of thing: String, bytesMax: Int
     ) throws(DatabaseError) -> String {
@@ -179,7 +179,7 @@ extension ClusterViews {
         return name
     }
 
-    /// Refuses what there is not, unless decisions or commands of another time tell of it.
+    /// Refuses a subject that does not exist, unless past decisions or commands mention it.
     public func checkKnown(
         _ subject: EventSubject?, _ commands: [AuditedCommandView]
     ) throws(DatabaseError) {
@@ -231,7 +231,7 @@ extension ClusterViews {
 
     private func isAbout(table name: String, _ decision: Decision) -> Bool {
         if !decision.table.isEmpty { return decision.table == name }
-        // Below level 3 the table is not noted.
+        // Below format version 3 the table is not recorded.
         let table =
             controller.shards[decision.shard]?.table
             ?? controller.storedOperation(decision.operation)?.record.work?.table
@@ -240,7 +240,7 @@ extension ClusterViews {
 
     // MARK: The story
 
-    /// `steps`: each decision by itself.
+    /// With `steps`, each decision is a separate entry.
     public func entries(
         _ commands: [AuditedCommandView], about subject: EventSubject?, steps: Bool,
         where isAsked: (UInt64) -> Bool
@@ -261,7 +261,7 @@ extension ClusterViews {
         }
     }
 
-    /// Who leads them matters to the clients of a table.
+    /// Returns a table's groups, because their leader changes matter to its clients.
     private func groupsOfTable(_ subject: EventSubject) -> Set<GroupID>? {
         guard case .table(let name) = subject,
             let table = controller.tables.elements.first(where: { $0.name == name })
@@ -269,7 +269,7 @@ extension ClusterViews {
         return Set(controller.shards.elements.filter { $0.table == table.id }.map(\.group))
     }
 
-    /// The operation that one is part of, as far as it is still known.
+    /// Returns the top-level operation that `id` is part of, as far as it is still known.
     private func root(of id: OperationID) -> OperationID {
         let parent = controller.storedOperation(id)?.record.parent ?? .none
         return parent == .none ? id : parent
@@ -278,7 +278,7 @@ extension ClusterViews {
     public func view(_ entry: EventEntry) -> StoryEntryView {
         let decisions = entry.decisions
         var texts = decisions.map(text)
-        // What an operation did in between is told by `kvctl cluster events op ID`.
+        // What an operation did in between is shown by `kvctl cluster events op ID`.
         if entry.operation != .none, texts.count > 2 { texts = [texts[0], texts[texts.count - 1]] }
         let groups = Set(decisions.flatMap { [$0.group] + $0.groups }).filter { $0 != .none }
         let last = decisions.last?.at ?? 0
@@ -299,7 +299,7 @@ extension ClusterViews {
 }
 
 extension EventEntry {
-    /// In the order of time. `root`: the operation that one is part of.
+    /// Returns the entries in time order. `root` maps an operation to its top-level parent.
     public static func list(
         _ annals: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
     ) -> [EventEntry] {

@@ -25,7 +25,7 @@ extension ClusterViews {
             })
     }
 
-    /// For `status`; nil while no upgrade is under way.
+    /// A line for `status` about a running upgrade, or nil if there is none.
     public var upgradeNews: String? {
         switch controller.rise.phase(isHeld: controller.isRiseHeld) {
         case .done, .held: nil

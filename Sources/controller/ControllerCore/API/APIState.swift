@@ -7,10 +7,10 @@ public enum APIChange: Hashable, Sendable {
     case revokeToken(String)
     case reserveKey(String, fingerprint: Bytes)
     case completeKey(String, response: Bytes)
-    /// For a request that had no effect and may be retried.
+    /// Frees the idempotency key of a request that had no effect and may be retried.
     case releaseKey(String)
 
-    /// For the decision log.
+    /// Describes the change for the decision log.
     var words: String {
         switch self {
         case .createToken, .revokeToken: "a change of API tokens"

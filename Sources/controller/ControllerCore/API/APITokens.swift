@@ -95,6 +95,6 @@ public struct APITokens: Sendable {
         accepted.removeAll { $0.name == name }
     }
 
-    /// `tokens`: an earlier value of `accepted`.
+    /// Records that `tokens`, an earlier value of `accepted`, is now durable.
     mutating func didStore(_ tokens: [APIToken]) { stored = tokens }
 }

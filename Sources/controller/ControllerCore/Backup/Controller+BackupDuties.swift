@@ -1,15 +1,15 @@
-// Which node sends the changes of which group to the backup of the data: a follower, so that leaders have no more to do, and
-// of these one that keeps up. Two at once do no harm, so nothing is waited for when a duty goes to another node.
+// Assigns the node that uploads each group's changes to the data backup. It prefers a follower that
+// keeps up, to spare the leader. Two uploaders do no harm, so a reassignment never waits.
 
 import KVBase
 import ShardCore
 
 extension Controller {
-    /// How often duties are looked at, and told again to nodes that may have missed them.
+    /// How often upload assignments are reviewed, and resent to nodes that may have missed them.
     private static let dutyInterval = Nanoseconds.milliseconds(250)
     private static let dutyRepeat = Nanoseconds.seconds(5)
 
-    /// Whether some node sends changes to a backup of the data.
+    /// Whether any node is configured to upload changes to a data backup.
     public var hasDataBackup: Bool { nodes.elements.contains { $0.backup != nil } }
 
     /// Nodes of releases before format version 6 upload every second.
@@ -55,7 +55,7 @@ extension Controller {
     }
 
     mutating func assignDuties(now: Instant, into effects: inout ControllerEffects) {
-        // A controller that has just taken over hears first who does what.
+        // A newly active controller first learns the existing assignments.
         guard now >= dataBackup.assignAt, level >= .dataBackup, hasDataBackup,
             now - actingSince >= settings.takeOverGrace
         else { return }
@@ -136,15 +136,15 @@ extension Controller {
             return !whole.contains(backup.node) || now - backup.since >= DataBackup.leaderPatience
         }
         guard let lateSince = backup.lateSince else { return false }
-        // Where nobody gets anything stored another node hardly does either, but nobody knows that.
+        // If no node can upload, a reassignment is unlikely to help, but that is not certain.
         let patience =
             candidates.contains { $0 != backup.node && isBetter($0) }
             ? DataBackup.latePatience : DataBackup.latePatience * 6
         return now - max(lateSince, backup.since) >= patience
     }
 
-    /// Has keys copied again where what the backup has of them does not lead to the present, though
-    /// their group is stored.
+    /// Requests new copies of key ranges that cannot be restored up to the present, although their
+    /// group is being backed up.
     mutating func renewPages(of holes: [BackupHole]) {
         guard isActing, level >= .dataBackup else { return }
         for hole in holes where hole.table.isStream {
@@ -169,7 +169,7 @@ extension Controller {
         }
     }
 
-    /// While copies are under way there they may be what is missing; but a busy group has some under way all the time.
+    /// Copies in progress may close the hole, but a busy group always has some in progress.
     private func isToRenew(_ hole: BackupHole, _ backup: GroupBackup) -> Bool {
         guard let report = backup.report, nodes[backup.node]?.isLive == true else { return false }
         guard report.pagesDue == 0 || hole.known != .zero else { return false }
@@ -177,7 +177,7 @@ extension Controller {
         return report.mark.time > hole.known.time + (mayCome ? DataBackup.arrivalMax : 0)
     }
 
-    /// In about so many seconds copies lead on from behind the holes. `clock`: nanoseconds since 1970.
+    /// Estimates the seconds until new copies cover the holes. `clock` is in Unix nanoseconds.
     public func secondsToClose(_ holes: [BackupHole], clock: UInt64) -> UInt64 {
         var bytes: [NodeID: UInt64] = [:]
         for shard in shards.elements

@@ -1,12 +1,12 @@
-// Replicas without a leader in the backup of the data. Each has a log of its own, so there is nobody to choose: each sends what
-// is in it, owners, newcomers and substitutes alike.
+// Assigns data backup uploads for quorum tables. Each replica has its own log, so all of them
+// upload: owners, joining owners and hint replicas.
 
 import KVBase
 import QuorumCore
 import ShardCore
 
 extension Controller {
-    /// Returns the nodes that have a new duty.
+    /// Returns the nodes whose upload assignment changed.
     mutating func assignStreams(now: Instant) -> Set<NodeID> {
         var present: Set<GroupID> = []
         var changed: Set<NodeID> = []
@@ -24,7 +24,7 @@ extension Controller {
                 let isAway = isAway(id, on: place.node)
                 if isAway { isSomebodyAway = true }
                 dataBackup.update(id) { backup in
-                    // What it told before it was away says nothing of now.
+                    // Reports from before its absence are outdated.
                     if backup.isAway, !isAway {
                         (backup.report, backup.since, backup.awaited) = (nil, now, nil)
                     }
@@ -48,7 +48,7 @@ extension Controller {
     private func isAway(_ stream: GroupID, on id: NodeID) -> Bool {
         guard let node = nodes[id], node.isLive, node.backup != nil, let backup = dataBackup[stream]
         else { return true }
-        // Its node may have come back without that disk, and tells nothing of it.
+        // Its node may have returned without that disk, and then never reports the replica.
         let told = backup.replica?.at ?? backup.since
         return backup.replica?.isActive == false || node.lastHeard > told + DataBackup.lagMax
     }
@@ -57,7 +57,8 @@ extension Controller {
         dataBackup[GroupID(streamOf: replica)]?.isAway == false
     }
 
-    /// Groups of which fewer owners send without a gap than a read asks: nothing that is written to them now can be restored.
+    /// The groups in which fewer owners than a read quorum upload without a gap. Writes to them
+    /// cannot currently be restored.
     var groupsLackingStreams: Set<GroupID> {
         var lacking: Set<GroupID> = []
         for status in owners.elements where !status.isDropped {
@@ -74,7 +75,7 @@ extension Controller {
         return lacking
     }
 
-    /// What has to be in the backup of the replicas that send to it, as their streams have it.
+    /// The key ranges that the backup must contain for each stream of an uploading replica.
     public var backedUpStreams: [(stream: TableID, range: KeyRange)] {
         var streams: [(stream: TableID, range: KeyRange)] = []
         for status in owners.elements where !status.isDropped {

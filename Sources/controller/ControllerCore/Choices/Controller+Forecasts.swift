@@ -4,8 +4,8 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// Fills in the groups that take part in the plan, and the nodes that they are on, before and after. What is not
-    /// known to move is left where it is.
+    /// Fills in the load of the plan's groups and their nodes, before and after. Load that is not
+    /// known to move is assumed to stay.
     func forecast(_ plan: inout ShardPlan) {
         func group(_ id: GroupID) -> GroupForecast {
             GroupForecast(
@@ -61,7 +61,7 @@ extension Controller {
         groups[group]?.record.placements ?? plan.formsOn
     }
 
-    /// Of all groups with a replica there.
+    /// Returns the node's load, counting all groups that have a replica on it.
     public func load(ofNode id: NodeID) -> NodeForecast {
         let bytes = (nodes[id]?.groups ?? []).reduce(0) { $0 + shards.bytes(in: $1) }
         return NodeForecast(node: id, operations: rate(ofNode: id), bytes: bytes)
@@ -75,8 +75,8 @@ extension Controller {
         }
     }
 
-    /// The node that is nominated first of those that have a whole replica: the one that leads fewest groups.
-    /// `chosen`: for other groups of the same plan.
+    /// Predicts the first nominee: of the nodes with a complete replica, the one that leads the
+    /// fewest groups. `chosen` lists the leaders predicted for the plan's other groups.
     public func likelyLeader(on places: [NodeID], after chosen: [NodeID] = []) -> NodeID? {
         func rank(_ node: NodeID) -> (Int, Int, NodeID) {
             (

@@ -1,5 +1,5 @@
-// Which moves may copy at the same time: so many per group, per disk, per node and in all. The others
-// wait in their first step, and say for what. Handovers copy nothing, so these limits ignore them.
+// Limits concurrent copies per group, disk, node and cluster. Other moves wait in their first step,
+// and report why. Handovers copy nothing, so these limits ignore them.
 
 import KVBase
 import ShardCore
@@ -59,7 +59,7 @@ extension Controller {
         }?.record.id
     }
 
-    /// A disk or node that takes part in as many of the moves as it may.
+    /// Names a disk or node that has reached its limit of concurrent moves, if there is one.
     private func busyPlace(for work: ShardWork, beside moving: [ShardWork]) -> String? {
         let others = moving.map(places)
         for place in places(of: work) {
@@ -79,7 +79,7 @@ extension Controller {
         return nil
     }
 
-    /// Where a move reads, which is where the source's leader is, and where it writes.
+    /// Returns the disks that a move reads from (that of the source's leader) and writes to.
     private func places(of work: ShardWork) -> [Placement] {
         let reader = groups[work.source]?.record.placements.first {
             $0.node == serving(work.source)

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// What replacing would do, or why it is refused. `isNamed`: an operator named the node that takes over.
+    /// Plans a replacement, or refuses it. `isNamed` means that an operator named the new node.
     public func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool = true, now: Instant
     ) throws(DatabaseError) -> Replacement {
@@ -12,7 +12,7 @@ extension Controller {
             of: name, in: id, with: wanted, isNamed: isNamed, after: nil, among: places(now: now))
     }
 
-    /// `last`: what was planned for the group of the same node before.
+    /// `last` is the plan for the previous group of the same node.
     func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool = true,
         after last: Replacement?, among places: ReplicaPlacer
@@ -94,7 +94,7 @@ extension Controller {
         return (replicas, .none)
     }
 
-    /// What adding a replica would do, or why it is refused. `isNamed`: an operator named the node.
+    /// Plans or refuses the addition of a replica. `isNamed` means that an operator chose the node.
     public func planAddition(
         to id: GroupID, on wanted: String?, isNamed: Bool = true, now: Instant
     ) throws(DatabaseError) -> Replacement {
@@ -129,7 +129,7 @@ extension Controller {
         throw DatabaseError(.unavailable, lackOfService(group) + " now; retry in a second")
     }
 
-    /// Refuses what a group without a majority of live replicas would wait for without end.
+    /// Refuses an operation that would wait forever because the group has no live majority.
     func checkMajority(of group: GroupStatus) throws(DatabaseError) {
         let places = group.record.placements
         let lost = places.filter { nodes[$0.node]?.isLive != true }

@@ -7,7 +7,6 @@ import ShardCore
 extension Controller {
     // MARK: Split
 
-    /// What a split would do.
     public func plan(split: SplitRequest, now: Instant) throws(DatabaseError) -> ShardPlan {
         let table = try activeTable(named: split.table)
         guard !table.isIndivisible else {
@@ -43,7 +42,7 @@ extension Controller {
             plan.records = part.flatMap { part in size?.records.share(part) }
             plan.operations = loadPart.map { load.share($0) }
             do throws(DatabaseError) {
-                // Room is needed for all of what may move.
+                // The target needs space for everything that may move.
                 let choice = try choose(
                     target, for: table, from: shard.group, bytes: plan.bytes ?? size?.bytes ?? 0,
                     operations: plan.operations ?? load / 2, isForRelief: true,
@@ -103,7 +102,7 @@ extension Controller {
         return best.shard
     }
 
-    /// Where to cut, and why there.
+    /// Chooses the split key, and gives the reason for the choice.
     private func cut(
         of shard: Shard, _ table: Table, at wanted: Bytes?
     ) throws(DatabaseError) -> (Bytes, grounds: String) {
@@ -187,7 +186,7 @@ extension Controller {
                 + "give one with: " + Shell.kvctl("split", table.name, flags: ["--at", "KEY"]))
     }
 
-    /// What a cut that was asked for leaves above it.
+    /// Describes what lies above a split key that an operator requested.
     private func whatLies(above cut: Bytes, in shard: Shard) -> String {
         func percent(_ below: UInt64?, of what: String) -> String? {
             below.map { "about \((KeySpread.whole - $0) * 100 / KeySpread.whole) % of the \(what)" }
@@ -203,7 +202,6 @@ extension Controller {
 
     // MARK: Move
 
-    /// What a move would do.
     public func plan(
         moveOf id: ShardID, to target: MoveTarget, now: Instant
     ) throws(DatabaseError) -> ShardPlan {
@@ -240,7 +238,7 @@ extension Controller {
 
     // MARK: Merge
 
-    /// What a merge of the shard with its right neighbour would do.
+    /// Plans the merge of the shard with its right neighbour.
     public func plan(mergeOf id: ShardID, now: Instant) throws(DatabaseError) -> ShardPlan {
         try plan(mergeOf: id, forcesCopy: false, now: now)
     }
@@ -309,7 +307,7 @@ extension Controller {
         plan.work.method = storable(method)
     }
 
-    /// Where all moves copy, records stay as earlier releases wrote them.
+    /// Returns nil unless handovers are enabled, so that records keep their older format.
     func storable(_ method: MoveMethod) -> MoveMethod? {
         level >= .handovers && settings.allowsHandovers ? method : nil
     }
@@ -375,13 +373,13 @@ extension Controller {
         try checkMajority(of: group)
     }
 
-    /// Refuses a shard that groups or the metadata could not take.
+    /// Refuses a shard whose bounds are too large for groups or the metadata store.
     private func checkBounds(_ range: KeyRange) throws(DatabaseError) {
         let objection = range.objection(at: level, recordBytesMax: settings.recordBytesMax)
         if let objection { throw objection }
     }
 
-    /// Refuses a group that has as many shards as it may, or as much of their bounds.
+    /// Refuses a group that has reached its limit on shards, or on the size of their bounds.
     private func checkRoom(
         for range: KeyRange, in group: GroupID
     ) throws(DatabaseError) {

@@ -4,9 +4,9 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Where a shard goes, and what was passed over.
+/// The target group for a shard, and the groups that were rejected.
 struct TargetChoice {
-    /// `.none`: the group is to be formed on `formsOn`.
+    /// `.none` if a new group is to be formed on `formsOn`.
     var group: GroupID
     var formsOn: [Placement] = []
     var skipped: [SkippedGroup] = []
@@ -16,7 +16,7 @@ struct TargetChoice {
 
 extension Controller {
     /// Chooses a group for a shard of `bytes` records and `operations` requests/s that leaves
-    /// `source`. `isForRelief`: a group that would be as busy as the source is now does not do.
+    /// `source`. `isForRelief` rules out groups that would become as busy as the source is now.
     func choose(
         _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
         operations: UInt64, isForRelief: Bool = false, forcesCopy: Bool = false, now: Instant
@@ -78,7 +78,7 @@ extension Controller {
         "\(table.engine) groups of \(table.replicas) replicas"
     }
 
-    /// Refuses a group that was asked for where it cannot take the shard.
+    /// Refuses an explicitly requested group if it cannot accept the shard.
     private func check(
         _ id: GroupID, takes table: Table, from source: GroupID, bytes: UInt64,
         _ room: ReplicaPlacer.Room, _ handover: HandoverPolicy, in places: ReplicaPlacer
@@ -283,8 +283,7 @@ extension Controller {
         return chosen
     }
 
-    /// Nodes and disks for a group formed for a shard: nodes that are not spares, and spares as far
-    /// as enough of them are left.
+    /// Chooses nodes and disks for a shard's new group. Spares are used only if enough remain.
     private func placesOfNewGroup(
         for table: Table, bytes: UInt64, isOptional: Bool = false, in places: ReplicaPlacer
     ) throws(DatabaseError) -> [Placement] {

@@ -118,7 +118,7 @@ public struct FailureDomains: Sendable {
 }
 
 extension [DomainRisk] {
-    /// What a plan with these risks tells the operator; nil without any.
+    /// The warning for a plan with these risks, or nil if there are none.
     public var warning: String? {
         guard !isEmpty else { return nil }
         let named = prefix(3).map { "losing \($0.domain.description) would stop \($0.groupList)" }

@@ -3,13 +3,14 @@
 import KVBase
 import ShardCore
 
-/// A replica lies on one disk, and a new one needs more room than its records take.
+/// Compares a group's size with its disks. A replica must fit on one disk, and creating one needs
+/// more space than its records.
 public struct GroupCapacity: Sendable {
     /// Smaller disks have next to no room for any new replica, so moving shards would not help.
     private static let diskBytesMin = 2 * ReplicaPlacer.bytesNeeded(for: 0)
 
     public let group: GroupID
-    /// Of the shards that it owns. Former copies go by themselves.
+    /// The size of the shards that the group owns. Former copies are deleted automatically.
     let bytes: UInt64
     /// The most that an empty disk could take over, if it is like the largest of the group's own.
     private let bytesMax: UInt64
@@ -31,7 +32,7 @@ public struct GroupCapacity: Sendable {
 
     var isLarge: Bool { !hasRoom(for: 0) }
 
-    /// To follow the name of the group.
+    /// Completes a sentence that begins with the name of the group.
     public var predicate: String {
         "holds \(quantity(bytes)); above \(quantity(bytesMax)), a replacement replica would "
             + "not fit on a disk of the same size"

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// A view of the cluster for the moves out of one group.
+/// Decides whether a move out of one group can be a handover, which copies no data.
 struct HandoverPolicy {
     private let cluster: Controller
     private let source: GroupID

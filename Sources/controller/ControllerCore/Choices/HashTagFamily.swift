@@ -8,8 +8,8 @@ import ShardCore
 enum HashTagFamily {
     private static let end = UInt8(ascii: "}")
 
-    /// The cut next to `key` that parts no family: in front of its own, or behind that where the range begins with it.
-    /// Nil when the range has no other family.
+    /// Returns a split key near `key` that divides no family: before the key's family, or after it
+    /// if the range begins with it. Returns nil if the range has no other family.
     static func cut(near key: Bytes, in range: KeyRange) -> Bytes? {
         guard let place = key.firstIndex(of: end) else { return key }
         let first = Bytes(key[...place])

@@ -13,7 +13,7 @@ public struct KeyspacePolicy {
     private static let reason =
         "\(Table.ofNames) is kept together for multi-key commands (split.keys is off)"
 
-    /// What holds from the first split of `_keys` on, even within one group.
+    /// The restrictions that apply once `_keys` is split, even within one group.
     private static let restrictionsOfSplit =
         "scripts, blocking pops and other commands or transactions on collections fail unless all their keys "
         + "are in one shard; each list, set, sorted set and stream is limited to 1 MiB and rewritten by every change; "

@@ -1,12 +1,12 @@
-// What the load of a shard is like where no cut would part it, so that somebody has to change how clients work.
+// Load patterns that no split can relieve, so that the clients must change their behaviour.
 
 import KVBase
 import ShardCore
 
 public enum LoadPattern: Hashable, Sendable {
-    /// One key, routed, has more than half of the requests.
+    /// One routed key receives more than half of the requests.
     case oneKey(Bytes, percent: UInt8)
-    /// Keys are written in their order, as by time: whatever the cut, all that comes is on one side of it.
+    /// Keys are written in order, as by time, so all new writes fall on one side of any split.
     case writesInOrder
     /// Keys are read in their order.
     case readsInOrder
@@ -15,7 +15,7 @@ public enum LoadPattern: Hashable, Sendable {
 extension ShardLoad {
     private static let hotKeyPercent: UInt8 = 50
 
-    /// Nil where a cut helps, and where nothing is known of the keys.
+    /// Returns nil if a split would help, or if nothing is known about the keys.
     func pattern(in partitioning: Partitioning) -> LoadPattern? {
         if hottestPercent > Self.hotKeyPercent, let hottest {
             return .oneKey(hottest, percent: hottestPercent)
@@ -38,7 +38,7 @@ public struct ShardPattern: Hashable, Sendable {
 extension Controller {
     private static let patternsMax = 8
 
-    /// The busiest shards of that kind, from a tenth of what a group is rated for.
+    /// The busiest shards that no split would relieve, from a tenth of a group's rated load up.
     public var patterns: [ShardPattern] {
         let least = max(settings.splitLoadMin, runtime[.splitRate] / 10)
         let found = loads.shards.elements.compactMap { load -> ShardPattern? in

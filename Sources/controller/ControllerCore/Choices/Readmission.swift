@@ -3,12 +3,12 @@
 import KVBase
 import ShardCore
 
-/// A start on empty directories looks the same after a lost disk and after a wrong path or a missing
-/// mount. So the new node gets the name at once, and the change can be reversed.
+/// Decides whether a displaced node may get its name back. A start on empty directories may mean a
+/// lost disk, or just a wrong path, so the new node's claim to the name is reversible.
 struct Readmission {
     /// A displaced node, under the name that it asks for.
     let returning: NodeRegistration
-    /// The returning node still has a place in some group.
+    /// Whether the returning node is still a member of some group.
     let bringsData: Bool
     /// The node that has the name now.
     let holder: NodeStatus

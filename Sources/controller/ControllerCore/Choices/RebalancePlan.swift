@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// One step of it, each a clear gain.
+/// One step of a rebalancing plan. Each step is a clear improvement.
 public enum RebalanceStep: Sendable {
     case replica(Replacement, reason: String)
     case shard(ShardPlan, reason: String)
@@ -11,7 +11,7 @@ public enum RebalanceStep: Sendable {
     case leader(GroupID, from: Placement, to: Placement, reason: String)
 }
 
-/// What a node has; bytes of the groups with a replica there, requests to those that it leads.
+/// A node's load: the bytes of its replicas, and the requests to the groups that it leads.
 public struct NodeBalance: Hashable, Sendable {
     public var node: NodeID
     public var weight: UInt8
@@ -22,33 +22,33 @@ public struct NodeBalance: Hashable, Sendable {
     public var bytes: UInt64
 }
 
-/// The state of balance.
+/// The load of all nodes and groups.
 public struct ClusterBalance: Hashable, Sendable {
-    /// That are no spares, in order of id.
+    /// The nodes that are not spares, in order of id.
     public var nodes: [NodeBalance]
     /// In order of id.
     public var groups: [GroupForecast]
 }
 
 public struct RebalancePlan: Sendable {
-    /// In order; each rests on those before it having gone as forecast.
+    /// The steps in order. Each assumes that the earlier ones went as forecast.
     public var steps: [RebalanceStep]
-    /// There may be more of them than a plan holds.
+    /// Whether more steps may be needed than a plan can hold.
     public var isCut: Bool
     public var before: ClusterBalance
     public var after: ClusterBalance
-    /// To copy.
+    /// The bytes that the steps copy.
     public var bytes: UInt64
 }
 
-/// What a look for the next step leaves alone.
+/// The replicas, leaders and shards that the search for the next step must not move.
 struct RebalanceLimits {
     /// Groups whose replicas stay.
     var groups: [GroupID] = []
     /// Groups whose leaders stay.
     var leaders: [GroupID] = []
     var shards: [ShardID] = []
-    /// Shards that moved since stay where they are; wall clock in milliseconds since 1970.
+    /// Shards that moved after this time stay where they are. In milliseconds since 1970.
     var since: UInt64
 
     func allows(_ shard: ShardID, in cluster: any ClusterView) -> Bool {

@@ -1,9 +1,8 @@
-// What makes groups and map agree on the shards again, when a revival has lost commands to them
+// Makes the groups and the map agree on the shards again after a quorum recovery has lost commands
 // (docs/internals/repair.md).
 //
-// It rests on two things: the epoch of a key only rises, and a group is never behind the map unless
-// it was revived. Each plan is recreated from what the groups hold, and takes every shard one step
-// further.
+// It relies on two facts: a key's epoch only increases, and only a recovered group can be behind
+// the map. Each plan is rebuilt from what the groups hold, and advances every shard one step.
 
 import KVBase
 import ShardCore
@@ -15,11 +14,11 @@ struct Reconciliation {
         var group: GroupID
     }
 
-    /// What has to be stored before anything else is done.
+    /// A metadata change that must be stored before anything else is done.
     enum Change {
-        /// The operation cannot go on with the shard.
+        /// Ends an operation that cannot continue with the shard.
         case end(OperationID, Shard)
-        /// The shard gives way to these, with this epoch.
+        /// Replaces the shard with these pieces, at this epoch.
         case place(Shard, [Piece], Epoch)
     }
 
@@ -28,9 +27,9 @@ struct Reconciliation {
         var holding: ShardHolding
 
         var shard: Shard { holding.shard }
-        /// Takes writes.
+        /// Whether the group accepts writes for the shard.
         var isLive: Bool { holding.isServing && !holding.isRestoring }
-        /// Of the same keys, the records of the higher one go on.
+        /// If two groups hold the same keys, the records of the one with the higher rank survive.
         var rank: (Int, Epoch) { (holding.partner == nil ? 1 : 0, shard.epoch) }
     }
 
@@ -41,18 +40,18 @@ struct Reconciliation {
 
     private(set) var change: Change?
     private(set) var commands = SortedRecords<GroupID, [NodeCommand.Action]>()
-    /// Shards that go on without all their records.
+    /// The shards that stay in service although some of their records are lost.
     private(set) var incomplete: [Shard] = []
     /// Shards of which another group may have put outdated records into the backup of the data.
     private(set) var contested: [Shard] = []
     /// Groups in which commands of operations would meet shards of the past.
     private(set) var unsettled: Set<GroupID> = []
-    /// Why it is not done even when there is nothing to do.
+    /// Why reconciliation is unfinished even if there is nothing to do now.
     private(set) var wait: String?
 
     private let cluster: Controller
     private let told: Set<GroupID>
-    /// Groups that may hold anything, or lack it. Keys that no other one has wait for them.
+    /// The groups that have not reported their shards. Keys that no other group has wait for them.
     private let silent: [GroupID]
     // All for look-up only.
     private var holdings: [Place: ShardHolding] = [:]
@@ -60,11 +59,11 @@ struct Reconciliation {
     private var mapped: [TableID: [Shard]] = [:]
     /// Shards of the map that their groups hold.
     private(set) var sound: Set<ShardID> = []
-    /// What a move under way may need, since its other group is not known to have the shard.
+    /// The copies that a running move may need, as its other group is not known to have the shard.
     private var needed: Set<Place> = []
 
-    /// `groups`: what all those hold that serve, as they told since their shards last changed in the map. Tables from
-    /// `firstNewTable` on were begun since the revival.
+    /// `groups` lists the shards of each serving group, as reported since they last changed in the
+    /// map. Tables from `firstNewTable` on were created after the quorum recovery.
     init(
         _ cluster: Controller, _ groups: [(id: GroupID, shards: [ShardHolding])],
         firstNewTable: TableID
@@ -157,21 +156,21 @@ struct Reconciliation {
         adopt(shard, partitioning)
     }
 
-    /// It may be newer than what the others have.
+    /// Whether a group that has not reported has a former copy, which may be newer than the others.
     private func hasSilentFormerCopy(_ shard: Shard) -> Bool {
         cluster.leftovers.former.elements.map(\.record).contains {
             silent.contains($0.group) && $0.table == shard.table && $0.range.overlaps(shard.range)
         }
     }
 
-    /// Whether it has a part of some records only, and gives way to whole ones that are older.
+    /// Whether this copy has only some of the records, and is replaced by complete but older ones.
     private func losesWrites(_ one: Held, to whole: [Held]) -> Bool {
         let newer = whole.filter { $0.shard.epoch > one.shard.epoch }.map(\.shard.range)
         return one.holding.partner != nil && !one.shard.range.without(newer).isEmpty
     }
 
-    /// A group that was copying the keys has the newest writes, and gets the rest first where that is to be had. False when
-    /// it was not, or nobody has the rest.
+    /// A group that was copying the keys has the newest writes, so it first finishes the copy.
+    /// Returns false if it was not copying, or if no group has the remaining records.
     private mutating func finishCopy(of one: Held) -> Bool {
         guard case .importing(let source) = one.holding.standing else { return false }
         let (id, epoch) = (one.shard.id, one.shard.epoch)
@@ -190,7 +189,7 @@ struct Reconciliation {
         return true
     }
 
-    /// In order; keys that nobody has stay where the map shows them.
+    /// Returns the pieces in key order. Keys that no group has stay where the map shows them.
     private func pieces(of shard: Shard, _ holders: [Held]) -> [Piece] {
         var left = [shard.range]
         var found: [Piece] = []
@@ -221,14 +220,15 @@ struct Reconciliation {
         send(.adopt(shard, partitioning, next: next?.id ?? .none), to: shard.group)
     }
 
-    /// Before a group gives keys up. Else a backup would follow them in its log, or take their end for that of the table.
+    /// A group must freeze keys before it gives them up. Otherwise a backup would keep following
+    /// them in its log, or mistake their removal for the end of the table.
     private mutating func freeze(_ one: Held) {
         send(.fence(one.shard.id, one.shard.epoch, to: one.holding.partner ?? .none), to: one.group)
     }
 
     // MARK: Moves under way
 
-    /// The other group of a shard on the move has to have it frozen, one epoch below.
+    /// The other group of a moving shard must hold it frozen, at the previous epoch.
     private mutating func completePair(of one: Held) {
         guard let partner = one.holding.partner, cluster.tables.isActive(one.shard.table) else {
             return
@@ -251,13 +251,13 @@ struct Reconciliation {
         needed.formUnion(holders(of: shard).map { Place(group: $0.group, shard: $0.shard.id) })
     }
 
-    /// The group has missed the shard that is being copied from it.
+    /// Gives a group the shard that is being copied from it, if it has missed that shard.
     private mutating func supply(_ shard: Shard, _ partitioning: Partitioning) {
         keepAll(of: shard)
         let whole = holders(of: shard).filter { $0.holding.partner == nil }
         let lacking = shard.range.without(
             whole.filter { $0.group == shard.group }.map(\.shard.range))
-        // On the way back the other group has the records of before by itself.
+        // During a rollback, the other group still has the earlier records.
         if !lacking.isEmpty, let record = cluster.operations.working(on: shard.id)?.record,
             record.work?.isTurned == false, let mapped = cluster.shards[shard.id]
         {
@@ -278,7 +278,7 @@ struct Reconciliation {
         var shard = one.shard
         shard.group = one.group
         guard let table = cluster.tables[shard.table], table.state != .dropping else {
-            // Metadata that was restored may lack a table that nobody has dropped.
+            // Restored metadata may lack a table that was never dropped.
             if cluster.restoredAt == 0, !isOwn(one) { send(.dropShard(shard), to: one.group) }
             return
         }
@@ -293,7 +293,7 @@ struct Reconciliation {
         contested += owners
     }
 
-    /// By an operation, or as the former copy that one has left.
+    /// Whether an operation uses this copy, or has left it behind as a former copy.
     private func isInUse(_ one: Held) -> Bool {
         let (id, epoch) = (one.shard.id, one.shard.epoch)
         if needed.contains(Place(group: one.group, shard: id)) { return true }

@@ -10,11 +10,12 @@ struct RepairLimits: Sendable {
     enum Pace: Sendable { case full, oneAtATime, stopped }
 
     private(set) var pace = Pace.full
-    /// `40 % of the nodes are silent`: the largest share.
+    /// Describes the largest share of lost nodes, as in `40 % of the nodes are silent`.
     private(set) var reason = ""
 
-    /// `lostMax`: the share in percent above which nothing is taken away; above half of it one at a time. Nodes in
-    /// maintenance do not count, nor do full disks: they serve, and only giving replicas away helps them.
+    /// If more than `lostMax` percent is lost, no replica is removed, and above half of that only
+    /// one at a time. Nodes in maintenance and full disks do not count: full disks still serve, and
+    /// only removing replicas helps them.
     init(_ nodes: some Sequence<NodeStatus>, lostMax: UInt64) {
         var silent = 0
         var ill = 0
@@ -50,7 +51,7 @@ struct RepairLimits: Sendable {
         }
     }
 
-    /// What is lost alone never brakes.
+    /// A single loss never triggers the safeguard.
     private mutating func brake(
         _ lost: Int, of count: Int, _ lostMax: UInt64, _ words: (Int) -> String
     ) {

@@ -1,4 +1,4 @@
-// Who takes over a replica: what a group wants of a place, and how the choice reads.
+// Chooses the node that takes over a replica, and describes that choice.
 
 import KVBase
 import ShardCore
@@ -6,16 +6,16 @@ import ShardCore
 /// A replica that is to move or to be added, and where to.
 public struct Replacement: Sendable {
     public var group: GroupID
-    /// Nothing when a replica is added.
+    /// The replica that is replaced, or `.nowhere` if one is added.
     public var old: Placement
     public var node: NodeID
     public var disk: UInt8
     public var isSpare: Bool
-    /// Records that the group holds, as last counted, or about so.
+    /// The size of the group's records, as last measured or estimated.
     public var bytes: UInt64
-    /// Of the chosen disk; nil when it was not reported.
+    /// The free space of the chosen disk, or nil if it was not reported.
     public var freeBytes: UInt64?
-    /// Nodes that were not taken, and why.
+    /// The nodes that were rejected, and why.
     public var skipped: [(node: NodeID, reason: String)]
 
     public var isAddition: Bool { old == .nowhere }
@@ -23,7 +23,7 @@ public struct Replacement: Sendable {
 }
 
 extension Controller {
-    /// Every node as a place for replicas, with what is on its way there.
+    /// Returns all nodes as placement candidates, counting the copies in progress to them.
     func places(now: Instant) -> ReplicaPlacer {
         // Both for look-up only.
         let lagging = Dictionary(grouping: lagging, by: \.node)
@@ -78,9 +78,9 @@ extension Controller {
         return places
     }
 
-    /// Chooses the node for the place of `old`; `.nowhere` adds a replica. When no other node can
-    /// take it, one that is gone or has stopped is recreated where it was. `heir`: the spare that
-    /// takes over from the same node, where that is known already; likewise `bytes`, of the group.
+    /// Chooses the node that replaces `old`; `.nowhere` adds a replica. If no other node qualifies,
+    /// a missing or stopped replica is recreated where it was. If already known, `heir` is the
+    /// spare that takes over from the same node, and `bytes` is the group's size.
     func choose(
         _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,
         with only: NodeID = .none, _ room: ReplicaPlacer.Room = .beyondReserve,
@@ -126,7 +126,7 @@ extension Controller {
                 freeBytes: places.freeBytes(at: place), skipped: skipped))
     }
 
-    /// Whether the replica is of no use any more, on a node that is there.
+    /// Whether the replica is unusable although its node is up.
     func isVacant(_ old: Placement, in group: GroupStatus) -> Bool {
         guard let node = nodes[old.node], node.isLive, node.hasReported,
             let index = group.placementIndex(replica: old.replica)
@@ -134,8 +134,7 @@ extension Controller {
         return group.reports[index].map { $0.state == .failed } ?? true
     }
 
-    /// A replica that leaves a node which is to stay takes its share of the others' room; so does one that
-    /// is added.
+    /// An added replica, or one that leaves a node which stays in the cluster, avoids spares.
     func preference(of record: OperationRecord) -> ReplicaPlacer.Preference {
         switch record.kind {
         case .replaceNode: .standIn

@@ -6,14 +6,14 @@ import ShardCore
 
 /// All nodes as placement candidates. Mutate a copy to evaluate a choice.
 struct ReplicaPlacer: Sendable {
-    /// Who is taken of those that spread a group over zones and hosts equally well.
+    /// Breaks ties between nodes that spread a group over zones and hosts equally well.
     enum Preference: Sendable {
-        /// For a node that is gone: the former spare that took over from it before, then a spare, so that one
-        /// spare stands in for one node.
+        /// Replaces a lost node. Prefers the former spare that already took over from it, then any
+        /// spare, so that one spare replaces one node.
         case standIn
         /// For moved or added replicas: a spare is the last resort.
         case share
-        /// For a new group: spares are as good as others, but so many of them stay free.
+        /// For a new group, spares rank like other nodes, but `sparesKept` of them stay unused.
         case newGroup(sparesKept: Int)
     }
 
@@ -23,7 +23,7 @@ struct ReplicaPlacer: Sendable {
         case beyondReserve
         /// Just enough for the copy: the target was chosen explicitly.
         case enough
-        /// Nothing, though one with room comes first: else a cluster could not begin on full disks.
+        /// No minimum, so that a cluster can start on full disks. Disks with space are preferred.
         case any
     }
 
@@ -31,21 +31,21 @@ struct ReplicaPlacer: Sendable {
         /// Neither failed nor full.
         var isHealthy = true
         var isSlow = false
-        /// As reported last; nil when it was not.
+        /// The free space as last reported, or nil if it was not reported.
         var freeBytes: UInt64?
         var totalBytes: UInt64 = 0
         /// Equal for disks of a node that share a file system; 0 when it is not known.
         var fileSystem: UInt64 = 0
-        /// Of copies that are on their way there.
+        /// The bytes of the copies in progress to this disk.
         var awaitedBytes: UInt64 = 0
-        /// Those on their way included.
+        /// The number of replicas, including those being copied to the disk.
         var replicas = 0
-        /// An operation is filling a new replica there.
+        /// Whether an operation is copying a new replica to the disk.
         var isReceiving = false
 
-        /// Once everything has arrived that is on its way.
+        /// The free space that remains once all copies in progress have arrived.
         var roomBytes: UInt64? { freeBytes.map { $0 - min($0, awaitedBytes) } }
-        /// How full it is then, in thousandths.
+        /// The used share of the disk once all copies have arrived, in thousandths.
         var fullness: UInt64 {
             let used = totalBytes - min(totalBytes, roomBytes ?? totalBytes)
             return used / max(1, totalBytes / 1_000)
@@ -58,7 +58,7 @@ struct ReplicaPlacer: Sendable {
         var host = ""
         var weight = NodeStatus.defaultWeight
         var isSpare = false
-        /// Why it takes no replica, whatever the group.
+        /// Why the node accepts no replica of any group, or nil.
         var objection: String?
         /// The objection is waived for a replica that would otherwise be missing, or share a failure domain.
         var isLastResort = false
@@ -67,17 +67,17 @@ struct ReplicaPlacer: Sendable {
         var isSlow = false
         /// Repair would move a new replica away again.
         var isReplacementDue = false
-        /// Groups of which an earlier replica is not deleted yet.
+        /// The groups whose former replica on this node is not deleted yet.
         var former: [GroupID] = []
         var disks: [Disk]
-        /// Those of its replicas that own nothing, such as hint stores. They take no part of its share.
+        /// Replicas that own no data, such as hint stores, do not count toward the node's share.
         var extras = 0
 
         var replicas: Int { disks.reduce(0) { $0 + $1.replicas } }
         var location: Location { Location(zone: zone, host: host) }
     }
 
-    /// A replica that wants a place.
+    /// The constraints for placing one replica.
     struct Wish: Sendable {
         /// `.none` for a group that is to be formed.
         var group = GroupID.none
@@ -87,10 +87,10 @@ struct ReplicaPlacer: Sendable {
         var beside: [NodeID] = []
         /// The nodes of the group's hint stores. They are taken, but no quorum depends on their failure domains.
         var hintStores: [NodeID] = []
-        /// The node that gives its place, and the spare that took over from it before.
+        /// The node whose replica is replaced, and the spare that took over from that node before.
         var from = NodeID.none
         var heir = NodeID.none
-        /// The only node that is asked for.
+        /// If set, no other node is considered.
         var only = NodeID.none
         /// Nodes that were tried and failed.
         var avoided: [NodeID] = []
@@ -99,14 +99,14 @@ struct ReplicaPlacer: Sendable {
         var isOptional = true
     }
 
-    /// The best place, if there is one, and the nodes that were passed over.
+    /// The best placement, if there is one, and the nodes that were rejected.
     typealias Choice = (place: Placement?, skipped: [(node: NodeID, reason: String)])
 
-    /// What outranks the fullness of a node's disk. The lower, the better; in the order of the properties.
+    /// The criteria that matter more than disk fullness, in order. A lower rank is better.
     private struct Rank: Comparable {
         var isReplacementDue: Bool
         var isSlow: Bool
-        /// Its disk has no room beyond the reserve.
+        /// Whether the disk has no free space beyond the reserve.
         var isTight: Bool
         /// Its overlap with the group's other replicas.
         var neighbours: Int
@@ -136,7 +136,7 @@ struct ReplicaPlacer: Sendable {
 
     // MARK: What is there
 
-    /// A replica is there, or on its way with so many bytes.
+    /// Counts a replica on the disk, and `bytes` that are still to be copied to it.
     mutating func take(_ place: Placement, bytes: UInt64 = 0, isReceiving: Bool = false) {
         sites.update(place.node) { site in
             guard Int(place.disk) < site.disks.count else { return }
@@ -146,13 +146,13 @@ struct ReplicaPlacer: Sendable {
         if bytes > 0 { expect(bytes, at: place) }
     }
 
-    /// A replica that owns nothing is there.
+    /// Counts a replica that owns no data, such as a hint store.
     mutating func take(extra place: Placement) {
         take(place)
         sites.update(place.node) { $0.extras += 1 }
     }
 
-    /// Records are on their way to a replica that is there.
+    /// Counts bytes that are being copied to an existing replica.
     mutating func expect(_ bytes: UInt64, at place: Placement) {
         updateDisks(sharingSpaceWith: place) { $0.awaitedBytes += bytes }
     }
@@ -172,7 +172,7 @@ struct ReplicaPlacer: Sendable {
         }
     }
 
-    /// As reported last; nil when it was not.
+    /// Returns the disk's free space as last reported, or nil if it was not reported.
     func freeBytes(at place: Placement) -> UInt64? {
         guard let site = sites[place.node], Int(place.disk) < site.disks.count else { return nil }
         return site.disks[Int(place.disk)].freeBytes
@@ -228,15 +228,15 @@ struct ReplicaPlacer: Sendable {
                 best.add((fill, disk.totalBytes, place), rank: rank, fullness: disk.fullness)
             }
         }
-        // Of disks that are about as full, the largest has the most room.
+        // Among similarly full disks, the largest has the most free space.
         let chosen = best.emptiest.min {
             ($0.fill, $1.diskBytes, $0.place.node) < ($1.fill, $0.diskBytes, $1.place.node)
         }
         return (chosen?.place, skipped)
     }
 
-    /// Places for the replicas of a new group, one after the other; fewer than `count` when there are no
-    /// more. They count as taken from then on.
+    /// Chooses and reserves disks for the replicas of a new group. Returns fewer than `count` if
+    /// there are not enough.
     mutating func form(
         count: Int, bytes: UInt64 = 0, sparesKept: Int = .max, room: Room, isOptional: Bool = true
     ) -> [Placement] {
@@ -277,7 +277,7 @@ struct ReplicaPlacer: Sendable {
         return places
     }
 
-    /// The same places for a replica that still works. It gains nothing on a node from which repair would move it again.
+    /// Excludes degraded nodes, from which repair would move a working replica away again.
     func withoutDegraded() -> ReplicaPlacer {
         var places = self
         for site in sites.elements where site.isSlow || site.isReplacementDue {
@@ -286,7 +286,8 @@ struct ReplicaPlacer: Sendable {
         return places
     }
 
-    /// The same places once a copy of `bytes` to `place` is rolled back. Valid only for the group of that copy.
+    /// The candidates once a copy of `bytes` to `place` is rolled back. Valid only for the group of
+    /// that copy.
     func withoutCopy(of bytes: UInt64, to place: Placement) -> ReplicaPlacer {
         var places = self
         places.vacated.append(place.node)
@@ -296,7 +297,7 @@ struct ReplicaPlacer: Sendable {
         return places
     }
 
-    /// The same places once these hint stores are removed. Valid only for their group.
+    /// The candidates once these hint stores are removed. Valid only for their group.
     func withoutHintStores(_ stores: [Placement]) -> ReplicaPlacer {
         var places = self
         places.vacated += stores.map(\.node)
@@ -343,7 +344,8 @@ struct ReplicaPlacer: Sendable {
 
     private struct Lack: Error { var reason: String }
 
-    /// Of the healthy disks with room that are among the emptiest, the one with the fewest replicas; of equals, an idle one.
+    /// Chooses the disk with the fewest replicas among the emptiest healthy disks that have enough
+    /// space. An idle disk wins a tie.
     private func disk(of site: Site, _ wish: Wish) -> Result<Int, Lack> {
         var best = Shortlist<Int, Int>()
         var lack = "no healthy disk"
@@ -363,8 +365,7 @@ struct ReplicaPlacer: Sendable {
             ?? .failure(Lack(reason: lack))
     }
 
-    /// What a replica's disk lacks to take in `bytes` beside what it holds; nil when it has room, or
-    /// nothing is known of it.
+    /// Explains why a disk cannot accept `bytes` more. Nil if it can, or if its space is unknown.
     func lackOfRoom(at place: Placement, for bytes: UInt64, _ room: Room) -> String? {
         guard let site = sites[place.node], Int(place.disk) < site.disks.count else { return nil }
         let disk = site.disks[Int(place.disk)]
@@ -395,7 +396,7 @@ struct ReplicaPlacer: Sendable {
     /// arrives.
     static func bytesNeeded(for bytes: UInt64) -> UInt64 { bytes + bytes / 2 + (256 << 20) }
 
-    /// The largest copy for which such a disk has room.
+    /// The size of the largest copy that fits on an empty disk of `total` bytes.
     static func bytesFitting(onEmptyDiskOf total: UInt64, reservedPercent: UInt64) -> UInt64 {
         min(
             (total - min(total, bytesNeeded(for: 0))) / 3 * 2, total - total / 100 * reservedPercent

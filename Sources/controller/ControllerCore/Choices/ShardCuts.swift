@@ -10,7 +10,7 @@ struct ShardCuts {
     let shard: Shard
     let table: Table
 
-    /// The least key that the shard can have: below it there is nothing to cut off.
+    /// The lowest key that the shard can contain. A split key must lie above it.
     var first: Bytes {
         table.partitioning != .range && shard.range.start.isEmpty ? [0, 0] : shard.range.start
     }
@@ -26,7 +26,7 @@ struct ShardCuts {
         virtualRanges.flatMap { boundary(($0.lowerBound + $0.upperBound) / 2) }
     }
 
-    /// The key as a cut of the shard; for a HASH table the boundary of virtual ranges next to it.
+    /// Converts a key to a split key. In a HASH table that is the nearest virtual range boundary.
     func cut(near key: Bytes) -> Bytes? {
         guard table.partitioning == .range else {
             return Self.virtualRange(of: key).flatMap { boundary($0) ?? boundary($0 + 1) }
@@ -35,7 +35,7 @@ struct ShardCuts {
         return key.flatMap { shard.range.contains($0) && $0 != first ? $0 : nil }
     }
 
-    /// The cuts that the reports say something about.
+    /// Returns the candidate split keys for which the reports give a load or size.
     func profile(_ load: ShardLoad, _ size: ShardReport?) -> KeyProfile {
         var points = load.spread.marks.map { (key: $0.key, below: Int($0.below)) }
         if let middle = unsampledMiddle(size), points.isEmpty {

@@ -3,13 +3,12 @@
 import KVBase
 import ShardCore
 
-/// The load and size of a group, as last reported, or as it would be.
+/// The load and size of a group, as last reported or as forecast.
 public struct GroupForecast: Hashable, Sendable {
-    /// `.none`: the group that would be formed.
+    /// `.none` stands for a group that the plan would form.
     public var group: GroupID
     /// Requests per second.
     public var operations: UInt64
-    /// Of its records.
     public var bytes: UInt64
     public var shards: Int
 
@@ -26,7 +25,7 @@ public struct NodeForecast: Hashable, Sendable {
     public var node: NodeID
     /// Requests per second of groups that it leads, or is likely to lead.
     public var operations: UInt64
-    /// Of the records of its replicas.
+    /// The size of the records in the node's replicas.
     public var bytes: UInt64
 
     public init(node: NodeID, operations: UInt64, bytes: UInt64) {
@@ -47,34 +46,33 @@ public struct SkippedGroup: Hashable, Sendable {
     }
 }
 
-/// What an operation on a shard would do, and on which grounds.
+/// What an operation on a shard would do, and why.
 public struct ShardPlan: Hashable, Sendable {
     /// `split`, `move` or `merge`.
     public var kind: OperationRecord.Kind
-    /// Ids of the shard and the group that come into being are `.none` until it is started.
+    /// The ids of a new shard and a new group are `.none` until the operation starts.
     public var work: ShardWork
     /// The half that moves is the new shard, whose id is not known yet.
     public var movesUpper: Bool
     public var table: Table
-    /// The record of `work.shard`: its epoch and group are what the plan rests on.
+    /// The record of `work.shard`. The plan is valid only for its epoch and group.
     public var shard: Shard
-    /// Of a merge: likewise.
+    /// For a merge, the record of the neighbour, on which the plan also depends.
     public var neighbour: Shard?
-    /// Nodes and disks of the group to be formed (replica `.none`); empty: none is formed.
+    /// The nodes and disks of the group to form, or empty if none is formed.
     public var formsOn: [Placement]
-    /// That move, as last counted or about so; nil when not known.
+    /// The bytes that move, as last measured or estimated, or nil if unknown.
     public var bytes: UInt64?
     public var records: UInt64?
-    /// Requests per second that go to another group, about; nil when not known.
+    /// The estimated requests per second that move to another group, or nil if unknown.
     public var operations: UInt64?
-    /// Of the groups that take part.
     public var groupsBefore: [GroupForecast]
     public var groupsAfter: [GroupForecast]
-    /// On which they are, with all that these nodes have.
+    /// The total load of the nodes that host the plan's groups.
     public var nodesBefore: [NodeForecast]
     public var nodesAfter: [NodeForecast]
     public var skipped: [SkippedGroup]
-    /// `the key halves 4310 requests/s`, and why nothing moves where that was asked for.
+    /// The reasoning, such as `the key halves 4310 requests/s`, and why any move is omitted.
     public var grounds: String
 
     /// Nil if nothing moves.

@@ -1,7 +1,8 @@
 // Narrows the candidates for a replica by rank, and then by how full their disks are.
 
-/// Disks report their free space at different moments, so even those of one file system differ slightly. Rounding
-/// would let that decide whenever they lie on both sides of a step. Fullness is therefore compared with the emptiest.
+/// Collects the best-ranked candidates whose disks are about as empty as the emptiest. Disks report
+/// at different times, so even those of one file system differ slightly, and rounding their
+/// fullness would let that noise decide.
 struct Shortlist<Rank: Comparable, Candidate> {
     /// In thousandths. A disk that is fuller than the emptiest by less than this is as good.
     private static var tolerance: UInt64 { 125 }

@@ -6,9 +6,9 @@ import ShardCore
 
 public struct SwapPlan: Sendable {
     public let swap: TableSwap
-    /// Of both tables, in order of ID.
+    /// The shards of both tables, in order of ID.
     public let shards: [Shard]
-    /// Of each table, as last counted; nil if a shard has not been counted yet.
+    /// The record count of each table, or nil if one of its shards has not been counted yet.
     public let recordCounts: [UInt64?]
 
     public init(_ name: String, with other: String, in cluster: Controller) throws(DatabaseError) {
@@ -68,7 +68,8 @@ public struct SwapPlan: Sendable {
         return try cluster.activeTable(named: name)
     }
 
-    /// Clients of both tables wait for the slowest group, so a swap that cannot finish must not begin.
+    /// Clients of both tables wait for the slowest group, so a swap that cannot finish must not
+    /// begin.
     private static func checkAvailable(_ shard: Shard, in cluster: Controller) throws(DatabaseError)
     {
         let group = try cluster.find(group: shard.group)

@@ -1,9 +1,9 @@
-// Alerts of Prometheus, as Alertmanager tells of them: when one begins and when it is over, once each.
+// Logs each Prometheus alert from Alertmanager once when it fires, and once when it resolves.
 
 import KVBase
 
 public struct Alert: Hashable, Sendable {
-    /// With its labels: what tells it from others.
+    /// The name includes the labels, so it identifies the alert.
     public var name: String
     public var summary: String
     public var isFiring: Bool
@@ -18,13 +18,13 @@ public struct Alert: Hashable, Sendable {
 }
 
 struct AlertChanges: Sendable {
-    /// Further ones are not told of until some are over.
+    /// The most alerts that are tracked. Further ones are not logged until some resolve.
     private static let countMax = 200
 
-    /// Those that fire, and the decision that told of each. For look-up only.
+    /// The firing alerts, each with the number of the decision that logged it. For look-up only.
     private var told: [String: UInt64] = [:]
 
-    /// `decisions`: what controllers before this one have told.
+    /// `decisions` is the log that earlier controllers left.
     init(_ decisions: [Decision]) {
         for decision in decisions {
             switch decision.kind {
@@ -39,12 +39,12 @@ struct AlertChanges: Sendable {
         }
     }
 
-    /// What is new, in the order of `alerts`. `next`: the number of the decision that tells the first of them; the others
-    /// follow.
+    /// Returns the changes to log, in the order of `alerts`, numbered consecutively from `next`.
     mutating func news(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
         var news: [FindingChanges.News] = []
         for alert in alerts {
-            // Below level 6 the stored name ends at the first ": ", which labels may contain too.
+            // Below format version 6 the stored name ends at the first ": ", which labels may
+            // contain too.
             let name = alert.name.replacing(": ", with: ":\u{A0}")
             let event = ClusterEvent.alert(name: name, summary: alert.summary)
             if alert.isFiring, told[name] == nil, told.count < Self.countMax {

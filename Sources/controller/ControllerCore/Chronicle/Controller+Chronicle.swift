@@ -11,7 +11,7 @@ struct EventDebouncer: Sendable {
     var findings: FindingChanges
     var alerts: AlertChanges
 
-    /// `decisions`: what controllers before this one have told.
+    /// `decisions` is the log that earlier controllers left.
     init(_ decisions: [Decision]) {
         findings = FindingChanges(decisions)
         alerts = AlertChanges(decisions)
@@ -19,14 +19,14 @@ struct EventDebouncer: Sendable {
 }
 
 extension Controller {
-    /// Daemons come back to a controller that has just taken over within this time.
+    /// Daemons reconnect to a newly active controller within this time.
     private static let settling = Nanoseconds.seconds(10)
-    /// Names in one sentence.
+    /// The most names that one log entry lists.
     private static let namesMax = 8
 
     // MARK: Leaders
 
-    /// A group is served. If others led it before, that is told of in a moment, with what belongs to it.
+    /// Records that a group is served. A change of leader is logged later, with related changes.
     mutating func noteService(of id: GroupID, now: Instant) {
         guard let group = groups[id], let former = group.former else { return }
         groups.update(id) { $0.former = nil }
@@ -52,7 +52,7 @@ extension Controller {
         }
     }
 
-    /// Of changes that have the same leader before, and the same reason.
+    /// Describes changes that share their former leader and their reason.
     private func words(for changes: [LeaderChange], _ event: ClusterEvent) -> String {
         let from = changes[0].from
         let isSame = changes[0].to == from
@@ -82,7 +82,7 @@ extension Controller {
 
     // MARK: Daemons
 
-    /// Controllers and routers, all that there are.
+    /// Logs changes among the controllers and routers. `daemons` must list all of them.
     mutating func tellDaemons(
         _ daemons: [FormatUpgrade.Daemon], now: Instant, into effects: inout ControllerEffects
     ) {

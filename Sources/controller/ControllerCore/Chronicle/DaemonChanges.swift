@@ -1,4 +1,4 @@
-// Controllers and routers that come, go or run another version. Nodes tell by registering.
+// Logs controllers and routers that come, go or change version. Nodes are logged as they register.
 
 import KVBase
 
@@ -10,7 +10,7 @@ struct DaemonChanges: Sendable {
         init(_ daemon: FormatUpgrade.Daemon) { (kind, name) = (daemon.kind, daemon.name) }
     }
 
-    /// As it was told of.
+    /// A daemon's state as last logged.
     private struct Known {
         var isUp = false
         /// Empty while it is not known.
@@ -21,8 +21,8 @@ struct DaemonChanges: Sendable {
     /// For look-up only.
     private var known: [Key: Known] = [:]
 
-    /// What is new of `daemons`, all that there are. What is found while they come back to a controller that has just
-    /// taken over (`isSettling`) is no news.
+    /// Returns the changes to log, given all daemons. While daemons reconnect to a newly active
+    /// controller (`isSettling`), their appearance is not logged.
     mutating func news(
         of daemons: [FormatUpgrade.Daemon], isSettling: Bool, now: Instant
     ) -> [String] {

@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// As `kvctl doctor` shows it.
+/// A finding as `kvctl doctor` shows it.
 public struct ObservedFinding: Hashable, Sendable {
-    /// `RK020`.
+    /// The finding's code, such as `RK020`.
     public var code: String
     public var text: String
     public var links: EventLinks
@@ -34,27 +34,27 @@ struct FindingChanges: Sendable {
         var links: EventLinks?
         var code: String
         var text: String
-        /// Whether it is there, and since when that is so.
+        /// Whether the finding is currently present, and since when it has been in that state.
         var isThere = true
         var since: Instant
-        /// The decision that tells of it; 0 while none does.
+        /// The number of the decision that logged the finding, or 0 if none has.
         var told: UInt64 = 0
-        /// It was told of at some time, and that it was over.
+        /// Whether the finding was logged earlier, and then logged as resolved.
         var wasOver = false
         var pace = Pace(longest: .seconds(600))
     }
 
     private static let patience = Nanoseconds.seconds(10)
-    /// What is over is forgotten after this, and with it how often it came.
+    /// A resolved finding and its recurrence count are forgotten after this time.
     private static let memory = Nanoseconds.seconds(1_800)
-    /// Findings of one code that are told of at a time: when a rack fails there are thousands.
+    /// The most findings of one code that are logged at a time. A rack failure causes thousands.
     private static let countMax = 8
-    /// With those that are over and not forgotten: ever new ones must not push everything else out of the log.
+    /// This limit includes resolved findings, so that a stream of new ones cannot flood the log.
     private static let rememberedMax = 32
 
     private var known: [Known] = []
 
-    /// `decisions`: what controllers before this one have told.
+    /// `decisions` is the log that earlier controllers left.
     init(_ decisions: [Decision]) {
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         for decision in decisions where decision.kind == .finding && !over.contains(decision.number)
@@ -70,8 +70,7 @@ struct FindingChanges: Sendable {
         }
     }
 
-    /// What there is to tell, given everything that is found now. `next`: the number of the decision that tells the
-    /// first of them; the others follow.
+    /// Returns the changes to log, given all current findings, numbered consecutively from `next`.
     mutating func news(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News] {
         // For look-up only.
         var places: [Identity: Int] = [:]

@@ -1,16 +1,16 @@
-// Groups that others have come to lead. When a node fails, all that it led change hands within a second: that is one
-// thing to tell.
+// Groups leader changes for the log. When a node fails, all its groups change leader within a
+// second, which makes one entry.
 
 import KVBase
 import ShardCore
 
-/// Who led a group before it changed hands.
+/// The previous leader of a group.
 struct FormerLeader: Sendable {
-    /// `.none` when this controller never knew.
+    /// `.none` if this controller does not know the former leader.
     var node: NodeID
-    /// When it was heard of last.
+    /// When the former leader was last heard from.
     var since: Instant
-    /// Why it leads no more; empty when it simply handed over.
+    /// Why it lost the leadership, or empty for a normal transfer.
     var reason: String
     /// The controller or an operator asked it to hand over.
     var isPlanned = false
@@ -18,11 +18,11 @@ struct FormerLeader: Sendable {
 
 struct LeaderChange: Hashable, Sendable {
     var group: GroupID
-    /// `.none` when this controller never knew.
+    /// `.none` if this controller does not know the former leader.
     var from: NodeID
     var to: NodeID
     var reason: String
-    /// For how long at most nobody served the group.
+    /// An upper bound on how long the group was unavailable.
     var gap: Nanoseconds
     var isPlanned = false
     /// Set by `LeaderChanges.note`.
@@ -30,7 +30,7 @@ struct LeaderChange: Hashable, Sendable {
 }
 
 struct LeaderChanges: Sendable {
-    /// What belongs together comes within this time.
+    /// Related leader changes arrive within this time of each other.
     private static let quiet = Nanoseconds.seconds(1)
     private static let patience = Nanoseconds.seconds(5)
 
@@ -40,7 +40,7 @@ struct LeaderChanges: Sendable {
     private var lastAt = Instant.origin
     private var pace = Pace(longest: .seconds(30))
 
-    /// A group is served by another leader from now on.
+    /// Records that a group has a new leader.
     mutating func note(_ change: LeaderChange, now: Instant) {
         if changes.isEmpty { firstAt = now }
         lastAt = now

@@ -1,12 +1,12 @@
-// How often the log of decisions tells of what keeps changing.
+// Limits how often the decision log reports something that keeps changing.
 
 import KVBase
 
-/// At once, then after ever longer pauses: what changes every few seconds must not push everything else out.
+/// Rate-limits a recurring log entry with growing pauses, so that it cannot flood the log.
 struct Pace: Sendable {
     private static let shortest = Nanoseconds.seconds(1)
 
-    /// Between two times at most.
+    /// The longest pause between two entries.
     let longest: Nanoseconds
     private var toldAt: Instant?
     private var pause = Nanoseconds.zero
@@ -15,7 +15,7 @@ struct Pace: Sendable {
 
     func allows(_ now: Instant) -> Bool { toldAt.map { now - $0 >= pause } ?? true }
 
-    /// It is told of now.
+    /// Records that the entry was logged now.
     mutating func told(_ now: Instant) {
         let wasCalm = toldAt.map { now - $0 >= longest * 2 } ?? true
         pause = wasCalm ? Self.shortest : min(pause * 2, longest)

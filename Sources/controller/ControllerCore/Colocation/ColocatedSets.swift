@@ -6,14 +6,14 @@ import ShardCore
 /// An index over the `colocation` of all table records, and the changes that keep it consistent. A change returns the
 /// records to store, and takes effect when they are passed to `update`.
 public struct ColocatedSets: Sendable {
-    /// By set, in order of ID. For look-up only.
+    /// The tables of each set, in order of ID. For look-up only.
     private var members: [UInt32: [TableID]] = [:]
     private var tables = SortedRecords<TableID, Table>()
     /// Tables with `awaitsReunion`, in order of ID.
     private var separated: [TableID] = []
     /// Counts tables that are still being restored too.
     private var highestSet: UInt32 = 0
-    /// Of restored tables whose first record is on its way to the store. For look-up only.
+    /// The sets of restored tables whose first record is not stored yet. For look-up only.
     private var reservations: [TableID: (set: UInt32, group: GroupID?)] = [:]
 
     var unusedSet: UInt32 { highestSet + 1 }
@@ -41,7 +41,6 @@ public struct ColocatedSets: Sendable {
 
     func set(of id: TableID) -> UInt32? { tables[id]?.colocation?.set }
 
-    /// Whether the set of this table awaits its reunion.
     func awaitsReunion(_ id: TableID) -> Bool {
         set(of: id).map { number in separated.contains { set(of: $0) == number } } ?? false
     }

@@ -3,18 +3,19 @@
 import KVBase
 import ShardCore
 
-/// Partners are found by name, because the set numbers in a backup may mean other tables in this cluster. Whichever
-/// member is restored first chooses the number and the group, so the order of the restores does not matter.
+/// Decides the colocation of a restored table. Partners are found by name, because the set numbers
+/// in a backup may mean other tables in this cluster. The first member to be restored chooses the
+/// number and the group.
 struct RestoredColocation {
     /// Nil for a copy under another name, since colocation belongs to the name.
     let colocation: Colocation?
-    /// Of the table and the partners that are restored with it.
+    /// The size of the table and of the partners that are restored with it.
     let bytes: UInt64
-    /// Those that have been restored or are being restored, or never left. For a copy, the original.
+    /// The partners that exist or are being restored. For a copy, this is the original table.
     let presentPartners: [TableID]
     /// False for an undeclared set that serves its transactions from several groups, or did so in the backup.
     let needsOneGroup: Bool
-    /// Where its partners are. For a copy, where the table is that it may be swapped with.
+    /// The group of the partners or, for a copy, of the table that it may be swapped with.
     private(set) var preferredGroup: GroupID?
 
     /// Nil if the table was not colocated.

@@ -7,13 +7,14 @@ enum Reunion {
     struct Part {
         var shard: ShardID
         var group: GroupID
-        /// Shards that have a home in common belong together.
+        /// The groups that held the shard before rules moved it. Shards that share one go together.
         var homes: [GroupID]
         var bytes: UInt64
     }
 
-    /// Returns nil once no home is spread over several groups. The set's other shards in a group move along, whatever
-    /// their home, because transactions may use them together today.
+    /// Returns the next move that reunites the set, or nil once all shards with one original group
+    /// are together. Other shards of the set in a group move along, as transactions may use them
+    /// together.
     static func nextMove(among parts: [Part]) -> (shard: ShardID, to: GroupID)? {
         // For look-up only.
         let groupOfHome = Dictionary(parts.flatMap { part in part.homes.map { ($0, part.group) } })
@@ -36,7 +37,7 @@ enum Reunion {
         return next.map { ($0.shard, target) }
     }
 
-    /// The parts that share a home or a group with `first`, directly or through others.
+    /// The parts that share an original or current group with `first`, directly or through others.
     private static func connected(to first: Part, among parts: [Part]) -> [Part] {
         var found = [first]
         while true {

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 struct ReunionRule: Rule {
-    /// Each takes a walk over all shards.
+    /// Limits the work, because examining a set scans all shards.
     private static let setsPerEvaluation = 4
 
     /// The table whose set was examined last.

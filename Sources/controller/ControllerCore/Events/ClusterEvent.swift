@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Type and field names are stored and appear in JSON, so they never change.
+/// A typed entry of the event log. Case and field names are stored, so they never change.
 public enum ClusterEvent: Hashable, Sendable {
     case nodeAdmitted(node: String, id: NodeID, address: String, isNew: Bool)
     case nodeSuspect(node: String, reason: String)

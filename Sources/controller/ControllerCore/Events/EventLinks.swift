@@ -1,6 +1,7 @@
 // What a finding or an alert in the event log is about.
 
-/// By name, because routers, zones and clients have no id, and an entry outlives its nodes and tables.
+/// The subjects of an event. They are given by name, because routers, zones and clients have no id,
+/// and an entry outlives its nodes and tables.
 public struct EventLinks: Hashable, Sendable {
     public struct Link: Hashable, Sendable {
         /// The kind of a finding's subject, such as `node`. A later release may store others.

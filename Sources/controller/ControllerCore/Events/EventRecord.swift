@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Self-describing, so a later release can add types and fields without a new format version.
+/// An event as stored. It is self-describing, so new types and fields need no format version.
 public struct EventRecord: Hashable, Sendable {
     public enum Value: Hashable, Sendable {
         case string(String)

@@ -4,7 +4,7 @@
 import KVBase
 import ShardCore
 
-/// Frozen: this is a storage format. `LegacyText` does the same for errors.
+/// Events as older releases stored them, in text. The wording is a storage format, so it is frozen.
 enum LegacyEvents {
     // MARK: Writing
 

@@ -4,12 +4,12 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// An illness this soon after a recovery is a relapse.
+    /// Degradation this soon after a recovery counts as a relapse.
     private static let relapseMax = Nanoseconds.seconds(600)
     private static let relapsesCounted = 4
 
-    /// How long a node has to report well before it is. Each relapse doubles that: else the leaders would come back
-    /// to a disk that stalls now and then, and go again, without end.
+    /// How long a node must report good health to recover. Each relapse doubles the time, so that
+    /// leaders do not keep returning to a disk that stalls intermittently.
     private func wellAfter(_ node: NodeStatus) -> Nanoseconds {
         settings.wellAfter * (1 << UInt64(min(node.relapses, Self.relapsesCounted)))
     }
@@ -96,7 +96,7 @@ extension Controller {
         peerComparison = comparison
     }
 
-    /// Does not wait for the rule's next turn.
+    /// Moves leaders off degraded nodes now, without waiting for the rule's next evaluation.
     private mutating func evacuate(into effects: inout ControllerEffects) {
         var rule = rules.evacuation
         let proposals = rule.evaluate(self)

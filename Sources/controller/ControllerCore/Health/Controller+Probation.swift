@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// The node lost its connection, fell silent or fell ill.
+    /// Records that the node lost its connection, fell silent or became degraded.
     mutating func noteFailure(of id: NodeID, now: Instant) {
         guard settings.detectsGrayFailures, let node = nodes[id] else { return }
         guard !node.isInMaintenance else { return excuse([id], now: now) }
@@ -100,7 +100,7 @@ extension Controller {
             then: .nodeChanged(.probationEnded, request), into: &effects)
     }
 
-    /// Empty below level 6.
+    /// The transaction is empty below format version 6.
     func transaction(saving probation: Probation, of id: NodeID) -> MetadataTransaction {
         var transaction = MetadataTransaction()
         guard level >= .storedProbation else { return transaction }

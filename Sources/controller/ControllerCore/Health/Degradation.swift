@@ -12,23 +12,24 @@ import ShardCore
 public struct Degradation: Hashable, Sendable {
     /// The start of the current period of degradation.
     public var since: Instant
-    /// The newest report that showed it, and the newest one of all.
+    /// The times of the latest report that showed the symptom, and of the latest report overall.
     var shownAt: Instant
     var judgedAt: Instant
     /// How long reports showed it, less the time in which they did not.
     var lasted = Nanoseconds.zero
-    /// With the numbers of that report.
+    /// The symptom, with the figures from the latest report that showed it.
     public var reason: String
-    /// Of a disk that answers in time, but takes no more.
+    /// Whether the disk responds in time but is full.
     var isFull = false
     /// It shows only in comparison with the node's peers.
     var isRelative = false
 
-    /// Whether a relative illness no longer shows. Its symptoms are already smoothed over seconds, so the node can be
-    /// expected to answer in time.
+    /// Whether a relative degradation no longer shows. Its symptoms are already smoothed over
+    /// seconds, so the node can be expected to answer in time.
     var isFading: Bool { isRelative && shownAt < judgedAt }
 
-    /// The illness after another report. `overLimit` and `relative` are the symptoms that the report shows.
+    /// Returns the degradation after another report. `overLimit` and `relative` are the symptoms
+    /// that the report shows.
     static func after(
         _ before: Degradation?, overLimit: String?, relative: String?, wellAfter: Nanoseconds,
         now: Instant
@@ -50,19 +51,19 @@ public struct Degradation: Hashable, Sendable {
 extension NodeStatus {
     public var isIll: Bool { loopIllness != nil || diskIllnesses.contains { $0 != nil } }
 
-    /// Ill for more than a full disk, which answers in time.
+    /// Whether the node is degraded for a reason other than a full disk.
     var isSlow: Bool { loopIllness != nil || diskIllnesses.contains { $0?.isFull == false } }
 
-    /// What ails the node, the loop first.
+    /// The degradation of the event loop, or else that of the first degraded disk.
     public var illness: Degradation? { loopIllness ?? diskIllnesses.lazy.compactMap { $0 }.first }
 
-    /// What ails the replicas on one of its disks.
+    /// Returns the degradation that affects the replicas on this disk.
     func illness(onDisk disk: UInt8) -> Degradation? {
         if let loopIllness { return loopIllness }
         return Int(disk) < diskIllnesses.count ? diskIllnesses[Int(disk)] : nil
     }
 
-    /// For an operator who moves a leader to a replica on the disk.
+    /// The warning for an operator who moves a leader to a replica on this disk.
     public func leadershipWarning(disk: UInt8) -> String? {
         if let illness = illness(onDisk: disk) {
             return
@@ -80,7 +81,7 @@ extension NodeStatus {
         isLive && illness(onDisk: disk) == nil && !probation.isReplacementDue
     }
 
-    /// By the latest heartbeat alone, whatever other nodes report.
+    /// Whether the latest heartbeat alone shows the disk as slow, whatever other nodes report.
     func reportsSlow(disk: UInt8) -> Bool {
         Int(disk) < disks.count && disks[Int(disk)].state == .slow
     }
@@ -102,8 +103,8 @@ extension NodeStatus {
 }
 
 extension ClusterView {
-    /// The places that count when a leader is sought: those of fit replicas when they are a majority,
-    /// else all that are live.
+    /// Returns the indices of the replicas to consider for leadership: the healthy ones if they are
+    /// a majority, otherwise all live ones.
     func electablePlaces(of group: Group) -> [Int] {
         let live = group.placements.indices.filter {
             nodes[group.placements[$0].node]?.isLive ?? false
@@ -124,7 +125,8 @@ extension ClusterView {
         return nodes.pulses.elements.filter { !$0.isDown && $0.node != id }.map(\.node)
     }
 
-    /// Groups whose replica on the node is to be replaced, and why: it has been ill for long, or the node keeps failing.
+    /// Groups whose replica on the node is to be replaced, and why: it has long been degraded, or
+    /// the node keeps failing.
     func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)] {
         if node.probation.isReplacementDue, node.health != .down {
             let reason = "\(node.record.name) keeps failing: \(node.probation.summary)"

@@ -1,4 +1,4 @@
-// Tells a delay of one node from a stall of the whole cluster, as on shared storage or a paused host.
+// Distinguishes one node's delay from a cluster-wide stall, as on shared storage or a paused host.
 
 import KVBase
 import ShardCore
@@ -19,9 +19,9 @@ struct DelayHistory: Sendable {
 
     private var peaks = (previous: Nanoseconds.zero, current: Nanoseconds.zero)
     private var windowStart = Instant.origin
-    /// By index of the disk.
+    /// The current slow period of each disk, by disk index.
     private var slowPeriods: [(first: Instant, last: Instant)?] = []
-    /// By index of the disk.
+    /// The stall history of each disk, by disk index.
     var stalls: [StallHistory] = []
 
     /// The longest delay of the last one to two windows. Nodes do not recover from a stall at the same moment.
@@ -84,7 +84,8 @@ extension Nodes {
     /// A delay that counts even without another node that holds replicas.
     private static let hangMin = Nanoseconds.seconds(5)
 
-    /// Spread over all ids at irregular distances, because racks are often numbered in blocks or in rotation.
+    /// A sample of the nodes that hold replicas. It is spread at irregular distances, because racks
+    /// are often numbered in blocks or in rotation.
     private var sampledHolders: [NodeID] {
         let (count, size) = (replicaHolders.count, min(replicaHolders.count, Self.comparedMax))
         return (0..<size).map { (step: Int) in

@@ -33,7 +33,7 @@ public struct LinkHistory: Sendable {
 
     init(now: Instant) { reportedAt = now }
 
-    /// In the last five minutes.
+    /// The number of interruptions in the last five minutes.
     public var interruptions: Int { interruptedAt.count }
     /// The share of recent segments that were lost, in thousandths.
     public var lossPermille: UInt64 { min(1_000, lost * 1_000 / max(1, sent)) }

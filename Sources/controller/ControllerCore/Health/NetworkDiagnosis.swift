@@ -9,7 +9,7 @@ public struct NetworkFault: Equatable, Sendable {
     public let since: Instant
     /// The other ends of its bad links, in order.
     public let peers: [NodeID]
-    /// Of the worst of those links. Each is zero unless a link is lossy, or flapping, respectively.
+    /// The worst loss and flapping among those links. Each is zero if no link has that symptom.
     public let lossPermille: UInt64
     public let interruptions: Int
 }
@@ -205,7 +205,7 @@ public struct NetworkDiagnosis: Sendable {
             }
         }
 
-        /// Without those that are simply down, which are evidence of nothing.
+        /// Returns the node's links, except those that are simply down, which prove nothing.
         private mutating func links(of node: NodeID) -> [Link] {
             if let links = known[node] { return links }
             let links: [Link] = nodes.map { ($0, matrix.condition(of: Pair(node, $0), now: now)) }

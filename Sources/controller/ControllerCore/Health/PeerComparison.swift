@@ -8,7 +8,7 @@ struct PeerComparison: Sendable {
     /// What sets a node apart, with the figures.
     struct Symptoms: Hashable, Sendable {
         var stall: String?
-        /// By index of the disk.
+        /// The symptom of each disk, by disk index.
         var disks: [String?] = []
 
         var isEmpty: Bool { stall == nil && disks.allSatisfy { $0 == nil } }
@@ -18,9 +18,9 @@ struct PeerComparison: Sendable {
 
     /// A figure is a symptom if it reaches both `floor` and `factor` times that of the peers.
     private struct Limit: Sendable {
-        /// In thousandths of the time.
+        /// The limit on event loop stalls, in thousandths of the elapsed time.
         static let stall = Limit(floor: 250, factor: 3)
-        /// In milliseconds.
+        /// The limit on the latency of log writes, in milliseconds.
         static let logWrite = Limit(floor: 100, factor: 5)
 
         let floor: UInt64
@@ -35,7 +35,7 @@ struct PeerComparison: Sendable {
         var peak: UInt64 { samples.max() ?? 0 }
         /// The median. An isolated stall touches at most two samples, so it does not show here.
         var sustained: UInt64 { samples.sorted()[2] }
-        /// For a peer, which may be a report behind when all nodes slow down together.
+        /// The value used for a peer, which may be one report behind when all nodes slow down.
         var pessimistic: UInt64 { max(sustained, samples[3], samples[4]) }
 
         mutating func add(_ sample: UInt64) {
@@ -187,6 +187,6 @@ struct PeerComparison: Sendable {
 }
 
 extension [UInt64] {
-    /// Of two peers this is the worse one, so a node stands out only against a majority of its peers.
+    /// With two peers this is the worse one, so a node stands out only against a majority of them.
     var upperMedian: UInt64? { isEmpty ? nil : sorted()[count / 2] }
 }

@@ -2,11 +2,11 @@
 
 import KVBase
 
-/// A failure is noted when it begins. It is counted when the node is back, and it is known whether the process
-/// restarted and whether other nodes failed at the same time.
+/// Tracks a node's failures to decide on probation. A failure is counted only when the node is
+/// back, once it is known whether it restarted and whether others failed too.
 public struct Probation: Sendable {
     enum Change: Equatable, Sendable {
-        /// Begun or extended, for this long.
+        /// Probation was begun or extended, for this long.
         case imposed(Nanoseconds)
         case ended
     }
@@ -22,9 +22,9 @@ public struct Probation: Sendable {
     private static let networkFaultReach = Nanoseconds.seconds(300)
     private static let firstTerm = Nanoseconds.seconds(60)
     private static let termMax = Nanoseconds.seconds(32 * 60)
-    /// Two crashes or three interruptions.
+    /// The score of two crashes or three interruptions.
     private static let scoreForProbation: UInt64 = 6
-    /// Five crashes or eight interruptions.
+    /// The score of five crashes or eight interruptions.
     private static let scoreForReplacement: UInt64 = 15
 
     /// Nil when the node is not on probation.
@@ -35,7 +35,7 @@ public struct Probation: Sendable {
     private(set) var failedAt: Instant?
     private var pending: (kind: Pending, since: Instant)?
     private var crashes: UInt64 = 0
-    /// Freezes, lost connections and illnesses.
+    /// Counts freezes, lost connections and periods of degradation.
     private var interruptions: UInt64 = 0
     /// Probations for lossy or flapping links. They score nothing, so they never lead to a replacement.
     private var networkFaults: UInt64 = 0
@@ -83,8 +83,9 @@ public struct Probation: Sendable {
         return .imposed(term)
     }
 
-    /// Call with each heartbeat. A term does not run while the node is ill. `peerScore` returns the typical score of
-    /// its peers: where all nodes fail now and then, a node must be clearly worse than they are.
+    /// Call with each heartbeat. A term does not run while the node is degraded. `peerScore`
+    /// returns the typical score of its peers: where all nodes fail now and then, a node must be
+    /// clearly worse than they are.
     mutating func advance(now: Instant, isIll: Bool, peerScore: () -> UInt64) -> Change? {
         if let (kind, since) = pending {
             guard now - since > Self.coincidence else { return nil }

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// What heat is looked at by.
+/// The quantity by which load is ranked and displayed.
 public enum HeatMeasure: String, CaseIterable, Sendable {
     case requests, reads, writes, bytes, time
 }
@@ -20,12 +20,12 @@ extension Heat {
     }
 }
 
-/// Neighbouring keys of one table, and what requests to them took up in some time.
+/// The load on a contiguous key range of one table during some period.
 public struct HeatCell: Hashable, Sendable {
-    /// Of longer bounds the beginning counts.
+    /// Longer range bounds are truncated to this length.
     static let keyBytesMax = 64
 
-    /// `.none`: of the smaller tables together, where there are too many.
+    /// `.none` stands for the smaller tables combined, if there are too many tables.
     public var table: TableID
     public var range: KeyRange
     public var heat: Heat
@@ -36,25 +36,25 @@ public struct HeatCell: Hashable, Sendable {
         self.heat = heat
     }
 
-    /// The order of tables and keys.
+    /// Orders cells by table, then by key.
     func precedes(_ other: HeatCell) -> Bool {
         table == other.table
             ? compareBytes(range.start, other.range.start) < 0 : table < other.table
     }
 
-    /// Some key may be in this one and in `next`, which does not precede it.
+    /// Whether this cell may overlap `next`, which must not precede it.
     func reaches(into next: HeatCell) -> Bool {
         table == next.table && (range.end.map { compareBytes(next.range.start, $0) < 0 } ?? true)
     }
 
-    /// With bounds that are kept: the range may grow, and never shrinks.
+    /// Truncates the bounds to `keyBytesMax`. The range may grow, but never shrinks.
     func trimmed() -> HeatCell {
         var cell = self
         if range.start.count > Self.keyBytesMax {
             cell.range.start = Bytes(range.start.prefix(Self.keyBytesMax))
         }
         guard let end = range.end, end.count > Self.keyBytesMax else { return cell }
-        // Behind all keys that begin like it.
+        // Round the end up past all keys with this prefix.
         var next = Bytes(end.prefix(Self.keyBytesMax))
         while next.last == .max { next.removeLast() }
         if let last = next.popLast() { next.append(last + 1) }
@@ -62,7 +62,7 @@ public struct HeatCell: Hashable, Sendable {
         return cell
     }
 
-    /// Takes in a neighbour that it precedes, and the keys between them.
+    /// Absorbs a later neighbour, and the keys between the two.
     mutating func join(_ next: HeatCell) {
         heat += next.heat
         guard let end = range.end else { return }
@@ -70,7 +70,7 @@ public struct HeatCell: Hashable, Sendable {
     }
 }
 
-/// Neighbours of one table that have `limit` at most together.
+/// A run of neighbouring cells of one table whose total is at most `limit`.
 private struct Run {
     let limit: UInt64
     private var table: TableID?
@@ -78,7 +78,7 @@ private struct Run {
 
     init(limit: UInt64) { self.limit = limit }
 
-    /// False when the next run begins with it.
+    /// Adds a cell to the run. Returns false if the cell starts a new run instead.
     mutating func takes(_ own: UInt64, of table: TableID) -> Bool {
         let (sum, isOver) = amount.addingReportingOverflow(own)
         let isTaken = self.table == table && !isOver && sum <= limit
@@ -88,8 +88,8 @@ private struct Run {
 }
 
 extension [HeatCell] {
-    /// In order and without overlaps, which come from cuts and joins within the time, and from bounds that are
-    /// trimmed: what lies on another is joined with it.
+    /// Sorts the cells and merges those that overlap, as they do after splits, merges and the
+    /// truncation of bounds.
     func settled() -> [HeatCell] {
         var settled: [HeatCell] = []
         for cell in map({ $0.trimmed() }).sorted(by: { $0.precedes($1) }) {
@@ -102,8 +102,9 @@ extension [HeatCell] {
         return settled
     }
 
-    /// With as few neighbours joined as it takes to fit: what is hot stays apart. Where single cells of all tables
-    /// are still too many, the smaller tables stand together. Precondition: `settled`, and that all of them in one fit.
+    /// Merges as few neighbours as needed to fit, so hot ranges stay distinct. If one cell per
+    /// table is still too many, the smaller tables are combined. Precondition: the cells are
+    /// `settled`, and would fit as a single cell.
     func thinned(by measure: HeatMeasure, fits: ([HeatCell]) -> Bool) -> [HeatCell] {
         if fits(self) { return self }
         let limit = Self.leastLimit { fits(joined(upTo: $0, measure)) }
@@ -112,7 +113,8 @@ extension [HeatCell] {
         return thinned
     }
 
-    /// The same for a number of them, which is found without making cells: a picture begins with a hundred thousand.
+    /// Reduces the cells to `countMax` without building trial results, because a heat map can start
+    /// from a hundred thousand cells.
     func thinned(by measure: HeatMeasure, countMax: Int) -> [HeatCell] {
         if count <= countMax { return self }
         let amounts = map { (table: $0.table, amount: $0.heat.amount(measure)) }
@@ -125,7 +127,7 @@ extension [HeatCell] {
         return thinned
     }
 
-    /// That is enough, or else the greatest.
+    /// Returns the lowest limit that is enough, or else the highest limit.
     private static func leastLimit(_ isEnough: (UInt64) -> Bool) -> UInt64 {
         var (low, high) = (0, limits - 1)
         while low < high {
@@ -137,10 +139,10 @@ extension [HeatCell] {
 
     private static var limits: Int { 61 * 8 }
 
-    /// Limits that rise by an eighth at most.
+    /// Each limit exceeds the previous one by at most an eighth.
     private static func limit(_ number: Int) -> UInt64 { UInt64(8 + number % 8) << (number / 8) }
 
-    /// Neighbours of one table are joined while they have `limit` at most together.
+    /// Merges neighbours of one table as long as their total is at most `limit`.
     private func joined(upTo limit: UInt64, _ measure: HeatMeasure) -> [HeatCell] {
         var joined: [HeatCell] = []
         var run = Run(limit: limit)
@@ -154,7 +156,7 @@ extension [HeatCell] {
         return joined
     }
 
-    /// The smallest third of the tables, and at least two, stand together.
+    /// Combines the smallest third of the tables, and at least two, into one cell.
     private func withoutSmallTables(_ measure: HeatMeasure) -> [HeatCell] {
         let bySize = indices.sorted {
             let (one, other) = (self[$0].heat.amount(measure), self[$1].heat.amount(measure))

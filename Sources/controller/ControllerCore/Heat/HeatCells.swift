@@ -3,16 +3,16 @@
 import KVBase
 import ShardCore
 
-/// In order and without overlaps. Each key only has what differs from the one before it, and numbers take as few
-/// bytes as they need.
+/// A compact encoding of sorted, disjoint cells. Keys are prefix-compressed, and numbers have
+/// variable length.
 struct HeatCells: Hashable, Sendable {
-    /// That a cell takes at least.
+    /// The smallest encoded size of a cell.
     static let cellBytesMin = 8
 
     let bytes: Bytes
 
-    /// Takes `cells` in any order, and joins as many as it takes to keep to the bound. The last resort, all of them in
-    /// one, may be above it.
+    /// Accepts `cells` in any order, and merges as many as needed to fit `bytesMax`. Only the last
+    /// resort, a single cell, may exceed it.
     init(_ cells: [HeatCell], bytesMax: Int) {
         bytes = Self.encode(
             cells.settled().thinned(by: .time) {
@@ -21,7 +21,7 @@ struct HeatCells: Hashable, Sendable {
             })
     }
 
-    /// Of a disk, or of another controller.
+    /// Validates bytes that come from a disk or from another controller.
     init(checking bytes: Bytes) throws(DatabaseError) {
         self.bytes = bytes
         var cursor = Cursor(self)
@@ -37,7 +37,7 @@ struct HeatCells: Hashable, Sendable {
         }
     }
 
-    /// Precondition: `bytes` are those of cells that were made or checked before.
+    /// Precondition: `bytes` were encoded or validated earlier.
     init(known bytes: Bytes) { self.bytes = bytes }
 
     var cells: [HeatCell] {
@@ -65,16 +65,16 @@ struct HeatCells: Hashable, Sendable {
         return writer.bytes
     }
 
-    /// One cell after the other. A picture reads half a million, so none of them allocates.
+    /// Iterates over the cells without allocating, because a heat map reads half a million.
     struct Cursor {
         private let bytes: Bytes
         private var place = 0
         private(set) var table = TableID.none
         private(set) var start: Bytes = []
-        /// Empty when there is none.
+        /// Empty if the cell has no upper bound.
         private(set) var end: Bytes = []
         private(set) var hasEnd = false
-        /// It begins where the one before ends.
+        /// Whether the cell begins where the previous one ends.
         private(set) var follows = false
         private(set) var heat = Heat()
 
@@ -85,7 +85,7 @@ struct HeatCells: Hashable, Sendable {
                 table: table, range: KeyRange(start: start, end: hasEnd ? end : nil), heat: heat)
         }
 
-        /// False behind the last one.
+        /// Advances to the next cell. Returns false after the last one.
         mutating func next() -> Bool {
             guard let isThere = try? read() else {
                 preconditionFailure(
@@ -133,7 +133,7 @@ struct HeatCells: Hashable, Sendable {
             throw DatabaseError(.malformed, "corrupt load history: unterminated number")
         }
 
-        /// How much it has of a former key of `count` bytes, and where the rest stands.
+        /// Returns the prefix length shared with a key of `count` bytes, and the suffix's position.
         private mutating func readKey(
             behind count: Int
         ) throws(DatabaseError) -> (shared: Int, rest: Range<Int>) {

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// What requests took up in a minute, or in a quarter of an hour: as bytes, so that what all of them take is known.
+/// The load of one minute or quarter of an hour. It stays encoded, so its memory use is known.
 public struct HeatColumn: Hashable, Sendable {
     static let quarter: UInt32 = 15
     static let minuteBytesMax = 4 << 10
@@ -11,13 +11,13 @@ public struct HeatColumn: Hashable, Sendable {
 
     /// In minutes since 1970; a quarter of an hour begins at a multiple of 15.
     public let start: UInt32
-    /// 1 or 15.
+    /// The length of the period: 1 or 15.
     public let minutes: UInt32
-    /// For so many of its seconds a controller has counted.
+    /// The number of seconds in the period that a controller measured.
     public let seconds: UInt32
     let body: HeatCells
 
-    /// Takes `cells` in any order, and joins as many as it takes to keep to the bound.
+    /// Accepts `cells` in any order, and merges as many as needed to fit the size limit.
     init(start: UInt32, minutes: UInt32, seconds: UInt32, _ cells: [HeatCell]) {
         self.start = start
         self.minutes = minutes
@@ -32,14 +32,14 @@ public struct HeatColumn: Hashable, Sendable {
             count.cells.filter { $0.table != .none })
     }
 
-    /// Behind its last minute.
+    /// The first minute after the period.
     var end: UInt32 { start + minutes }
 
-    /// In order, without overlaps.
+    /// The cells, sorted and disjoint.
     public var cells: [HeatCell] { body.cells }
 
-    /// Of two that tell of the same time the one counts for which more of it was counted, whoever has them and in
-    /// whatever order they come.
+    /// Of two columns for the same period, the one with more measured time wins. All controllers
+    /// choose the same one, in whatever order they receive them.
     func isFuller(than other: HeatColumn) -> Bool {
         seconds == other.seconds
             ? compareBytes(body.bytes, other.body.bytes) > 0 : seconds > other.seconds

@@ -6,7 +6,7 @@
 import KVBase
 import ShardCore
 
-/// A table as the history knows it, also when it was dropped.
+/// A table as the load history knows it, even after it was dropped.
 public struct HeatTable: Hashable, Sendable {
     public var id: TableID
     public var name: String
@@ -19,11 +19,11 @@ public struct HeatTable: Hashable, Sendable {
     }
 }
 
-/// What copies of the history tell each other, and keep on disk.
+/// The unit in which controllers exchange the load history and store it on disk.
 public enum HeatRecord: Hashable, Sendable {
     case table(HeatTable)
     case column(HeatColumn)
-    /// Only for controllers that ask for its kind, and in a file of that kind.
+    /// Sent only to controllers that ask for its kind, and stored in a file for that kind.
     case parts(PartsColumn)
 
     public var partsKind: HeatPart.Kind? {
@@ -64,10 +64,11 @@ public enum HeatRecord: Hashable, Sendable {
     }
 }
 
-/// At most `minutesMax` columns of 4 KiB and `quartersMax` of 2 KiB, and `minutesMax` of nodes and of clients of 8 KiB, whatever the number of shards.
+/// The load history by key and time. Its size is bounded for any number of shards: `minutesMax`
+/// columns of 4 KiB, `quartersMax` of 2 KiB, and `minutesMax` of 8 KiB for nodes and for clients.
 public struct HeatHistory: Sendable {
     static let minutesMax = 24 * 60
-    /// A month of 31 days, with the day that is kept in minutes.
+    /// Together with the day that is kept in minutes, this covers 31 days.
     static let quartersMax = 30 * 24 * 4
 
     private struct Entry {
@@ -78,20 +79,20 @@ public struct HeatHistory: Sendable {
     private struct KnownTable {
         var table: HeatTable
         var change: UInt64
-        /// When this copy heard of it.
+        /// When this copy of the history learned of the table.
         var heardAt: UInt32
-        /// The newest column that names it, or count; nil for none so far. A small table may stand in no column.
+        /// The latest column or count that names the table, or nil. A small table may be in none.
         var lastSeen: UInt32?
 
         mutating func see(at minute: UInt32) { lastSeen = max(lastSeen ?? 0, minute) }
     }
 
-    /// In the order of time; none overlaps another.
+    /// The columns in time order, without overlaps.
     private var entries: [Entry] = []
-    /// Each kind in the order of time.
+    /// The per-node and per-client columns, each kind in time order.
     private var partEntries: [HeatPart.Kind: [(column: PartsColumn, change: UInt64)]] = [:]
     private var tables = SortedRecords<TableID, KnownTable>()
-    /// Rises with each change of this copy.
+    /// Increases with each change to this copy of the history.
     public private(set) var newestChange: UInt64 = 0
 
     public init() {}
@@ -100,7 +101,7 @@ public struct HeatHistory: Sendable {
     func columns(of kind: HeatPart.Kind) -> [PartsColumn] { partEntries[kind]?.map(\.column) ?? [] }
     public func table(_ id: TableID) -> HeatTable? { tables[id]?.table }
 
-    /// The oldest first: names are given again.
+    /// Returns all tables that have had this name, oldest first. Names can be reused.
     func tables(named name: String) -> [HeatTable] {
         tables.elements.map(\.table).filter { $0.name == name }
     }
@@ -123,7 +124,7 @@ public struct HeatHistory: Sendable {
         for kind in HeatPart.Kind.allCases { add(PartsColumn(kind, of: count), now: count.minute) }
     }
 
-    /// `now`: in minutes since 1970.
+    /// `now` is in minutes since 1970.
     public mutating func add(_ record: HeatRecord, now: UInt32) {
         switch record {
         case .table(let table):
@@ -177,8 +178,8 @@ public struct HeatHistory: Sendable {
 
     // MARK: Thinning out
 
-    /// What is furthest from the present gives way: a clock that was wrong for a while pushes nothing out for
-    /// long, and what it left behind goes first.
+    /// Evicts the columns furthest from the present, so that those recorded under a wrong clock go
+    /// first and cannot displace others for long.
     private mutating func thinOut(around time: UInt32) {
         let oldest = entries.first?.column.start
         while let (first, last) = surplus(minutes: 1, countMax: Self.minutesMax) {
@@ -213,7 +214,7 @@ public struct HeatHistory: Sendable {
         max(start, time) - min(start, time) > max(other, time) - min(other, time)
     }
 
-    /// Makes one column of the minutes of a quarter of an hour, the first of which stands at `place`.
+    /// Merges the minute columns of one quarter of an hour, starting at index `place`.
     private mutating func unite(quarterFrom place: Int) {
         let start = entries[place].column.start / HeatColumn.quarter * HeatColumn.quarter
         let minutes = entries[place...].prefix { $0.column.start < start + HeatColumn.quarter }
@@ -226,7 +227,7 @@ public struct HeatHistory: Sendable {
             minutes.indices, with: [Entry(column: column, change: newestChange)])
     }
 
-    /// Those that no column names any more.
+    /// Forgets the tables that no column refers to any more.
     private mutating func forgetTables() {
         guard let oldest = entries.first?.column.start else { return }
         for known in tables.elements where known.lastSeen ?? known.heardAt < oldest {
@@ -236,7 +237,8 @@ public struct HeatHistory: Sendable {
 
     // MARK: Passing on
 
-    /// What has changed behind `change`, the oldest change first: about `bytesMax` of it, and up to which change it goes.
+    /// Returns about `bytesMax` of the changes after `change`, oldest first, and the number of the
+    /// last one included.
     public func records(
         after change: UInt64 = 0, bytesMax: Int = .max
     ) -> (records: [HeatRecord], through: UInt64) {
@@ -272,7 +274,8 @@ extension HeatRecord {
 }
 
 extension Array {
-    /// The first place from which on all elements are `second`. Precondition: the others stand before them.
+    /// Returns the index of the first element that satisfies `isSecond`. Precondition: the elements
+    /// are partitioned by it.
     func partitioningPlace(_ isSecond: (Element) -> Bool) -> Int {
         var (low, high) = (0, count)
         while low < high {

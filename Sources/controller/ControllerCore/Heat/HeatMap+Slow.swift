@@ -5,14 +5,14 @@ import ShardCore
 
 extension HeatMap {
     public struct SlowRequest: Sendable {
-        /// Since 1970.
+        /// In minutes since 1970.
         var minute: UInt32
         var table: HeatTable?
-        /// Routed; nil when it is not known where in its table it was.
+        /// The routed key, or nil if the request's position in its table is unknown.
         var key: Bytes?
 
-        /// `table`: nil for none, or one that is gone. `key`: as routers keep it: empty for lists, and no more than
-        /// `keyBytesMax`.
+        /// `table` is nil if the request had none or it was dropped. `key` is as routers record it:
+        /// empty for lists, and at most `keyBytesMax` long.
         public init(minute: UInt32, table: HeatTable?, key: Bytes) {
             self.minute = minute
             self.table = table
@@ -24,14 +24,14 @@ extension HeatMap {
 
         fileprivate var tableID: TableID { table?.id ?? .none }
 
-        /// The order of tables and keys; those without a key come first.
+        /// Orders requests by table, then by key. Those without a key come first.
         fileprivate func precedes(_ other: SlowRequest) -> Bool {
             guard tableID == other.tableID else { return tableID < other.tableID }
             let (own, others): (Bytes, Bytes) = (key ?? [], other.key ?? [])
             return compareBytes(own, others) < 0
         }
 
-        /// That routers keep of the key of a slow request: the beginning tells nothing of a hash.
+        /// Routers truncate the key of a slow request to this length, which makes its hash unknown.
         static let keyBytesMax = 64
     }
 
@@ -47,7 +47,7 @@ extension HeatMap {
             if found.last?.cell != cell { found.append((cell, [])) }
             found[found.count - 1].minutes.append(minute)
         }
-        // Those with the fewest stand together, with those of no table.
+        // The rows with the fewest requests are combined, along with requests without a table.
         let hasRest = found.count > frame.rows || found[0].cell.table == .none
         let counts: [Int] = found.map(\.minutes.count)
         var kept: [Int] = found.indices.filter { found[$0].cell.table != TableID.none }
@@ -69,7 +69,7 @@ extension HeatMap {
         return Row(table: table, range: range, amounts: amounts)
     }
 
-    /// For each request the keys of its row, in their order. One walk over the shards, however many requests there are.
+    /// Returns the key range of each request's row, in order. Scans the shards only once.
     private static func cells(
         of requests: [SlowRequest], _ shards: some Sequence<Shard>
     ) -> [(cell: HeatCell, minute: UInt32)] {

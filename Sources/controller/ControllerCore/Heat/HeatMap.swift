@@ -4,18 +4,18 @@ import KVBase
 import ShardCore
 
 public struct HeatMap: Sendable {
-    /// Which picture is asked for.
+    /// The parameters of a heat map: its tables, period and resolution.
     public struct Frame: Sendable {
-        /// Nil: all tables.
+        /// Nil selects all tables.
         public var table: String?
-        /// In minutes since 1970; `until` is not part of it.
+        /// In minutes since 1970. `until` is exclusive.
         public var from: UInt32
         public var until: UInt32
         public var measure: HeatMeasure
-        /// At most so many, and at least one.
+        /// The most rows, which must be at least one.
         public var rows: Int
         public var columns: Int
-        /// Only the load of this one.
+        /// Restricts the map to the load of one node or client.
         public var part: HeatPart?
 
         public init(
@@ -34,29 +34,29 @@ public struct HeatMap: Sendable {
     public struct Column: Hashable, Sendable {
         /// In minutes since 1970.
         public var start: UInt32
-        /// For so many of its seconds load was counted; 0 when nothing is known.
+        /// The number of seconds in which load was measured, or 0 if nothing is known.
         public var seconds: UInt32
     }
 
     public struct Row: Hashable, Sendable {
-        /// `.none`: of the smaller tables, where there are too many.
+        /// `.none` stands for the smaller tables combined, if there are too many tables.
         public var table: TableID
         public var range: KeyRange
-        /// For each column the sum of what is asked for.
+        /// The total of the requested measure in each column.
         public var amounts: [UInt64]
     }
 
-    /// Of each column, in minutes.
+    /// The length of each column, in minutes.
     public var step: UInt32
     public var columns: [Column]
-    /// In order of tables and keys. Keys that nobody asked for are left out, or part of a neighbour.
+    /// Sorted by table and key. Ranges without requests are omitted or merged into a neighbour.
     public var rows: [Row]
-    /// Of the rows.
+    /// The tables that the rows refer to.
     public internal(set) var tables = SortedRecords<TableID, HeatTable>()
-    /// False when the history has nothing of the table that is asked for, at any time.
+    /// False if the history has never had data for the requested table.
     public let knowsTable: Bool
 
-    /// Steps that people count in.
+    /// The column lengths that are offered, as round numbers of minutes.
     private static let steps: [UInt32] = [1, 2, 5, 10, 15, 30, 60, 120, 240, 480, 1_440]
 
     /// A column of the history, with the cells that are asked for.
@@ -73,7 +73,7 @@ public struct HeatMap: Sendable {
             columns[place].seconds += one.seconds
         }
         var asked = frame.table.map { history.tables(named: $0).map(\.id) }
-        // Where parts are many, most of the load of one stands together: it may be of any table.
+        // With many sources, most load is in a combined cell that may be of any table.
         if frame.part != nil { asked?.append(.none) }
         let sheet = HeatSheet(
             known.map { (place(of: $0.start), $0.cells) }, by: frame.measure, tables: asked)
@@ -95,7 +95,7 @@ public struct HeatMap: Sendable {
         }
     }
 
-    /// Makes the columns, with the shortest step from `least` on that keeps to their number.
+    /// Lays out the columns, with the shortest step from `least` up that respects their limit.
     mutating func lay(from first: UInt32, least: UInt32, _ frame: Frame) {
         func isRight(_ step: UInt32) -> Bool {
             step >= least && (frame.until - 1) / step - first / step < frame.columns
@@ -108,13 +108,13 @@ public struct HeatMap: Sendable {
         }
     }
 
-    /// Of the column that has this minute.
+    /// Returns the index of the column that contains this minute.
     func place(of minute: UInt32) -> Int { Int((minute - columns[0].start) / step) }
 
     private mutating func fill(from sheet: HeatSheet, _ frame: Frame) {
         let cells = sheet.parts.thinned(by: .time, countMax: frame.rows)
         guard !cells.isEmpty else { return }
-        // Small tables that stand together have no place on the axis.
+        // Combined small tables have no position on the key axis.
         let spans = cells.map { sheet.places(of: $0) ?? 0..<0 }
         // For each place the first row that goes beyond it.
         var rowAt: [Int] = []

@@ -1,38 +1,39 @@
-// What requests take up in the minute that runs, gathered from what nodes and routers tell.
+// The load of the current minute, gathered from the reports of nodes and routers.
 
 import KVBase
 import ShardCore
 
-/// What was counted of one minute so far.
+/// The load counted so far in one minute.
 public struct HeatCount: Hashable, Sendable {
     public struct Part: Hashable, Sendable {
         public var part: HeatPart
-        /// One for each shard, in any order. Of table `.none`: of shards that there was no room for, or that are gone.
+        /// One cell per shard, in any order. Table `.none` collects shards that are over the limit
+        /// or no longer exist.
         public var cells: [HeatCell]
     }
 
-    /// Since 1970.
+    /// In minutes since 1970.
     public var minute: UInt32
-    /// For how long of it.
+    /// How many seconds of the minute were measured.
     public var seconds: UInt32
-    /// In the order in which they were heard of.
+    /// The nodes and clients, in the order in which they were first reported.
     public var parts: [Part]
-    /// That the cells are of.
+    /// The tables that the cells refer to.
     public var tables: [HeatTable]
 
-    /// Of all nodes: each request once.
+    /// The cells of all nodes, which together count each request once.
     var cells: [HeatCell] { parts.filter { $0.part.kind == .nodes }.flatMap(\.cells) }
 }
 
 struct HeatMinute: Sendable {
-    /// Of nodes, and of clients. What further shards take up only counts as the rest of their part.
+    /// The most shards counted for nodes, and for clients. Further load goes to a catch-all cell.
     static let shardsMax = 65_536
-    /// Further ones are not counted.
+    /// Clients beyond this number are not counted.
     static let clientsMax = 16_384
-    /// It is told so often, in milliseconds: the next controller that acts lacks no more than that.
+    /// How often the count is emitted, in milliseconds. A failover loses at most this much.
     static let interval: UInt64 = 15_000
 
-    /// Of one kind of parts.
+    /// The counts for one kind of source: nodes or clients.
     private struct Tally: Sendable {
         private struct Share: Sendable {
             var part: HeatPart
@@ -41,11 +42,11 @@ struct HeatMinute: Sendable {
         }
 
         private var shares: [Share] = []
-        /// In `shares`. For look-up only.
+        /// Maps each source to its index in `shares`. For look-up only.
         private var places: [HeatPart: Int] = [:]
         private var cellCount = 0
 
-        /// Load follows the keys: a shard that was cut or joined in this minute has the bounds that it got.
+        /// A shard that was split or merged during this minute is counted with its new bounds.
         mutating func add(_ heat: Heat, to shard: Shard?, of part: HeatPart) {
             let place = places[part] ?? shares.count
             if place == shares.count {
@@ -85,10 +86,10 @@ struct HeatMinute: Sendable {
     private var clients = Tally()
     private var minute: UInt64 = 0
     private var begin = Instant.origin
-    /// The interval that runs; 0 before the first.
+    /// The number of the current interval, or 0 before the first.
     private var number: UInt64 = 0
 
-    /// `shard`: nil when it is not known.
+    /// `shard` is nil if it is unknown.
     mutating func add(_ heat: Heat, to shard: Shard?, of part: HeatPart) {
         switch part {
         case .node: nodes.add(heat, to: shard, of: part)
@@ -96,7 +97,7 @@ struct HeatMinute: Sendable {
         }
     }
 
-    /// What there is to tell, when another interval has begun. `clock`: in milliseconds since 1970.
+    /// Returns the count to emit once a new interval has begun. `clock` is in Unix milliseconds.
     mutating func advance(
         to clock: UInt64, now: Instant, table: (TableID) -> HeatTable?
     ) -> HeatCount? {
@@ -125,7 +126,7 @@ struct HeatMinute: Sendable {
 }
 
 extension Controller {
-    /// Takes what a node tells of the last seconds, also of shards that it does not lead any more.
+    /// Counts a node's recent load, including that of shards which it no longer leads.
     mutating func observe(_ heat: [ShardHeat], of node: NodeID) {
         for told in heat {
             guard let shard = shards[told.shard] else { continue }
@@ -133,7 +134,7 @@ extension Controller {
         }
     }
 
-    /// The same of a router.
+    /// Counts the recent load that a router reports for its clients.
     mutating func observe(_ clients: [ClientHeat]) {
         guard isActing else { return }
         for client in clients {

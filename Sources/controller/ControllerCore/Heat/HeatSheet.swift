@@ -4,15 +4,15 @@ import KVBase
 import ShardCore
 
 struct HeatSheet {
-    /// A cell of a column. Small, for a month has half a million.
+    /// A cell of a column. It is kept small, because a month has half a million.
     struct Piece {
         var amount: UInt64
         var column: Int32
-        /// Places on the axis, once it is in order; numbers of marks before.
+        /// The bounds as positions on the key axis once that is sorted, and as mark numbers before.
         var from: Int32
         var to: Int32
 
-        /// Of each place that it covers, and what the first one has besides.
+        /// The amount for each position that the cell covers, and the remainder for the first one.
         var shares: (part: UInt64, rest: UInt64) {
             let (part, rest) = amount.quotientAndRemainder(dividingBy: UInt64(to - from))
             return (part, rest)
@@ -21,11 +21,11 @@ struct HeatSheet {
 
     private(set) var pieces: [Piece] = []
     private var marks = HeatMarks()
-    /// For each place on the axis the number of its mark, and the other way round.
+    /// Maps each position on the key axis to the number of its mark, and back.
     private var order: [Int] = []
     private var ranks: [Int32] = []
 
-    /// `tables`: nil for all.
+    /// `tables` is nil to select all tables.
     init(
         _ columns: [(column: Int, cells: HeatCells)], by measure: HeatMeasure,
         tables: [TableID]? = nil
@@ -55,8 +55,8 @@ struct HeatSheet {
         }
     }
 
-    /// For each place what lies between it and the next one, over all columns. Nothing tells where in a cell its
-    /// requests fell: each part has the same.
+    /// The load between each position and the next, over all columns. A cell's load is divided
+    /// evenly, because its distribution within the cell is unknown.
     private var amounts: [UInt64] {
         // What comes to the sum at a place, and what goes.
         var amounts = [UInt64](repeating: 0, count: order.count)
@@ -70,13 +70,13 @@ struct HeatSheet {
         return amounts
     }
 
-    /// Those that somebody asked for, with their amounts as `time`.
+    /// The key ranges that received requests, with their amounts stored in `time`.
     var parts: [HeatCell] {
         let amounts = amounts
         return parts { Heat(time: amounts[$0]) }
     }
 
-    /// The same with all measures, of a few columns as one.
+    /// Returns the same ranges with all measures, summed over a few columns.
     static func parts(of columns: [HeatCells]) -> [HeatCell] {
         let sheet = HeatSheet(columns.map { (0, $0) }, by: .time)
         var sums = [Heat](repeating: Heat(), count: sheet.placeCount)
@@ -105,7 +105,7 @@ struct HeatSheet {
         }
     }
 
-    /// Where the bounds of parts, or of joined ones, are on the axis.
+    /// Returns the positions of the cell's bounds on the key axis.
     func places(of cell: HeatCell) -> Range<Int>? {
         guard let from = marks.known(cell.table, cell.range.start),
             let to = marks.known(cell.table, cell.range.end), ranks[from] < ranks[to]
@@ -116,12 +116,12 @@ struct HeatSheet {
     var placeCount: Int { order.count }
 }
 
-/// Where cells begin and end, numbered in the order in which they came. Looking up is most of what a picture costs, and
-/// a `Dictionary` takes several times as long.
+/// Interns cell bounds, and numbers them in order of arrival. Look-ups dominate the cost of a heat
+/// map, and a `Dictionary` takes several times as long.
 private struct HeatMarks {
     struct Mark {
         var table: TableID
-        /// Nil: behind all keys.
+        /// Nil stands for a bound after all keys.
         var key: Bytes?
 
         func precedes(_ other: Mark) -> Bool {
@@ -131,15 +131,15 @@ private struct HeatMarks {
         }
     }
 
-    /// Enough of a mark to tell most from each other, without a look at their keys.
+    /// A summary of a mark that distinguishes most marks without comparing their keys.
     private struct Slot {
         /// The first 8 bytes of the key, in their order.
         var head: UInt64 = 0
         var table = TableID.none
-        /// Of the key's bytes; -1 for none.
+        /// The length of the key, or -1 if there is none.
         var count: Int32 = -1
         var hash: UInt32 = 0
-        /// -1: the slot is free.
+        /// The number of the mark, or -1 if the slot is free.
         var number: Int32 = -1
 
         init() {}
@@ -161,12 +161,12 @@ private struct HeatMarks {
     }
 
     private var marks: [Mark] = []
-    /// By hash, at the next free place. A power of two, and at most half full.
+    /// An open-addressing hash table. Its size is a power of two, and it is at most half full.
     private var slots = [Slot](repeating: Slot(), count: 256)
 
     subscript(number: Int) -> Mark { marks[number] }
 
-    /// The numbers in the order of tables and keys.
+    /// The mark numbers, sorted by table and key.
     var order: [Int] {
         var taken = slots.filter { $0.number >= 0 }
         taken.sort { one, other in
@@ -188,7 +188,7 @@ private struct HeatMarks {
         guard slots[place].number < 0 else { return slots[place].number }
         wanted.number = Int32(marks.count)
         slots[place] = wanted
-        // A copy: whoever reads cells goes on with the same memory.
+        // Copy the key, because the cursor reuses its buffer for the next cell.
         marks.append(Mark(table: table, key: key?.withUnsafeBytes { Bytes($0) }))
         if marks.count * 2 > slots.count { grow() }
         return wanted.number
@@ -203,7 +203,7 @@ private struct HeatMarks {
         }
     }
 
-    /// Where it is, or would be.
+    /// Returns the index of the slot that holds the mark, or would hold it.
     private func place(of wanted: Slot, _ key: Bytes?) -> Int {
         var place = Int(wanted.hash) & (slots.count - 1)
         while slots[place].number >= 0 {

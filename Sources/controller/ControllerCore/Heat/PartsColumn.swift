@@ -3,23 +3,23 @@
 import KVBase
 import ShardCore
 
-/// Whose load is looked at by itself.
+/// A node or client whose load can be viewed separately.
 public enum HeatPart: Hashable, Sendable {
     case node(NodeID)
     case client(String)
 
-    /// Raw values are those of their records: never renumber.
+    /// The raw values are stored, so they must never change.
     public enum Kind: UInt8, CaseIterable, Sendable {
         case nodes = 3
         case clients = 4
 
-        /// In a column, the busiest: each has room for its sum at least, unless the names are long.
+        /// A column keeps this many of the busiest. Each total fits, unless the names are long.
         public var countMax: Int { self == .nodes ? 256 : 64 }
     }
 
     var kind: Kind { if case .node = self { .nodes } else { .clients } }
 
-    /// As a column names it.
+    /// The encoded name under which a column stores it.
     var bytes: Bytes {
         var writer = ByteWriter()
         switch self {
@@ -33,18 +33,18 @@ public enum HeatPart: Hashable, Sendable {
     }
 }
 
-/// The requests of a `HeatColumn` once more, by the nodes that told of them or by their clients.
+/// The load of a `HeatColumn`, broken down by node or by client.
 public struct PartsColumn: Hashable, Sendable {
     static let bytesMax = 8 << 10
 
     public let kind: HeatPart.Kind
     /// In minutes since 1970.
     public let start: UInt32
-    /// For so many of its seconds a controller has counted.
+    /// The number of seconds in the period that a controller measured.
     public let seconds: UInt32
-    /// Nobody was left out: who is not named had no load.
+    /// Whether every source is included, so that one which is absent had no load.
     private let isWhole: Bool
-    /// For each part its `bytes`, the length of its cells 2, and these.
+    /// For each source: its `bytes`, the length of its cells in 2 bytes, and the cells.
     private let body: Bytes
 
     init(_ kind: HeatPart.Kind, of count: HeatCount) {
@@ -54,7 +54,7 @@ public struct PartsColumn: Hashable, Sendable {
         let parts = count.parts.filter { $0.part.kind == kind }
         let times = parts.map { $0.cells.reduce(UInt64(0)) { $0 &+ $1.heat.time } }
         let busiest = parts.indices.sorted { (times[$1], $0) < (times[$0], $1) }
-        // Names take half of the room at most.
+        // Names may take at most half of the space.
         var headBytes = 0
         var kept: [(head: Bytes, cells: [HeatCell])] = []
         for place in busiest.prefix(kind.countMax) {
@@ -63,7 +63,7 @@ public struct PartsColumn: Hashable, Sendable {
             headBytes += head.count + 2
             kept.append((head, parts[place].cells))
         }
-        // What those with few cells leave of their room is for the others.
+        // Space that sources with few cells leave unused goes to the others.
         kept.sort { $0.cells.count < $1.cells.count }
         var room = Self.bytesMax - headBytes
         var writer = ByteWriter()
@@ -81,7 +81,7 @@ public struct PartsColumn: Hashable, Sendable {
         body = writer.bytes
     }
 
-    /// Nil when that is not known.
+    /// Returns nil if the load of this source is unknown.
     func cells(of part: HeatPart) -> HeatCells? {
         let wanted = part.bytes
         var found: Bytes? = isWhole ? [] : nil
@@ -94,7 +94,7 @@ public struct PartsColumn: Hashable, Sendable {
         return found.map { HeatCells(known: $0) }
     }
 
-    /// As with a `HeatColumn`.
+    /// Chooses between two columns for the same period, as `HeatColumn` does.
     func isFuller(than other: PartsColumn) -> Bool {
         guard seconds == other.seconds else { return seconds > other.seconds }
         return body == other.body ? isWhole && !other.isWhole : compareBytes(body, other.body) > 0

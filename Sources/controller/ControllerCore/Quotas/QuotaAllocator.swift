@@ -3,8 +3,9 @@
 import KVBase
 import ShardCore
 
-/// Shares are max-min fair: a router that needs less than an equal part gets what it needs, and the others split the
-/// rest equally. Nothing here is durable; a new controller learns it from one report of each router.
+/// Divides each quota among the routers, max-min fairly: a router that needs less than an equal
+/// part gets what it needs, and the others split the rest equally. A new controller relearns the
+/// demand from one report per router.
 public struct QuotaAllocator: Sendable {
     /// Routers report twice a second. One that is silent for this long counts as idle.
     private static let reportLifetime = Nanoseconds.seconds(5)
@@ -16,7 +17,7 @@ public struct QuotaAllocator: Sendable {
         /// Recent use. It decays by a quarter per report, so a short pause does not forfeit a share.
         var peak: QuotaAmounts
 
-        /// With an eighth of headroom for noise and growth.
+        /// The router's demand, with an eighth of headroom for noise and growth.
         func wanted(_ resource: QuotaResource) -> UInt64 {
             max(usage.demand[resource], peak[resource] + peak[resource] / 8)
         }
@@ -84,7 +85,7 @@ public struct QuotaAllocator: Sendable {
         return shares
     }
 
-    /// Per second, over all routers.
+    /// Returns the subject's rates per second, summed over all routers.
     public func totals(of subject: QuotaSubject, now: Instant) -> (
         used: QuotaAmounts, refused: UInt64
     ) {

@@ -17,7 +17,7 @@ public enum QuotaChange: Hashable, Sendable {
 }
 
 public struct Quotas: Sendable {
-    /// Bounds the work of dividing them, and the series that routers export.
+    /// Bounds the work of dividing quotas, and the number of series that routers export.
     static let countMax = 1_000
 
     /// Sorted by subject.
@@ -63,7 +63,7 @@ public struct Quotas: Sendable {
         return quota
     }
 
-    /// `quotas`: an earlier value of `accepted`.
+    /// Records that `quotas`, an earlier value of `accepted`, is now durable.
     mutating func didStore(_ quotas: [Quota]) { stored = quotas }
 
     private static func checkName(of subject: QuotaSubject) throws(DatabaseError) {

@@ -1,47 +1,46 @@
-// The audit log's records: who asked for what, and what came of it, each sealed with the hash of the
-// one before, so that none can be changed or taken out unseen.
+// The audit log's records of requests and their results. Each contains the hash of its predecessor,
+// so that none can be changed or removed unnoticed.
 
 import KVBase
 
-/// One record of the audit log. A command leaves two: one before it is carried out, one with what
-/// came of it.
+/// One record of the audit log. Each command leaves two: its request, and then its result.
 public struct AuditEntry: Hashable, Sendable {
     public enum Event: Hashable, Sendable {
         /// The arguments, as JSON.
         case requested(arguments: String)
-        /// What came of the request with this number. `isDone`: it was accepted; else `text` says why
-        /// not.
+        /// The result of the request with this number. Unless `isDone`, `text` says why it failed.
         case answered(request: UInt64, isDone: Bool, text: String)
 
-        /// Beside the kind: `proven` follows it.
+        /// Set in the encoded kind if `proven` follows.
         static let provenFlag: UInt8 = 2
     }
 
-    /// Where entries stand in the metadata store.
+    /// The key prefix of the entries in the metadata store.
     public static var storePrefix: Bytes { StoreKey.auditPrefix }
 
-    /// Of a seal.
+    /// The length of an entry's hash.
     static let sealBytes = 32
 
-    /// Rises by one with each.
+    /// Entries are numbered consecutively.
     public var number: UInt64
     /// Wall clock in milliseconds since 1970.
     public var at: UInt64
-    /// As the caller introduced itself: `alice@host`, or the name of a router.
+    /// The caller's self-reported name, such as `alice@host` or the name of a router.
     public var caller: String
-    /// As its certificate names it: `user alice`. Nil for who showed none, and below level 3.
+    /// The identity in the caller's certificate, such as `user alice`. Nil without a certificate,
+    /// and below format version 3.
     public var proven: String?
-    /// Where it connected from.
+    /// The address from which the caller connected.
     public var address: String
-    /// As in the admin protocol: `table.create`.
+    /// The name of the admin API call, such as `table.create`.
     public var verb: String
     public var event: Event
-    /// The seal of the entry before, empty for the very first.
+    /// The hash of the previous entry, or empty for the first.
     public var previous: Bytes
     /// The hash of everything above.
     public private(set) var seal: Bytes
 
-    /// `hash` is SHA-256: cores import no library.
+    /// `hash` must be SHA-256. It is passed in because core modules import no libraries.
     public init(
         after head: AuditHead, at: UInt64, caller: String, proven: String? = nil, address: String,
         verb: String, event: Event, hash: (Bytes) -> Bytes
@@ -58,7 +57,7 @@ public struct AuditEntry: Hashable, Sendable {
         seal = hash(sealedBytes)
     }
 
-    /// What the seal is the hash of.
+    /// The bytes from which `seal` is computed.
     public var sealedBytes: Bytes {
         var writer = ByteWriter()
         writer.write(number)
@@ -110,21 +109,19 @@ public struct AuditEntry: Hashable, Sendable {
     }
 }
 
-/// Where the audit log stands.
+/// The range of retained audit entries, and the hash of the newest.
 public struct AuditHead: Hashable, Sendable {
     /// The oldest entry that is kept; equals `next` when there is none.
     public var first: UInt64 = 1
-    /// The number of the entry to come.
     public var next: UInt64 = 1
-    /// Of the newest entry, empty when there never was one.
+    /// The hash of the newest entry, or empty if there has never been one.
     public var seal: Bytes = []
 
     public init() {}
 
-    /// Where it stands in the metadata store.
     public static var storeKey: Bytes { StoreKey.auditHead }
 
-    /// As it is stored; that of an empty log without a record.
+    /// Decodes the stored head. Without a record, the log is empty.
     public init(_ record: MetadataRecord?) throws(DatabaseError) {
         self.init()
         guard let record else { return }
@@ -151,7 +148,7 @@ public struct AuditHead: Hashable, Sendable {
 }
 
 extension MetadataTransaction {
-    /// Puts a sealed entry behind `head`.
+    /// Appends a hashed entry after `head`.
     mutating func audit(_ entry: AuditEntry, behind head: inout AuditHead) {
         head.next += 1
         head.seal = entry.seal

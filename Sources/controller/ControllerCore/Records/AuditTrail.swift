@@ -6,10 +6,10 @@ public struct AuditTrail: Sendable {
     /// In the order of their numbers.
     public let entries: [AuditEntry]
     public let head: AuditHead
-    /// The first record of the store that is no entry.
+    /// Describes the first stored record that cannot be decoded as an entry.
     private let unreadable: String?
 
-    /// `records`: all under `AuditEntry.storePrefix`, in order.
+    /// `records` must be all records under `AuditEntry.storePrefix`, in order.
     public init(_ records: [MetadataRecord], head: AuditHead) {
         var entries: [AuditEntry] = []
         var unreadable: String?
@@ -28,8 +28,8 @@ public struct AuditTrail: Sendable {
         self.unreadable = unreadable
     }
 
-    /// What is wrong with the log; nil when every entry is there and as it was written. `anchor` is
-    /// a head that somebody noted earlier; `hash` is SHA-256.
+    /// Describes what is wrong with the log, or returns nil if it is complete and unmodified.
+    /// `anchor` is a head that an operator recorded earlier, and `hash` is SHA-256.
     public func fault(since anchor: AuditAnchor?, hash: (Bytes) -> Bytes) -> String? {
         if let unreadable { return unreadable }
         var next = head.first
@@ -66,12 +66,12 @@ public struct AuditTrail: Sendable {
     }
 }
 
-/// A seal that an operator noted: `NUMBER:SEAL`, as `kvctl audit verify` prints it.
+/// An entry's hash that an operator recorded, as `kvctl audit verify` prints it: `NUMBER:SEAL`.
 public struct AuditAnchor: Hashable, Sendable {
     public let number: UInt64
     public let seal: Bytes
 
-    /// The newest entry; nil while there is none.
+    /// Anchors the newest entry. Fails if the log is empty.
     public init?(_ head: AuditHead) {
         guard head.next > 1 else { return nil }
         number = head.next - 1
@@ -80,7 +80,7 @@ public struct AuditAnchor: Hashable, Sendable {
 
     public init(_ text: String) throws(DatabaseError) {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
-        // An entry has a number before and behind it.
+        // The numbers before and after the entry's must not overflow.
         guard parts.count == 2, let number = UInt64(parts[0]), (1..<UInt64.max).contains(number),
             parts[1].utf8.count == 2 * AuditEntry.sealBytes,
             let seal = Self.bytes(hexadecimal: parts[1])

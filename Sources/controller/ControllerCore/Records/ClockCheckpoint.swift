@@ -5,12 +5,13 @@ import KVBase
 /// Stored every few seconds while a node is in maintenance, so that the next active controller can
 /// distinguish a clock change from elapsed time.
 struct ClockCheckpoint: Hashable, Sendable {
-    /// Among the settings, where controllers of the first release read past it.
+    /// The key is among the settings, where controllers of the first release ignore it.
     static let key = Bytes("setting/clock.shown".utf8)
 
     /// In milliseconds since 1970.
     var shown: UInt64
-    /// Of the controller whose clock it was. One of the first release that acts after it leaves the mark as it is.
+    /// The term of the controller that stored it. A later controller of the first release leaves
+    /// the checkpoint unchanged.
     var term: Term
 
     init(shown: UInt64, term: Term) {
@@ -18,7 +19,7 @@ struct ClockCheckpoint: Hashable, Sendable {
         self.term = term
     }
 
-    /// Nil for what is no mark.
+    /// Fails if the value is not a checkpoint.
     init?(_ value: Bytes) {
         let numbers = String(decoding: value, as: UTF8.self).split(separator: ",")
             .compactMap { UInt64($0) }

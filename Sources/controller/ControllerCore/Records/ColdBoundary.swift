@@ -6,12 +6,12 @@ import ShardCore
 /// The boundary between two cold shards. Stored every few minutes, so that the timer survives a
 /// failover. Times are wall-clock milliseconds since 1970.
 struct ColdBoundary: Hashable, Sendable {
-    /// In the key, not in the value.
+    /// Stored in the record's key, not in its value.
     var upper: ShardID
     var since: UInt64
     /// The last time when they were known to be cold.
     var seen: UInt64
-    /// `seen` as it is in the store; 0 for not there.
+    /// The stored value of `seen`, or 0 if the boundary is not stored.
     var stored: UInt64 = 0
 
     func encode(into writer: inout ByteWriter) {

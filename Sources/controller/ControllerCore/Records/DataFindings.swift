@@ -3,7 +3,8 @@
 import KVBase
 import ShardCore
 
-/// The counts are complete, and the lists are bounded, because the findings are stored in the operation's record.
+/// The damage that a verification found. The counts are complete, but the lists are bounded,
+/// because they are stored in the operation's record.
 public struct DataFindings: Hashable, Sendable {
     public struct DamagedCollection: Hashable, Sendable {
         /// The name of the table when the damage was found.
@@ -35,7 +36,7 @@ public struct DataFindings: Hashable, Sendable {
 
     public var isEmpty: Bool { damagedCount == 0 && divergentCount == 0 }
 
-    /// `2 collections are damaged (jobs, stock)`.
+    /// A summary such as `2 collections are damaged (jobs, stock)`.
     var summary: String {
         var parts: [String] = []
         if divergentCount > 0 {

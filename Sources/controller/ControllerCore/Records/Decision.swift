@@ -4,21 +4,21 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Something that was decided, refused or noticed, and on which grounds. Kept for operators.
+/// An entry of the operators' event log: what the controller decided, refused or noticed, and why.
 public struct Decision: Hashable, Sendable {
-    /// Raw values are in the store, from level 3 on.
+    /// The raw values are stored, from format version 3 on.
     public enum Kind: UInt8, Sendable {
         /// What was done or refused, and why.
         case decision = 0
-        /// Others lead groups than before.
+        /// The leaders of some groups changed.
         case leaders = 1
-        /// A daemon came, went or runs another version.
+        /// A daemon connected, disconnected or changed its version.
         case daemon = 2
-        /// Something wants an operator's eye.
+        /// A finding needs an operator's attention.
         case finding = 3
-        /// What a finding told of is over.
+        /// A finding was resolved.
         case relief = 4
-        /// Prometheus has raised an alert, or taken it back.
+        /// Prometheus raised or resolved an alert.
         case alert = 5
     }
 
@@ -26,28 +26,29 @@ public struct Decision: Hashable, Sendable {
     /// Wall clock in milliseconds since 1970.
     public var at: UInt64
     public var nodes: [NodeID]
-    /// `.none` for no group, and so on.
+    /// This id and the following ones are `.none` where they do not apply.
     public var group: GroupID
     public var operation: OperationID
     public var shard: ShardID
     public var text: String
 
-    // Below level 3 all have what is said here of most.
+    // Below format version 3, the following fields always have their defaults.
 
-    /// `.decision` of most.
     public var kind = Kind.decision
-    /// Where it is about more than `group`; none of most.
+    /// All groups concerned, if there are several. Usually empty.
     public var groups: [GroupID] = []
-    /// The table's name, which outlives the table; empty of most.
+    /// The name of the table, which stays meaningful after a drop. Usually empty.
     public var table = ""
-    /// The entry of the audit log that asked for it; of a relief the decision that told of the finding. 0 of most.
+    /// The audit entry that requested it or, for `.relief`, the decision that logged the finding.
+    /// Usually 0.
     public var cause: UInt64 = 0
-    /// From level 6 on. The start of a round has the prediction; a later entry with the same id has the verdict.
+    /// From format version 6 on. The start of a round has the prediction; a later entry with the
+    /// same id has the verdict.
     public var check: DecisionCheck?
 
-    /// From level 6 on.
+    /// The typed event, which is stored from format version 6 on.
     var storedEvent: ClusterEvent?
-    /// For findings, alerts and their resolutions, from level 6 on.
+    /// The subjects of a finding, alert or resolution, stored from format version 6 on.
     public internal(set) var links: EventLinks?
 
     /// What happened. For an older entry it is decoded from the text on each access.
@@ -56,7 +57,6 @@ public struct Decision: Hashable, Sendable {
     /// Set in the stored kind if an event follows the cause.
     private static let eventFlag: UInt8 = 0x80
 
-    /// The text with the check.
     public var fullText: String { check?.appended(to: text) ?? text }
 
     init(
@@ -72,7 +72,7 @@ public struct Decision: Hashable, Sendable {
         self.text = text
     }
 
-    /// Whether there is something that only level 3 knows.
+    /// Whether the entry uses fields that need format version 3.
     private var saysMore: Bool {
         kind != .decision || !groups.isEmpty || !table.isEmpty || cause != 0
     }

@@ -3,8 +3,8 @@
 import KVBase
 import ShardCore
 
-/// A shard that has left a group: fenced there, with the records that it had then. They are of no use
-/// to anybody, but for the time in which a mistake might show; then the group is told to delete them.
+/// The fenced copy that a shard leaves in its former group after a move. It serves no requests, and
+/// is kept for a while in case the move turns out faulty. Then the group is told to delete it.
 public struct FormerShard: Hashable, Sendable {
     /// How the shard left. Raw values are in the store, except for `copied`. Format version 7.
     public enum Departure: UInt8, CaseIterable, Sendable {
@@ -15,19 +15,19 @@ public struct FormerShard: Hashable, Sendable {
         case unknown = 3
     }
 
-    /// That moved the shard.
+    /// The operation that moved the shard.
     public var operation: OperationID
     public var shard: ShardID
     public var table: TableID
-    /// Of the shard when it left; it may have been cut or joined since.
+    /// The shard's range when it left. The shard may have been split or merged since.
     public var range: KeyRange
-    /// That holds the records.
+    /// The group that still holds the records.
     public var group: GroupID
-    /// With which the new owner finished the move, and with which the group gives them up.
+    /// The epoch at which the new owner finished the move. The release uses it too.
     public var epoch: Epoch
-    /// Wall clock in milliseconds since 1970 of the end of the move.
+    /// When the move ended, in milliseconds since 1970.
     public var since: UInt64
-    /// Of its records, as counted last before it left; 0 when nothing was known.
+    /// The size of the records as last measured before the move, or 0 if unknown.
     public var bytes: UInt64
     public var departure = Departure.copied
 
@@ -75,29 +75,29 @@ public struct FormerShard: Hashable, Sendable {
     }
 }
 
-/// A former shard as the active controller deals with it; all but the record is lost with it.
+/// The active controller's state for a former shard. Only the record survives a failover.
 public struct FormerShardStatus: Sendable {
     public let record: FormerShard
-    /// Why it is there although its time has come; empty before.
+    /// Why the copy is kept although its release is due. Empty until then.
     public internal(set) var note = ""
     /// Replicas of the present owner were found to differ.
     public internal(set) var isDisputed = false
     /// The group that took the shard, and an index of its log that is not before the end of the move.
     var moveEnd: (group: GroupID, index: LogIndex)?
-    /// The shards that have its keys now, when the proof began; nil before.
+    /// The shards that owned its keys when the verification began, or nil before that.
     var owners: [Shard]?
-    /// So many of them, from the first on, were proven.
+    /// How many of `owners`, from the first on, have been verified.
     var provenCount = 0
-    /// What the proof found, for the decision log.
+    /// What the verification found, for the decision log.
     var findings: [String] = []
-    /// The newest command is the release, not a part of the proof.
+    /// Whether the latest command is the release, rather than part of the verification.
     var isReleasing = false
-    /// The newest command; 0 for none.
+    /// The id of the latest command, or 0.
     var command: UInt64 = 0
     var sendAgainAt: Instant = .origin
-    /// `verify` was answered with success: digests come.
+    /// Whether `verify` succeeded, so that digests will arrive.
     var isConfirmed = false
-    /// Digests count that were made above this place of the log.
+    /// Only digests computed above this log index count.
     var verifiedAbove: LogIndex?
     /// How often digests of the present owner were asked for.
     var verifications: UInt64 = 0
@@ -112,7 +112,7 @@ public struct FormerShardStatus: Sendable {
         return owners[provenCount].id
     }
 
-    /// The proof, or what is left of it, starts over.
+    /// Restarts the rest of the verification.
     mutating func restart() {
         owners = nil
         provenCount = 0
@@ -120,7 +120,7 @@ public struct FormerShardStatus: Sendable {
         next()
     }
 
-    /// Nothing is known of the next owner.
+    /// Resets the per-owner state before the next owner is verified.
     mutating func next() {
         command = 0
         sendAgainAt = .origin

@@ -5,11 +5,11 @@ import KVBase
 /// The migration marker and its audit entry. They share one revision, so each store has both or
 /// neither.
 public enum MigrationMarker {
-    /// What the audit log says of the request to move.
+    /// The audit log's description of the request to migrate the metadata.
     public struct Request: Hashable, Sendable {
         public var number: UInt64
         public var caller: String
-        /// As its certificate names it; see `AuditEntry`.
+        /// The identity in the caller's certificate; see `AuditEntry`.
         public var proven: String?
         public var address: String
         public var verb: String
@@ -25,8 +25,8 @@ public enum MigrationMarker {
         }
     }
 
-    /// `get` reads the state that is to move; `move` is the record of the move. Whatever another controller
-    /// did since makes the comparison of the term fail: it raises the term first.
+    /// `get` reads the state to migrate, and `move` is the migration record. The transaction fails
+    /// if another controller has become active since, because that raises the term.
     public static func transaction(
         _ get: (Bytes) -> MetadataRecord?, move: Bytes, request: Request, said text: String,
         at: UInt64, hash: (Bytes) -> Bytes

@@ -9,7 +9,7 @@ public struct OperationID: IntegerIdentity {
     public init(rawValue: UInt32) { self.rawValue = rawValue }
 }
 
-/// The last entry of a log. Whoever has a log that ends there, or higher, has all that was acknowledged up to there.
+/// The last entry of a log. Any log that reaches it has all writes acknowledged up to there.
 public struct LogEnd: Hashable, Comparable, Sendable {
     public var term: Term
     public var index: LogIndex
@@ -34,48 +34,49 @@ public struct LogEnd: Hashable, Comparable, Sendable {
     }
 }
 
-/// Something that takes several steps, each stored before it is acted on, so that the next controller
-/// goes on where the last one ended.
+/// The stored state of a multi-step job, such as a split. Each step is stored before it runs, so
+/// that the next controller can resume the operation.
 public struct OperationRecord: Hashable, Sendable {
     /// Raw values are in the store.
     public enum Kind: UInt8, CaseIterable, Sendable {
-        /// One replica of one group gives its place to a new one on another node.
+        /// Replaces one replica of a group with a new one on another node.
         case replaceReplica = 1
-        /// All replicas of a node, one after the other, to a spare.
+        /// Moves all replicas of a node to a spare, one at a time.
         case replaceNode = 2
-        /// All replicas of a node, one after the other, to wherever is room.
+        /// Moves all replicas of a node to any nodes with free space, one at a time.
         case drain = 3
-        /// A group's leadership goes to another of its nodes.
+        /// Transfers a group's leadership to another of its nodes.
         case transfer = 4
-        /// A shard is cut in two; then one half moves, where the plan says so.
+        /// Splits a shard in two, and then moves one half if the plan says so.
         case split = 5
-        /// A shard goes to another group.
+        /// Moves a shard to another group.
         case move = 6
-        /// A shard takes in its right neighbour; first that one moves, where it is in another group.
+        /// Merges a shard with its right neighbour, which first moves if it is in another group.
         case merge = 7
-        /// A group that has fewer replicas than it was formed for gets one more.
+        /// Adds a replica to a group that has fewer than it was formed with.
         case addReplica = 8
-        /// Replicas, shards and leaders move, one after the other, until nothing is a gain.
+        /// Moves replicas, shards and leaders, one at a time, until no move improves the balance.
         case rebalance = 9
-        /// Everything, and a snapshot of it, goes into the backup of the metadata.
+        /// Writes all outstanding changes and a snapshot to the metadata backup.
         case backup = 10
-        /// Every object of that backup is read.
+        /// Reads every object of the metadata backup.
         case verifyBackup = 11
-        /// The metadata was recreated from a backup or from the nodes: ended from the beginning.
+        /// Records that the metadata was rebuilt from a backup or the nodes. It starts finished.
         case restore = 12
-        /// A group that lost its majority for good goes on with the replicas that are left. Not stored
-        /// below level 2.
+        /// Recovers a group that permanently lost its majority, from the remaining replicas. Not
+        /// stored below format version 2.
         case revive = 13
-        /// Everything that was acknowledged before goes into the backup of the data. This and the next ones are not stored
-        /// below level 4.
+        /// Waits until all acknowledged writes are in the data backup. This kind and the following
+        /// ones are not stored below format version 4.
         case backupData = 14
-        /// Every object of that backup is read.
+        /// Reads every object of the data backup.
         case verifyData = 15
-        /// A table comes out of it, beside those that there are.
+        /// Restores a table from the data backup, alongside the existing tables.
         case restoreTable = 16
-        /// A table comes out of it, is compared with what the live one held, and goes again.
+        /// Restores a table, compares it with what the live table held, and drops it again.
         case drill = 17
-        /// Behind a revival: groups and map are brought to agree on the shards. Not stored below level 5.
+        /// Makes the groups and the map agree on the shards after a quorum recovery. Not stored
+        /// below format version 5.
         case reconcile = 18
         /// Two tables exchange their names: `switching`, then `naming` or `declining`. Format version 6.
         case swapTables = 19
@@ -89,17 +90,17 @@ public struct OperationRecord: Hashable, Sendable {
         var restoresTable: Bool { self == .restoreTable || self == .drill }
     }
 
-    /// Raw values are in the store. `replaceReplica` and `addReplica` go from `creating` to `swapping`,
-    /// operations on shards from `forming` to `merging` as far as their work asks for it; a backup has the
-    /// one step `writing`, its verification `reading`. A restored table goes from `copying` over `naming` to `writing`, a
-    /// drill from `reading`, which is of the live table, to `copying`; either over `declining` when it is given up. Every
-    /// other kind has `moving`.
+    /// Raw values are in the store. `replaceReplica` and `addReplica` run from `creating` to
+    /// `swapping`, and shard operations from `forming` to `merging`, skipping what they do not
+    /// need. A backup has only `writing`, and its verification `reading`. A table restore runs
+    /// `copying`, `naming` and `writing`; a drill runs `reading` (of the live table) and `copying`.
+    /// Both enter `declining` when abandoned. Every other kind has `moving`.
     public enum Step: UInt8, CaseIterable, Sendable {
         /// The new replica is being created, empty.
         case creating = 1
-        /// The leader is told to give it the log.
+        /// The leader is told to replicate its log to the new replica.
         case adding = 2
-        /// It receives the group: a snapshot, then the log.
+        /// The new replica receives a snapshot, and then the log.
         case catchingUp = 3
         /// The group exchanges the replicas, or takes the new one in as voter.
         case swapping = 4
@@ -109,23 +110,23 @@ public struct OperationRecord: Hashable, Sendable {
         case done = 10
         case cancelled = 11
         case failed = 12
-        /// A rule would do it, and waits for an operator to apply it.
+        /// A rule proposed the operation, which waits for an operator to apply it.
         case proposed = 20
-        /// Waits for its turn, and for its target group where that is being formed.
+        /// The operation is queued, or waits for its target group to form.
         case forming = 21
-        /// The owner cuts the shard.
+        /// The owner splits the shard.
         case splitting = 22
         /// The source is fenced, and the target is activated or takes over. Only here do clients wait.
         case switching = 23
         /// Cancelled or given up in `switching`: the target is asked to decline, then the owner takes the shard back.
         case declining = 24
-        /// The target copies, and answers everything with the owner's help.
+        /// The target copies the records, and serves requests with the help of the source.
         case copying = 25
         /// The target's replicas digest what they hold.
         case verifying = 26
         /// The target is told that it owns the shard alone.
         case finishing = 27
-        /// The group joins the two neighbours.
+        /// The group merges the two neighbours.
         case merging = 29
         /// The backup is written and read back.
         case writing = 30
@@ -141,14 +142,14 @@ public struct OperationRecord: Hashable, Sendable {
     /// `operator`, or the rule that asked.
     public var origin: String
     public var reason: String
-    /// The operation on a node that this one is part of; `.none` for none.
+    /// The node-wide operation that this one is part of, or `.none`.
     public var parent: OperationID
     /// `.none` for operations on a node.
     public var group: GroupID
-    /// What gives its place; nothing for an added replica. Operations on a node have only its node; a
-    /// transfer the leader.
+    /// The replica to replace, if any, or the leader for a transfer. Operations on a node set only
+    /// the node.
     public var old: Placement
-    /// What takes it; node `.none` when the controller chooses. For a transfer: the next leader.
+    /// The new replica, or the next leader. Its node is `.none` if the controller chooses.
     public var new: Placement
     /// The node of `new` was a spare before it took over from the node of `old`. Cleared in a finished
     /// repair once an operator has decided whether the node of `old` is a spare.
@@ -158,27 +159,27 @@ public struct OperationRecord: Hashable, Sendable {
     public var isCancelled: Bool
     /// An operator asked for the cancellation.
     public var isStopped: Bool
-    /// It goes no further until an operator resumes it: an operator holds it, or replicas were found
-    /// to differ.
+    /// Whether the operation waits to be resumed, because an operator paused it or replicas were
+    /// found to differ.
     public var isPaused: Bool
-    /// Of operations on shards.
+    /// Set only for operations on shards.
     public var work: ShardWork?
-    /// How it ended, or what the newest step rests on.
+    /// How the operation ended, or the reason for its latest step.
     public var outcome: String
     /// Wall clock in milliseconds since 1970; 0 for not yet.
     public var startedAt: UInt64
     public var changedAt: UInt64
     public var endedAt: UInt64
-    /// Of a revival: the log with which the group goes on.
+    /// For a quorum recovery, the end of the log from which the group continues.
     var end: LogEnd?
-    /// Of `restoreTable` and `drill`.
+    /// Set only for `restoreTable` and `drill`.
     public internal(set) var restore: TableRestore?
-    /// Of `swapTables`.
+    /// Set only for `swapTables`.
     public internal(set) var swap: TableSwap?
-    /// Of `verifyTables`.
+    /// Set only for `verifyTables`.
     public internal(set) var verification: VerificationRecord?
 
-    /// What operations have as origin and reason that an operator asked for.
+    /// The origin and reason of operations that an operator requested.
     static let operatorOrigin = "operator"
     static let operatorReason = "asked for by the operator"
 
@@ -277,15 +278,16 @@ public struct OperationRecord: Hashable, Sendable {
     }
 }
 
-/// A replica that has no place in its group any more and is to be deleted when its node answers.
+/// A replica that is no longer a member of its group, and is deleted once its node responds.
 public struct RetiredReplica: Hashable, Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var node: NodeID
-    /// For the log of the node.
+    /// Why it was retired, for the node's log.
     public var reason: String
-    /// Of one that was lost when its group was revived, or has returned from a copy: the log with which the group went
-    /// on. What it has beyond that may be nowhere else, so it stays until an operator lets go of it.
+    /// For a replica lost in a quorum recovery or restored from a copy, the end of the log from
+    /// which the group continued. Its later writes may exist nowhere else, so only an operator
+    /// releases it.
     var end: LogEnd?
 
     func encode(into writer: inout ByteWriter) {

@@ -1,4 +1,4 @@
-// Who holds a shard of a quorum table, as the metadata store has it.
+// The stored owners of a quorum table's shard.
 
 import KVBase
 import QuorumCore
@@ -7,7 +7,7 @@ import ShardCore
 struct OwnerRecord: Hashable, Sendable {
     var shard: ShardID
     var placement: QuorumPlacement
-    /// Replicas that were made with the shard. Nothing was written before them, so they take writes without being filled.
+    /// The replicas created with the shard. They missed no writes, so they need no initial copy.
     var firsts: [ReplicaID]
 
     func with(_ placement: QuorumPlacement) -> OwnerRecord {

@@ -5,7 +5,8 @@ import KVBase
 /// Stored with a new node's record, and deleted at its first heartbeat. A node that missed the answer registers again
 /// without an id, perhaps at another controller, which would otherwise take it for a wiped node.
 struct PendingAdmission: Hashable, Sendable {
-    /// Among the settings, where older controllers ignore it: nodes join a new cluster before its format version rises.
+    /// The keys are among the settings, where older controllers ignore them, because nodes join a
+    /// new cluster before its format version is raised.
     private static let prefix = StoreKey.setting("admission.")
 
     let node: NodeID

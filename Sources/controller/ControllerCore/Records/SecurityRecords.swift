@@ -1,12 +1,12 @@
-// What controllers alone keep of the cluster's security: what join tokens admit, and who has a certificate. No secret
-// is in either. All times are in milliseconds since 1970.
+// The security records that only controllers keep: join tokens and certificate holders. They
+// contain no secrets. All times are in milliseconds since 1970.
 
 import KVBase
 import SecurityCore
 
-/// What a join token admits: one daemon, which is told by its key.
+/// The record of a join token, which admits one daemon, identified by its key.
 public struct JoinGrant: Hashable, Sendable {
-    /// Who came by it.
+    /// The daemon that used the token.
     public struct Use: Hashable, Sendable {
         public var identity: Identity
         /// SHA-256 of the public key.
@@ -14,12 +14,12 @@ public struct JoinGrant: Hashable, Sendable {
         public var at: UInt64
     }
 
-    /// As the token says it.
+    /// The number that the token contains.
     public var number: UInt64
     /// SHA-256 of the token's secret.
     public var secretHash: Bytes
     public var kind: Identity.Kind
-    /// The only one that it admits; nil: whoever has a name that nobody holds.
+    /// The only name that the token admits. Nil admits any name that is not in use.
     public var name: String?
     public var end: UInt64
     public internal(set) var use: Use?
@@ -64,20 +64,20 @@ public struct JoinGrant: Hashable, Sendable {
     }
 }
 
-/// Who has a certificate.
+/// A daemon or user to whom a certificate was issued.
 public struct CertificateHolder: Hashable, Sendable {
     public var identity: Identity
-    /// SHA-256 of the public key. Of a user the newest one: each of his machines has its own.
+    /// SHA-256 of the public key. A user has a key per machine, and this is the newest.
     public var key: Bytes
-    /// As the newest certificate's serial number has it; rises with each.
+    /// The issue time in the newest certificate's serial number. It increases with each one.
     public var issuedAt: UInt64
     public var end: UInt64
-    /// Of the authority that signed it.
+    /// The number of the CA that signed the certificate.
     public var authority: UInt32
-    /// Certificates that were issued until then are void; 0 for none.
+    /// Certificates issued up to this time are revoked. 0 if none are.
     public var revokedThrough: UInt64 = 0
 
-    /// Its newest certificate is void, and its name is free.
+    /// Whether the newest certificate is revoked, which frees the name.
     public var isRevoked: Bool { revokedThrough >= issuedAt }
 
     func isValid(at clock: UInt64) -> Bool { !isRevoked && clock < end }

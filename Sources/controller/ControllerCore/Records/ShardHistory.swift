@@ -4,11 +4,11 @@
 import KVBase
 import ShardCore
 
-/// Wall clock in milliseconds since 1970; 0 for never.
+/// What operations last did to a shard. Times are in milliseconds since 1970, or 0 for never.
 struct ShardHistory: Hashable, Sendable {
-    /// In the key, not in the value.
+    /// Stored in the record's key, not in its value.
     var shard: ShardID
-    /// A split made it; shards that their table was created with are never joined by a rule.
+    /// Whether a split created the shard. Rules never merge a table's initial shards.
     var isCut = false
     var cutAt: UInt64 = 0
     var joinedAt: UInt64 = 0
@@ -44,7 +44,7 @@ struct ShardHistory: Hashable, Sendable {
 }
 
 extension Controller {
-    /// Notes in `transaction`, which ends an operation on shards, what it did to them.
+    /// Adds the history of the affected shards to `transaction`, which ends their operation.
     mutating func keepHistory(
         of record: OperationRecord, now: Instant, in transaction: inout MetadataTransaction
     ) {
@@ -87,8 +87,8 @@ extension Controller {
         }
     }
 
-    /// An operator has moved a shard to the home of shards that stay in its source. They must not seem to have been
-    /// separated from it by a rule.
+    /// An operator moved a shard to the original group of shards that stay in its source. They must
+    /// not appear to have been separated from it by a rule.
     private mutating func forgetHomes(
         leftBehindBy work: ShardWork, in transaction: inout MetadataTransaction
     ) {
@@ -122,8 +122,8 @@ extension Controller {
         transaction.put(StoreKey.history(shard)) { history.encode(into: &$0) }
     }
 
-    /// Whether at least `time` has passed since the moment `at` of the wall clock. False while the
-    /// wall clock is not known. One that lies as far ahead is past as well: the clock that told it was set back.
+    /// Whether at least `time` has passed since the wall-clock time `at`. False while the clock is
+    /// unknown. A time equally far in the future also counts, since the clock was then set back.
     func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool {
         if at == 0 { return true }
         guard clock != nil else { return false }

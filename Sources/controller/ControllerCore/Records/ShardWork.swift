@@ -5,26 +5,26 @@ import ShardCore
 
 /// Where a shard is to go.
 public enum MoveTarget: Hashable, Sendable {
-    /// The controller chooses, and forms a group from the spare pool when none has room.
+    /// The controller chooses, and forms a group from spares if none has capacity.
     case any
-    /// A group formed for it.
+    /// A new group that is formed for the shard.
     case new
     /// A group formed on these nodes and led by the first. Any further nodes are spares only if they must be.
     case newOn([NodeID])
-    /// That an operator named: it may take from what `disks.reserved` keeps free.
+    /// A group that an operator named. The move may use the space that `disks.reserved` keeps free.
     case group(GroupID)
-    /// That a rule found.
+    /// A group that a rule chose.
     case found(GroupID)
 }
 
-/// A split as it is asked for.
+/// The parameters of a requested split.
 public struct SplitRequest: Hashable, Sendable {
     public var table: String
-    /// Nil: the shard that holds `at`, or else the busiest, or else the largest.
+    /// Nil selects the shard that contains `at`, or else the busiest, or else the largest.
     public var shard: ShardID?
-    /// A routed key; nil: halves the load, or else the bytes.
+    /// The routed split key. Nil halves the load, or else the bytes.
     public var at: Bytes?
-    /// Where one half goes; nil: both stay.
+    /// Where one half moves, or nil if both stay.
     public var to: MoveTarget?
     /// Which half moves; nil for the one with fewer bytes.
     var movesLower: Bool?
@@ -39,31 +39,30 @@ public struct SplitRequest: Hashable, Sendable {
     }
 }
 
-/// The work of an operation on a shard: a cut, a move, a merge, in this order, each where it is asked
-/// for. Where the work stands is told by the operation's step and the shards' records.
+/// What an operation does to a shard: a split, a move and a merge, in this order, each optional.
+/// Its progress is given by the operation's step and the shards' records.
 public struct ShardWork: Hashable, Sendable {
     public var table: TableID
-    /// That is cut, or moves, or takes in its right neighbour.
+    /// The shard that is split, moves, or absorbs its right neighbour.
     public var shard: ShardID
-    /// The routed key of the cut; nil for none.
+    /// The routed split key, or nil without a split.
     public var cut: Bytes?
-    /// The shard that the cut makes of the keys from `cut` on; `.none` without a cut.
+    /// The new shard for the keys from `cut` on, or `.none` without a split.
     public var upper: ShardID
-    /// The right neighbour that is taken in; `.none` without a merge.
+    /// The right neighbour that is absorbed, or `.none` without a merge.
     public var neighbour: ShardID
-    /// That moves: `shard`, `upper` or `neighbour`; `.none` when nothing does.
+    /// The shard that moves (`shard`, `upper` or `neighbour`), or `.none`.
     public var moving: ShardID
-    /// Its owner at the beginning.
+    /// The group that owns the moving shard at the start.
     public var source: GroupID
-    /// Its owner at the end; `.none` when nothing moves, and of a proposal whose group is to be chosen
-    /// or formed when it is applied.
+    /// The group that owns it at the end. `.none` if nothing moves, and in a proposal whose target
+    /// is chosen or formed only when it is applied.
     public var target: GroupID
-    /// The way back: `source` and `target` have changed places.
+    /// Whether the move is being rolled back, so that `source` and `target` are swapped.
     public var isTurned: Bool
-    /// Of the records to copy, about, when it was planned; once they are copied, of those that were. 0 when
-    /// not known.
+    /// The estimated bytes to copy, replaced by the actual amount after the copy. 0 if unknown.
     public var bytes: UInt64
-    /// Of `shard` and of `neighbour`, when it was planned.
+    /// The epochs of `shard` and of `neighbour` when the work was planned.
     public var epoch: Epoch
     public var neighbourEpoch: Epoch
     /// Nil if nothing moves, and for the copies of a cluster that makes no handovers. It never changes
@@ -93,7 +92,6 @@ public struct ShardWork: Hashable, Sendable {
         self.neighbourEpoch = neighbourEpoch
     }
 
-    /// Whether the work has to do with the shard.
     public func names(_ id: ShardID) -> Bool {
         id != .none && (id == shard || id == upper || id == neighbour || id == moving)
     }

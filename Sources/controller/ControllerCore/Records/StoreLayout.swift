@@ -1,4 +1,4 @@
-// The keys and values under which the controller's records stand in the metadata store.
+// The keys and values of the controller's records in the metadata store.
 //
 // controller/cluster   cluster id 8
 // controller/term      controller term 8, name of the holder
@@ -120,7 +120,7 @@ enum StoreKey {
         identityPrefix + Bytes("\(identity.kind.rawValue)/\(identity.name)".utf8)
     }
 
-    /// The id at the end of a key.
+    /// Returns the id at the end of a key.
     static func number(of key: Bytes) -> UInt32 {
         key.suffix(4).reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
     }
@@ -130,8 +130,8 @@ enum StoreKey {
     }
 }
 
-/// The next id of each kind. Ids are never reused: a counter only rises, and is stored with the
-/// record that took the id.
+/// The next id of each kind. Ids are never reused: a counter only increases, and is stored together
+/// with the record that uses the id.
 struct IDAllocators: Hashable, Sendable {
     var node: UInt32 = 1
     var group: UInt32 = 1
@@ -165,16 +165,15 @@ struct IDAllocators: Hashable, Sendable {
     }
 }
 
-/// A group with what is known to be done for it.
+/// The stored record of a group, including which of its replicas were created.
 struct GroupRecord: Hashable, Sendable {
     var group: Group
-    /// Bit i: the replica of place i was created once. It is never created again: a replica that
-    /// lost its data must not come back empty under its old id.
+    /// Bit i is set once the replica at index i was created. It is never created again, because a
+    /// replica that lost its data must not return empty under its old id.
     var createdMask: UInt8
-    /// Replicas that the tables of its kind ask for. There are fewer placements while it lacks some.
+    /// The number of replicas that the group should have. It may have fewer placements.
     var wanted: UInt8
-    /// Of a group that is not led, beside the owners, which are its placements: substitutes, and who is to become an
-    /// owner.
+    /// In a quorum group, the replicas besides the owners: hint replicas and joining owners.
     var others: [Placement] = []
 
     /// All replicas.
@@ -184,13 +183,13 @@ struct GroupRecord: Hashable, Sendable {
         createdMask == UInt8((1 << (group.placements.count + others.count)) - 1)
     }
 
-    /// Who keeps what owners cannot take, while no owner is replaced.
+    /// The replicas that keep hints for unavailable owners, while no owner is being replaced.
     var substitutes: [ReplicaID] {
         zip(places.indices, places).dropFirst(group.placements.count)
             .filter { createdMask & (1 << $0.0) != 0 }.map(\.1.replica)
     }
 
-    /// Gives it other replicas. Those that it had stay what they were, new ones were created before.
+    /// Sets the replicas. Existing ones keep their state, and new ones count as already created.
     mutating func place(_ placements: [Placement], others: [Placement]) {
         let before = self
         group.placements = placements
@@ -204,7 +203,7 @@ struct GroupRecord: Hashable, Sendable {
         }
     }
 
-    /// The group as the map has it: with all replicas that owners of its shards may be looked up among.
+    /// The group as the map shows it, with every replica that may own one of its shards.
     var shown: Group {
         var shown = group
         if !others.isEmpty { shown.placements = places.sorted { $0.replica < $1.replica } }
@@ -219,7 +218,7 @@ struct GroupRecord: Hashable, Sendable {
         writer.write(list: others) { writer, place in place.encode(into: &writer) }
     }
 
-    /// - Parameter wanted: as many as are placed, unless told.
+    /// - Parameter wanted: defaults to the number of placements.
     init(group: Group, createdMask: UInt8 = 0, wanted: Int? = nil, others: [Placement] = []) {
         self.group = group
         self.others = others
@@ -275,9 +274,9 @@ struct DurableState {
     var termRevision: Revision = .none
     var acting: (holder: String, revision: Revision)?
     var ids = IDAllocators()
-    /// Ids below it were issued, perhaps, by metadata that was lost; `.none` without a restore.
+    /// Lost metadata may have issued node ids below this one. `.none` without a restore.
     var issuedBelow = NodeID.none
-    /// Of the last restore, milliseconds since 1970; 0 without one.
+    /// The time of the last metadata restore in milliseconds since 1970, or 0.
     var restoredAt: UInt64 = 0
     var nodes: [Node] = []
     var groups: [GroupRecord] = []
@@ -295,7 +294,7 @@ struct DurableState {
     var histories: [ShardHistory] = []
     var cold: [ColdBoundary] = []
     var weights: [(NodeID, UInt8)] = []
-    /// Wall clock in milliseconds since 1970 at which each ends.
+    /// When each node's maintenance ends, in milliseconds since 1970.
     var maintenances: [(NodeID, UInt64)] = []
     var probations: [(NodeID, Probation.Record)] = []
     /// The starts of `StoredTimer`s.
@@ -312,8 +311,8 @@ struct DurableState {
     var quotas: [Quota] = []
     var routers: [(slot: UInt32, member: RouterMember)] = []
 
-    /// Throws `.newer` when a later version wrote them, and `.storageFailed` that names the record when one cannot
-    /// be read.
+    /// Throws `.newer` if a later release wrote the records, and `.storageFailed`, naming the
+    /// record, if one cannot be read.
     init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {
         let level = snapshot.records.first { $0.key == StoreKey.level }
         if let mark = level.flatMap({ try? FormatVersionMarker($0.value) }) {
@@ -405,7 +404,7 @@ struct DurableState {
         } else if key == ClockCheckpoint.key {
             clockMark = ClockCheckpoint(value)
         } else if key.starts(with: StoreKey.auditPrefix) || key == StoreKey.home {
-            // Read from the store by those who ask for them.
+            // These are read from the store on demand.
         } else if key.starts(with: StoreKey.operationPrefix) {
             operations.append(
                 try ByteReader.decode(value) { (reader) throws(DatabaseError) in

@@ -6,28 +6,27 @@ import ShardCore
 /// A table to restore alongside the existing ones, built from the backup's contents.
 public struct RestoreRequest: Hashable, Sendable {
     public var records: ArchivedRecords
-    /// The table as it was then: its id is that of the cluster that stored the records.
+    /// The table as it was at the recovery point, with its id in the cluster that was backed up.
     public var source: Table
-    /// How it is to be called.
     public var name: String
     /// The routed keys at which the second and later shards of a RANGE table begin.
     public var cuts: [Bytes]
-    /// In the order of the shards, where each has a moment of its own; empty: all have that of `records`.
+    /// Each shard's recovery point, in shard order. Empty if all use that of `records`.
     public var moments: [Sequencer]
-    /// Of the records, about.
+    /// The estimated size of the records in the backup.
     public var bytes: UInt64
     /// Part of a site restore: the table keeps its ID if that is free.
     public var keepsID: Bool
-    /// Else it is sloppy or weak, and so many replicas were away that they alone may have had some write.
+    /// False for a sloppy or weak table if enough replicas were missing to have lost a write.
     public var hasEveryWrite = true
-    /// Of the keys and values that are read; nil if unknown. `bytes` are compressed.
+    /// The size of the keys and values to read, or nil if unknown. `bytes` is the compressed size.
     public var uncompressedBytes: UInt64?
 
     /// The expected size of one replica. The backup of a quorum table has each record once per replica.
     public var tableBytes: UInt64 {
         (uncompressedBytes ?? bytes) / UInt64(source.quorum == nil ? 1 : max(1, source.replicas))
     }
-    /// As in `RestoreSource`.
+    /// The backup to read from, as in `RestoreSource`.
     public var location = ""
     public var secrets = RestoreSource.Secrets.empty
     public var skipsGaps = false
@@ -82,24 +81,24 @@ struct ShardRestorePoint: Hashable, Sendable {
     }
 }
 
-/// The work of an operation that takes a table out of the backup. The table is hidden until all its records are there:
-/// no map shows it. A shard of it is `active` once it is whole, and `creating` before.
+/// The state of an operation that restores a table from the backup. No map shows the table until
+/// all its records are there. Each shard is `creating` until it is complete, and then `active`.
 public struct TableRestore: Hashable, Sendable {
     /// If shards have restore points, each uses its own point in time.
     public var records: ArchivedRecords
-    /// How the table was called that has them.
+    /// The name of the table in the backup.
     public var source: String
-    /// The hidden one; `.none` of a drill that has not begun it.
+    /// The hidden table, or `.none` if a drill has not created it yet.
     public var table: TableID
-    /// Of the records, about, when it was planned.
+    /// The size of the records, as estimated during planning.
     public var bytes: UInt64
-    /// In the order of the hidden shards; none where all have one moment.
+    /// The restore point of each hidden shard, in order. Empty if they all share one.
     var proofs: [ShardRestorePoint] = []
     /// As in `RestoreSource`, from format version 6 on. The secrets themselves are never stored.
     var location = ""
     var needsSecrets = false
     var skipsGaps = false
-    /// From format version 7.
+    /// The damaged collections that were found. Stored from format version 7 on.
     public internal(set) var damage = RestoredDamage()
 
     func encode(into writer: inout ByteWriter) {

@@ -7,7 +7,7 @@ public struct TableSwap: Hashable, Sendable {
     /// The two tables as they were before the swap.
     public let first: Table
     public let second: Table
-    /// Above the epochs of all their shards. Quorum tables raise the epochs of their placements instead.
+    /// An epoch above those of all their shards. Quorum tables raise placement epochs instead.
     let epoch: Epoch
 
     var ids: [TableID] { [first.id, second.id] }
@@ -39,7 +39,7 @@ public struct TableSwap: Hashable, Sendable {
         tables.id(named: first.name) == second.id && tables.id(named: second.name) == first.id
     }
 
-    /// Swaps the tables, or swaps them back.
+    /// The command that swaps the tables, or swaps them back.
     public var command: String {
         Shell.kvctl("table swap", first.name, second.name)
     }

@@ -3,7 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Progress is a position among the keys, not a set of shards, so it stays valid through splits and merges.
+/// The stored progress and findings of a table verification. Progress is a position among the keys,
+/// not a set of shards, so it stays valid through splits and merges.
 public struct VerificationRecord: Hashable, Sendable {
     /// What the replicas of one shard have reported for one log position.
     struct ShardResult: Hashable, Sendable {
@@ -12,7 +13,7 @@ public struct VerificationRecord: Hashable, Sendable {
         var records: UInt64
         var collections: CollectionReport
         var divergence: DataFindings.Divergence?
-        /// Some replica was down or still being filled.
+        /// Whether some replica was down or still receiving its data.
         var lacksReplicas: Bool
     }
 

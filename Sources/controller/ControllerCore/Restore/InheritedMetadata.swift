@@ -5,18 +5,18 @@ import SecurityCore
 import ShardCore
 
 public struct InheritedMetadata: Sendable {
-    /// 16 hexadecimal digits: the cluster that it was.
+    /// The id of the former cluster, as 16 hexadecimal digits.
     public var cluster: String
-    /// That can be changed at run time.
+    /// The settings that can be changed at run time.
     public var settings: [(name: String, value: String)]
     public var users: [User]
     public var revocations: [Revocation]
     public var quotas: [Quota]
-    /// In any state.
+    /// All tables, whatever their state.
     public var tables: [Table]
     public var nextTable: TableID
 
-    /// Throws as `DurableState`.
+    /// Throws the same errors as `DurableState.init`.
     public init(_ records: [MetadataRecord]) throws(DatabaseError) {
         let state = try DurableState(MetadataSnapshot(revision: .none, records: records))
         cluster = hex(state.cluster)

@@ -72,7 +72,8 @@ extension MetadataRecovery {
             security: security)
     }
 
-    /// No node knows how long it was to be kept. By the default the first controller would at once delete what is older.
+    /// Nodes do not know the data backup's retention. With the default, the first controller would
+    /// immediately delete older backups.
     mutating func keepDataBackup() {
         guard level >= .dataBackup else { return }
         let (name, longest) = (RuntimeSetting.dataBackupKeep.name, "3650d")
@@ -83,14 +84,14 @@ extension MetadataRecovery {
                 + "kvctl config set \(name) TIME")
     }
 
-    /// The older state may be from before the level rose.
+    /// The older state may predate a format upgrade.
     private var level: FormatVersion {
         holdings.compactMap { FormatVersion(rawValue: $0.level) }.reduce(base.rise.level) {
             max($0, $1)
         }
     }
 
-    /// What only operators and rules know stays as it was, but for an upgrade that was under way.
+    /// Keeps what only operators and rules know, except for an upgrade that was in progress.
     private func isKept(_ record: MetadataRecord) -> Bool {
         let key = record.key
         if [FormatUpgrade.sinceKey, FormatUpgrade.closingKey].contains(key) { return false }
@@ -116,14 +117,14 @@ extension MetadataRecovery {
         return Term(max(base.term.rawValue, seen.max() ?? 0) + Self.termJump)
     }
 
-    /// Above `seen`, and above what was given out since an earlier restore and has left no trace, as a dropped table does:
-    /// the term tells how many restores there were.
+    /// Returns an id above `seen`, and above any that was issued after an earlier restore and left
+    /// no trace, like that of a dropped table. The term reveals the number of restores.
     private func jump(_ step: UInt32, from seen: UInt32) -> UInt32 {
         let restores = min(nextTerm().rawValue / Self.termJump - 1, Self.restoresMax)
         return max(seen, UInt32(restores) * step) + step
     }
 
-    /// So that numbers of 32 bits stay far from their end, whatever a term says.
+    /// Keeps 32-bit ids far from overflow, however many restores the term implies.
     private static let restoresMax: UInt64 = 500
 
     private func nextIDs() -> IDAllocators {
@@ -148,7 +149,7 @@ extension MetadataRecovery {
         return next
     }
 
-    /// Of the first shard that is new here, or made later.
+    /// Returns the first id for shards that are created by or after this recovery.
     func nextShard() -> UInt32 {
         let known =
             [olderShards.last?.id]
@@ -157,7 +158,7 @@ extension MetadataRecovery {
         return jump(Self.shardJump, from: max(ids.shard, last + 1))
     }
 
-    /// No term that may have been handed out is handed out again.
+    /// Ensures that no term which may have been issued is issued again.
     private func putNomination(
         of record: GroupRecord, into transaction: inout MetadataTransaction
     ) {
@@ -169,12 +170,12 @@ extension MetadataRecovery {
         transaction.put(StoreKey.nomination(id)) { nomination.encode(into: &$0) }
     }
 
-    /// What was made of what.
+    /// Describes the recovery's sources and result.
     var summary: String {
         "restored from \(origin) and from the reports of \(plural(holdings.count, "node")): \(plural(findings.count, "finding"))"
     }
 
-    /// The restore itself, behind what the older state's audit log has.
+    /// Appends the restore itself to the audit log of the older state.
     private func putAudit(into transaction: inout MetadataTransaction) {
         var head = auditHead
         let number = head.next

@@ -1,11 +1,12 @@
-// The cluster's security after a restore: daemons go by what they were told last, and by nothing older.
+// Recovers the security state after a restore. Daemons accept none older than their current one.
 
 import KVBase
 import SecurityCore
 import ShardCore
 
 extension RecoveredMetadata {
-    /// For a controller that has no seal: it could prove nothing, and so nobody could speak with it to have that changed.
+    /// Falls back to plaintext if the controller has no root secret. It could not authenticate
+    /// itself, so no operator could connect to change the setting.
     public mutating func takePlainText() {
         guard var state = security, state.mode == .require,
             let place = records.firstIndex(where: { $0.key == StoreKey.security })
@@ -19,10 +20,11 @@ extension RecoveredMetadata {
 }
 
 extension MetadataRecovery {
-    /// Added to the number of the newest state that is known: daemons take no lower one.
+    /// Added to the newest known state number, because daemons reject a lower one.
     static let securityJump: UInt64 = 1_000_000
 
-    /// Takes what most nodes say where that is newer than the older state. Nodes know no passwords: those are the older ones.
+    /// Adopts the security state that most nodes report, if it is newer than the older state.
+    /// Passwords come from the older state, because nodes do not know them.
     mutating func findSecurity() {
         if !base.apiTokens.isEmpty {
             note(
@@ -64,7 +66,7 @@ extension MetadataRecovery {
         }
     }
 
-    /// What more nodes say than anything else: a single one may say what it likes.
+    /// Returns the state that the most nodes report, since a single node cannot be trusted.
     private func toldSecurity() -> SecurityState? {
         // For look-up only.
         var counts: [Bytes: Int] = [:]

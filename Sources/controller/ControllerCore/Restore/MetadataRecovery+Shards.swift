@@ -1,4 +1,4 @@
-// Who has which shard: the groups' own states, and what fills the places where none tells.
+// Recovers shard ownership from the groups' own states, and fills the gaps between them.
 
 import KVBase
 import ShardCore
@@ -51,7 +51,7 @@ extension MetadataRecovery {
         }
     }
 
-    /// Nobody goes on with it, and a part of a table must not pass for the whole.
+    /// Abandons an unfinished table restore, so that a partial table cannot pass for a whole one.
     private mutating func giveUpRestore(of table: Table) {
         note(
             "changed",
@@ -60,7 +60,7 @@ extension MetadataRecovery {
         tables.update(table.id) { $0.state = .dropping }
     }
 
-    /// Records of a table that neither the older state nor the newest map knows.
+    /// Names a table that has records, but that neither the older state nor the newest map knows.
     private mutating func nameTable(_ claim: Claim) {
         let id = claim.holding.shard.table
         for holding in holdings.sorted(by: { $0.mapRevision > $1.mapRevision }) {
@@ -125,8 +125,8 @@ extension MetadataRecovery {
         for hole in missing { fill(hole, table, stored) }
     }
 
-    /// The newest map does not know the table. Groups that were revived without its drop may hold shards of it from different
-    /// times: that these do not fit together forbids nothing.
+    /// Whether the newest map lacks the table. Recovered groups that missed its drop may hold its
+    /// shards from different times, and conflicts between those must not block the recovery.
     private func isGone(_ table: TableID) -> Bool {
         isBookNewer && book?.tables.contains { $0.id == table } == false
     }
@@ -145,7 +145,7 @@ extension MetadataRecovery {
         }
     }
 
-    /// Nobody holds these keys: the map shows them where they were, and requests fail there.
+    /// No group holds these keys, so the map shows them where they were, and requests fail.
     private mutating func fill(_ hole: KeyRange, _ table: Table, _ stored: [Shard]) {
         let start = KeyText.bound(hole.start, of: table.partitioning)
         let end = hole.end.map { KeyText.bound($0, of: table.partitioning) }
@@ -184,7 +184,7 @@ extension MetadataRecovery {
 
     // MARK: Claims
 
-    /// For each shard the one group that is to be shown with it, in order of shard id.
+    /// Chooses one owning group for each shard. The result is in order of shard id.
     private mutating func chooseClaims() -> [Claim] {
         var claims = SortedRecords<ShardID, [Claim]>()
         for group in known.elements {
@@ -235,11 +235,11 @@ extension MetadataRecovery {
             < (right.isConfirmed ? 1 : 0, right.holding.shard.epoch)
     }
 
-    /// In order of their keys.
+    /// Returns claims that do not overlap, in key order.
     private mutating func withoutOverlaps(_ claims: [Claim], of table: Table) -> [Claim] {
         var kept: [Claim] = []
         let serving = claims.filter(\.holding.isServing)
-        // Of a shard that moved away and was joined to another one there, only the former copy is left.
+        // Only the former copy remains of a shard that moved away and was then merged.
         let current = claims.filter { claim in
             claim.holding.isServing
                 || !serving.contains {
@@ -271,7 +271,7 @@ extension MetadataRecovery {
 
     // MARK: Operations
 
-    /// The restore itself, as the last thing that happened.
+    /// Records the restore itself as the latest operation.
     mutating func noteRestore() {
         var record = OperationRecord(
             id: IDAllocators.take(&nextOperation), kind: .restore, step: .done,
@@ -284,7 +284,7 @@ extension MetadataRecovery {
         ended.append(record.id)
     }
 
-    /// What was under way in the older state ends; moves that the groups are in the midst of go on.
+    /// Ends the older state's running operations, but resumes moves that the groups are still in.
     mutating func settleOperations() {
         for var record in base.operations {
             if !record.isFinished, let swap = record.swap,
@@ -365,8 +365,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Takes what a group holds of a shard that has left it as a former copy; false when later owners of
-    /// its keys are not known.
+    /// Records the group's data for a departed shard as a former copy. Returns false if the later
+    /// owners of its keys are unknown.
     @discardableResult
     private mutating func leave(_ claim: Claim) -> Bool {
         let held = claim.holding.shard

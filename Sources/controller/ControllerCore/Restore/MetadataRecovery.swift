@@ -1,26 +1,27 @@
 // Rebuilds the metadata from what the nodes hold and, where there is one, from an older state of the
 // metadata: for controllers that were all lost (docs/internals/reasons.md).
 //
-// What a group has applied to its own log decides about its members and its shards. The older state
-// tells what no group knows: names, settings, what nodes are to hold. Ids, epochs and terms go on above
-// everything that can have been issued.
+// A group's applied log decides its members and shards. The older state supplies what no group
+// knows: names, settings and intended placements. Ids, epochs and terms continue above everything
+// that can have been issued.
 
 import KVBase
 import SecurityCore
 import ShardCore
 
-/// What became of the metadata, and what was found on the way.
+/// The rebuilt metadata, and the findings made while rebuilding it.
 public struct RecoveredMetadata: Sendable {
     public struct Finding: Hashable, Sendable, Encodable {
-        /// `refused`: nothing may be restored from this. `incomplete`: something is missing, and only an
-        /// operator can say that it may be. `changed`: differs from the older state, as it must. `silent`:
-        /// a node that does not answer. `damaged`: a part of the backup that was not needed.
+        /// `refused` forbids the restore. `incomplete` means that something is missing, which only
+        /// an operator can accept. `changed` is an expected difference from the older state.
+        /// `silent` is a node that does not respond. `damaged` is a part of the backup that was not
+        /// needed.
         public var kind: String
         public var text: String
     }
 
     public var cluster: UInt64
-    /// Of every record; above all revisions of the older state.
+    /// The revision of every record, which is above all revisions of the older state.
     public var revision: Revision
     /// In order of key.
     public var records: [MetadataRecord]
@@ -28,13 +29,13 @@ public struct RecoveredMetadata: Sendable {
     public var findings: [Finding]
     public var nodes: Int
     public var groups: Int
-    /// Groups whose state is not sure, because no leader of theirs was heard.
+    /// The groups whose state is uncertain, because no leader of theirs responded.
     public var unconfirmed: [GroupID]
     public var tables: Int
     public var shards: Int
-    /// Moves of shards that go on where they were.
+    /// The number of shard moves that resume.
     public var moves: Int
-    /// Nil where nobody ever asked for any.
+    /// Nil if security was never enabled.
     public var security: SecurityState?
 
     public mutating func note(_ kind: String, _ texts: [String]) {
@@ -43,17 +44,16 @@ public struct RecoveredMetadata: Sendable {
 }
 
 public struct MetadataRecovery {
-    /// What the audit log is to say of the request.
+    /// The audit log's description of the request.
     public struct Request: Sendable {
-        /// `alice@host`.
+        /// The caller's name, such as `alice@host`.
         public var caller: String
         /// `restore` or `recover`.
         public var verb: String
-        /// As JSON.
+        /// The arguments as JSON.
         public var arguments: String
-        /// Of this program.
         public var version: String
-        /// SHA-256: cores import no library.
+        /// SHA-256, which is passed in because core modules import no libraries.
         public var hash: @Sendable (Bytes) -> Bytes
 
         public init(
@@ -68,24 +68,24 @@ public struct MetadataRecovery {
         }
     }
 
-    /// Added to what is known to have been issued: more than can have been issued unseen.
+    /// Added to the highest known id. It exceeds the number that can have been issued unseen.
     static let idJump: UInt32 = 1_000_000
     static let shardJump: UInt32 = 4_000_000
     static let termJump: UInt64 = 1_000_000
     static let revisionJump: UInt64 = 1_000_000
 
-    /// A group as the nodes tell of it.
+    /// A group as the nodes report it.
     struct KnownGroup {
         var id: GroupID
-        /// Its state counts: of the leader, or else of whoever applied most.
+        /// The replica whose state counts: the leader, or else the one that has applied the most.
         var authority: ReplicaHolding?
-        /// A leader that serves told it. Without one nothing is sure: a replica that was just started
-        /// knows what it has in its log, not what of it is committed.
+        /// Whether a serving leader reported the state. A replica that has just started knows its
+        /// log, but not how much of it is committed.
         var isConfirmed = false
         var highestTerm = Term.none
     }
 
-    /// A shard in a group.
+    /// One group's claim to hold a shard.
     struct Claim {
         var group: GroupID
         var isConfirmed: Bool
@@ -98,7 +98,6 @@ public struct MetadataRecovery {
     }
 
     let base: DurableState
-    /// Of the older state.
     let olderShards: SortedRecords<ShardID, Shard>
     let olderTables: SortedRecords<TableID, Table>
     let holdings: [NodeHoldings]
@@ -109,9 +108,9 @@ public struct MetadataRecovery {
     /// Where the older state's audit log ends.
     let auditHead: AuditHead
     var findings: [RecoveredMetadata.Finding] = []
-    /// The newest map that a node kept.
+    /// The inventory of the node that kept the newest map.
     var book: NodeHoldings?
-    /// The map is as new as the older state, or newer.
+    /// Whether that map is at least as new as the older state.
     var isBookNewer = false
 
     var nodes = SortedRecords<NodeID, Node>()
@@ -120,25 +119,25 @@ public struct MetadataRecovery {
     var tables = SortedRecords<TableID, Table>()
     var shards = SortedRecords<ShardID, Shard>()
     var operations: [OperationRecord] = []
-    /// Beside those of the older state.
+    /// Settings to store in addition to those of the older state.
     var settings: [(name: String, text: String)] = []
-    /// Those that the restore ends.
+    /// The operations that the restore ends.
     var ended: [OperationID] = []
-    /// Nodes that these held.
+    /// The nodes that those operations held.
     var released: [NodeID] = []
     var former: [FormerShard] = []
     var retired = SortedRecords<ReplicaID, RetiredReplica>()
-    /// Nil where nobody ever asked for security.
+    /// Nil if security was never enabled.
     var security: SecurityState?
-    /// Whose certificates were revoked after the older state.
+    /// The holders whose certificates were revoked after the older state.
     var revoked: [CertificateHolder] = []
     var ids: IDAllocators
     var nextOperation: UInt32
 
-    /// `older`: the records of a backup, empty when there is none; `revision` is above everything that
-    /// the backup holds. `holdings` of one node each. `origin` says where the older state is from.
+    /// `older` is the records of a backup, or empty, and `revision` is above all of them.
+    /// `holdings` has one inventory per node. `origin` says where the older state came from.
     ///
-    /// Throws when the older state cannot be read or nothing tells which cluster this is.
+    /// Throws if the older state is unreadable, or if the cluster cannot be identified.
     public static func recover(
         older: [MetadataRecord], revision: Revision, holdings: [NodeHoldings], clock: UInt64,
         origin: String, request: Request
@@ -241,7 +240,7 @@ public struct MetadataRecovery {
         }
     }
 
-    /// Nodes do not tell who owns the shards of quorum tables, and the older state may name
+    /// Nodes do not report who owns the shards of quorum tables, and the older state may name
     /// replicas that were replaced since. Returns the groups of such tables.
     private mutating func leaveOutUnled() -> Set<GroupID> {
         let tables = base.tables + (book?.tables ?? [])
@@ -268,7 +267,7 @@ public struct MetadataRecovery {
         return group
     }
 
-    /// Its own membership says where its replicas are.
+    /// Places the group's replicas according to its own membership.
     private mutating func place(_ group: KnownGroup, _ authority: ReplicaHolding) {
         let stored = base.groups.first { $0.group.id == group.id }?.group
         let mapped = book?.groups.first { $0.id == group.id }
@@ -306,7 +305,7 @@ public struct MetadataRecovery {
         set(record, createdMask: UInt8((1 << record.placements.count) - 1))
     }
 
-    /// No replica of it was heard of.
+    /// Keeps a group from the older state, although no node reported a replica of it.
     private mutating func keep(_ id: GroupID) {
         let mapped = book?.groups.first { $0.id == id }
         let stored = base.groups.first { $0.group.id == id }
@@ -330,7 +329,7 @@ public struct MetadataRecovery {
     }
 
     private mutating func set(_ group: Group, createdMask: UInt8) {
-        // Of a group that lacks some, more were wanted than it has.
+        // A group that lacks replicas wants more than it has.
         let wanted = base.groups.first { $0.group.id == group.id }?.wanted ?? 0
         groups.set(
             GroupRecord(
@@ -388,7 +387,7 @@ public struct MetadataRecovery {
                     "node \(node.name) does not respond; its saved metadata is kept")
             }
         }
-        // Of several with one name the one that answers keeps it, else the newest.
+        // If several nodes share a name, the one that responds keeps it, or else the newest.
         for node in nodes.elements {
             let isHere = holdings.contains { $0.node.id == node.id }
             let hasOlderRight = nodes.elements.contains { other in
@@ -402,8 +401,7 @@ public struct MetadataRecovery {
 
     // MARK: Leftovers
 
-    /// Replicas that their group does not count as voters: those that were replaced, and learners of
-    /// replacements that nobody goes on with.
+    /// Retires replicas that are not voters: replaced ones, and learners of abandoned replacements.
     private mutating func retireLeftovers() {
         for replica in base.retired { retired.set(replica, for: replica.replica) }
         for holding in holdings {

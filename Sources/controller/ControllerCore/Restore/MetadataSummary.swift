@@ -1,4 +1,4 @@
-// What a state of the metadata is about, for operators who look at a backup.
+// Summarizes a state of the metadata for operators who inspect a backup.
 
 import KVBase
 import ShardCore
@@ -11,7 +11,7 @@ public struct MetadataSummary: Hashable, Sendable {
         public var shards: Int
     }
 
-    /// 16 hexadecimal digits.
+    /// The cluster id, as 16 hexadecimal digits.
     public var cluster: String
     public var controllerTerm: UInt64
     public var records: Int
@@ -21,7 +21,7 @@ public struct MetadataSummary: Hashable, Sendable {
     public var openOperations: Int
     public var tables: [TableLine]
 
-    /// Throws as `DurableState`.
+    /// Throws the same errors as `DurableState.init`.
     public init(_ records: [MetadataRecord]) throws(DatabaseError) {
         let state = try DurableState(MetadataSnapshot(revision: .none, records: records))
         cluster = hex(state.cluster)
@@ -39,7 +39,7 @@ public struct MetadataSummary: Hashable, Sendable {
         }
     }
 
-    /// `host:port` of the RPC of every node.
+    /// Returns the RPC address of every node, as `host:port`.
     public static func nodeAddresses(
         _ records: [MetadataRecord]
     ) throws(DatabaseError) -> [String] {

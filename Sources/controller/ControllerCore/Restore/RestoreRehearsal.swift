@@ -25,7 +25,7 @@ public struct RestoreRehearsal {
         _ = self.controller.adopt(settings)
     }
 
-    /// Takes the requests before it into account.
+    /// Rehearses the start of a restore, taking earlier requests into account.
     public mutating func start(_ request: RestoreRequest) -> Verdict {
         if request.keepsID, let earlier = earlierAttempt(request) {
             return earlier.isFinished ? .restored : .running(earlier.id)

@@ -3,7 +3,8 @@
 import KVBase
 import ShardCore
 
-/// In memory only, so secrets must be supplied again after a failover.
+/// Tracks the sources and secrets of running restores. They are kept only in memory, so secrets
+/// must be supplied again after a failover.
 public struct RestoreSources: Sendable {
     public enum Event: Sendable {
         /// Replaces the secrets of the running restores that read this location.

@@ -1,12 +1,11 @@
-// The shards of a controller that stands by, decoded before it comes to act: of everything in the metadata
-// they are what takes time to read.
+// The shards that a standby controller decodes in advance, since they are the slowest part of the
+// metadata to read at a failover.
 
 import KVBase
 import ShardCore
 
 /// All shards as of one revision of the metadata store. A copy shares what did not change since.
 public struct StandbyShards: Sendable {
-    /// The records that it is made of.
     public static var prefix: Bytes { StoreKey.shardPrefix }
 
     public private(set) var revision: Revision
@@ -14,7 +13,7 @@ public struct StandbyShards: Sendable {
     /// For look-up only.
     private(set) var counts: [GroupID: Int] = [:]
 
-    /// Before its records are taken, each by `take`.
+    /// Creates an empty set, to be filled with `load`.
     public init(revision: Revision) { self.revision = revision }
 
     /// Loads a record of the state at `revision`.
@@ -22,7 +21,7 @@ public struct StandbyShards: Sendable {
         try set(record.value)
     }
 
-    /// The changes of the next revision.
+    /// Applies the changes of the next revision.
     public mutating func apply(_ event: MetadataEvent) throws(DatabaseError) {
         guard event.revision > revision else { return }
         revision = event.revision

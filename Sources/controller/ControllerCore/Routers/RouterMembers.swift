@@ -38,7 +38,6 @@ public struct RouterMembers: Sendable {
         entries.sort { $0.slot < $1.slot }
     }
 
-    /// Sorted by identity.
     public var all: [RouterMember] { entries.map(\.member).sorted { $0.identity < $1.identity } }
 
     public func count(_ state: RouterMember.State) -> Int {

@@ -14,8 +14,8 @@ extension ClusterView {
         return node.isInMaintenance ? "\(node.record.name) is in maintenance" : nil
     }
 
-    /// Why balancing copies nothing into, out of or within a group; nil if it may.
-    /// A failed disk may stay in its node for weeks, so only the group's own failures stop an urgent step.
+    /// Why balancing may not copy into, out of or within a group; nil if it may. A failed disk may
+    /// stay in its node for weeks, so only the group's own failures stop an urgent step.
     func obstacle(in group: GroupStatus, isUrgent: Bool = false) -> String? {
         for (index, place) in group.record.placements.enumerated() {
             guard let node = nodes[place.node] else { continue }
@@ -77,7 +77,7 @@ extension ClusterView {
             && rules.lag.expectsRepair(patience: runtime.time(.lagAfter), now: now)
     }
 
-    /// What is paused, finds no node or waits for a failed group may stay so for days.
+    /// An operation that is paused, finds no node or waits for a failed group may stall for days.
     private func makesProgress(_ status: OperationStatus) -> Bool {
         let record = status.record
         if operations.isHeldBack(record) { return false }
@@ -87,7 +87,7 @@ extension ClusterView {
         }
     }
 
-    /// After this a group without a live majority keeps nothing else waiting.
+    /// After this time, a group without a live majority no longer blocks other work.
     private static var giveUpAfter: Nanoseconds { .seconds(600) }
 
     /// Whether the group lost its majority so long ago that it may never have one again.
@@ -126,7 +126,8 @@ extension ClusterView {
         }
     }
 
-    /// Another leader has neither its snapshot nor the entries that are kept for it, and would copy everything again.
+    /// Whether a follower is catching up. A new leader would lack the snapshot and the entries kept
+    /// for it, and would copy everything again.
     private func isCatchingUp(_ member: MemberReport, with leader: NodeStatus) -> Bool {
         guard member.snapshotBytes == nil else { return true }
         return leader.hears(member.replica) && !isLagging(member.replica)
@@ -159,7 +160,7 @@ extension ClusterView {
         pinnedReplicas.contains(group)
     }
 
-    /// All such groups.
+    /// The groups in which an operator has recently placed a replica.
     var pinnedReplicas: [GroupID] {
         let hold = runtime.time(.holdAfterTransfer)
         return operations.elements.filter {

@@ -3,7 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Read-only. A rule must not keep a view: the controller would copy its state at the next write.
+/// The read-only cluster state that rules evaluate. A rule must not keep a view, or the controller
+/// would copy its state at the next write.
 protocol ClusterView {
     var settings: ControllerSettings { get }
     var runtime: RuntimeSettings { get }
@@ -37,7 +38,7 @@ protocol ClusterView {
     var leaderTransfers: LeaderTransfers { get }
     var log: DecisionLog { get }
     var refusals: Refusals { get }
-    /// For what other rules publish. Only `RuleSlot` writes it.
+    /// Lets a rule read what other rules publish. Only `RuleSlot` writes it.
     var rules: RuleSet { get set }
     func droppedShards(of id: GroupID) -> [Shard]
     func lateShards(of group: GroupRecord) -> [OwnerRecord]
@@ -94,7 +95,7 @@ extension ClusterView {
             bytes: nil, in: places)
     }
 
-    /// Whether rules may start another operation on shards; proposals cost nothing.
+    /// Whether rules may start another shard operation. Proposals are not limited.
     func hasRoomToAct(_ rule: RuleName) -> Bool { hasRoomToAct(in: mode(of: rule)) }
 
     func hasRoomToAct(in mode: RuleMode) -> Bool {
@@ -119,7 +120,7 @@ extension ClusterView {
         stops(of: rule, now: now).last(where: matches)?.id
     }
 
-    /// What operators stopped of what a rule did, as long as the rule leaves that alone.
+    /// Returns the rule's operations that operators stopped, while the rule must not retry them.
     func stops(of rule: RuleName, now: Instant) -> [OperationRecord] {
         let hold = runtime.time(.holdAfterCancel)
         return operations.elements.filter {
@@ -136,7 +137,7 @@ extension ClusterView {
         return .milliseconds(passed - ended)
     }
 
-    /// Requests per second of a group; nil when its leader has not told lately.
+    /// Returns a group's requests per second, or nil if its leader has not reported recently.
     func rate(of group: GroupID, now: Instant) -> UInt64? {
         guard let leader = serving(group), loads.isRecent(leader, now: now) else { return nil }
         return loads.operations(of: group)

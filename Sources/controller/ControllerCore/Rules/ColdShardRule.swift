@@ -15,7 +15,7 @@ struct ColdShardRule: Rule {
         var upper: ShardID
     }
 
-    /// Of the two sides of a seam together.
+    /// The combined usage of the two shards at a boundary.
     private struct Usage {
         /// In small reads per second.
         var load: UInt64
@@ -27,8 +27,8 @@ struct ColdShardRule: Rule {
     /// Both shards together must have less than this part of `split.rate`.
     private static let coldPart: UInt64 = 10
 
-    /// How long two shards stay cold while nothing is known of them (a leader or a controller changes),
-    /// and how often it is stored that they are, in milliseconds.
+    /// In milliseconds: how long two shards still count as cold without reports, as during a
+    /// failover, and how often their cold state is stored.
     private static let coldGapMax: UInt64 = 1_200_000
     private static let coldNoteInterval: UInt64 = 600_000
 
@@ -208,7 +208,7 @@ struct ColdShardRule: Rule {
         }
     }
 
-    /// Whether both have been left alone long enough, by operations and by their operator.
+    /// Whether neither operations nor an operator have touched the two shards for long enough.
     private func isRested(_ seam: Seam, in cluster: any ClusterView) -> Bool {
         let quiet = cluster.runtime.time(.mergeQuiet)
         for id in [seam.lower, seam.upper] {
@@ -241,7 +241,7 @@ struct ColdShardRule: Rule {
         }
     }
 
-    /// The places where a split has cut, in order of tables and keys.
+    /// Finds the boundaries that splits created, sorted by table and key.
     private mutating func findSeams(
         _ transaction: inout MetadataTransaction, in cluster: any ClusterView
     ) {

@@ -74,7 +74,7 @@ extension ClusterView {
 
 /// Finds moves that lower the overlap within a group. They take no spare, and fill no node beyond its share.
 private struct SpreadSearch {
-    /// Those with replicas that share a domain, in order.
+    /// The groups that have replicas in a shared failure domain, in order.
     let groups: [GroupID]
 
     private let cluster: any ClusterView
@@ -103,7 +103,7 @@ private struct SpreadSearch {
         zones = Set(candidates.map(\.zone)).sorted().map { Location(zone: $0) }
     }
 
-    /// Of the replicas that have a better place, the one that shares most; of equals a follower.
+    /// Returns the replica with the most overlap that has a better placement, preferring followers.
     func misplacedReplica(of id: GroupID) -> Placement? {
         guard let group = cluster.groups[id], group.lacking == 0 else { return nil }
         let members = group.record.placements.map(\.node)

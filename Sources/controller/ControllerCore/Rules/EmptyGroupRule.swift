@@ -54,7 +54,7 @@ struct EmptyGroupRule: Rule {
         ]
     }
 
-    /// The end of its log says where the keys went: without it a backup of the data could not follow them.
+    /// The end of the group's log records where its keys went, so the data backup must have it.
     private func isBackedUpWhole(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
         guard cluster.hasDataBackup, group.record.isLed else { return true }
         let leader = group.placementIndex(node: group.leader.node).flatMap { group.reports[$0] }
@@ -63,8 +63,8 @@ struct EmptyGroupRule: Rule {
 
     // MARK: Reasons to keep a group
 
-    /// Groups of a kind that are kept, whether they hold shards or not: as many as are formed for the
-    /// default kind, and for any other one that a table asks for.
+    /// The number of groups of a kind that are kept even if empty. It is the initial number for the
+    /// default kind, and for any other kind that a table needs.
     private func groupsWanted(of kind: GroupKind, in cluster: any ClusterView) -> Int {
         let isAskedFor =
             kind == GroupKind(engine: .lsm, replicas: cluster.settings.replicasDefault)

@@ -1,4 +1,5 @@
-// Moves leaders off nodes that are ill or on probation. No mode governs it, because it copies nothing.
+// Moves leaders off nodes that are degraded or on probation. No mode governs it, because it copies
+// nothing.
 
 import KVBase
 import ShardCore
@@ -83,7 +84,8 @@ struct EvacuationRule: Rule {
         return .transferLeader(group.record.id, to: ready[attempt % ready.count].record.id)
     }
 
-    /// An ill leader is asked to transfer its leadership. If that keeps failing, an election is held.
+    /// A degraded leader is asked to transfer its leadership. If that keeps failing, an election is
+    /// held.
     private func force(
         _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
     ) -> Proposal.Action? {

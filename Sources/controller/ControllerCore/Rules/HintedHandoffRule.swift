@@ -1,5 +1,5 @@
-// Adds and removes the substitutes of leaderless groups: replicas that store writes for unavailable owners. They use
-// only nodes that no owner needs.
+// Adds and removes the hint replicas of quorum groups, which store writes for unavailable owners.
+// They use only nodes that no owner needs.
 
 import KVBase
 import QuorumCore
@@ -10,7 +10,7 @@ struct HintedHandoffRule: Rule {
         /// Its replica id is not assigned yet.
         case add(Placement)
         case remove(Placement)
-        /// Brings the group's shards in line with the substitutes that were created.
+        /// Brings the group's shards in line with the hint replicas that were created.
         case updateShards
     }
 
@@ -72,8 +72,8 @@ struct HintedHandoffRule: Rule {
         return Proposal(action: .substitutes(id, .updateShards))
     }
 
-    /// A substitute of a sloppy table may hold the only copy of a write. It stays until it has handed all writes over,
-    /// or an operator drains its dead node.
+    /// A hint replica of a sloppy table may hold the only copy of a write. It stays until it has
+    /// handed all writes over, or an operator drains its dead node.
     private func mayLeave(
         _ place: Placement, _ group: GroupStatus, _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
@@ -99,7 +99,7 @@ struct HintedHandoffRule: Rule {
                 of: group, on: group.stored.places.map(\.node), &search, in: cluster)
             || areOwnersUp && search.isReserved(place.node, for: group)
         if isSloppy {
-            // Unless it says so it may keep something; and it may have taken more since its last report.
+            // It may hold hints unless it reports none, and may have got more since then.
             let keepsNothing =
                 node.isLive
                 && owned.allSatisfy { status in
@@ -112,7 +112,8 @@ struct HintedHandoffRule: Rule {
         return isUnwanted || node.health == .down
     }
 
-    /// Whether the next owner would find no place: one is wanted now, or the node that stayed free is not just away for a while.
+    /// Whether hint replicas leave no node for the next owner: one is needed now, or the node that
+    /// was kept free is not just briefly away.
     private func isSubstituteInTheWay(
         of group: GroupStatus, on taken: [NodeID], _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
@@ -160,7 +161,8 @@ private struct FreeNodeSearch {
         }
     }
 
-    /// At most `count` places. Other failure domains come first, then fuller nodes: emptier ones stay free for owners.
+    /// Returns at most `count` placements. Other failure domains come first, then fuller nodes, so
+    /// that emptier ones stay free for owners.
     mutating func best(_ count: Int, for group: GroupStatus) -> [Placement] {
         let others = group.stored.places.map(\.node)
         let ranked = eligible.filter { !others.contains($0.id) }.map {

@@ -9,35 +9,35 @@
 import KVBase
 import ShardCore
 
-/// A follower that is behind its leader, as far as the newest report tells.
+/// A follower that is behind its leader, according to the latest report.
 public struct Lag: Hashable, Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var node: NodeID
-    /// Entries behind.
+    /// The number of entries by which the follower is behind.
     public var entries: UInt64
-    /// It was declared lagging then, and has not caught up since.
+    /// When the follower was declared lagging, if it has not caught up since.
     public var declaredAt: Instant?
-    /// With the numbers of the declaration.
+    /// Why it was declared lagging, with the figures of that time.
     public var reason = ""
-    /// Of the leader that reported it.
+    /// The term of the leader that reported the lag.
     var term: Term
     var match: LogIndex
-    /// When `match` last rose, and whether it did with the newest report.
+    /// When `match` last advanced, and whether the latest report advanced it.
     var movedAt: Instant
     var isMoving = false
     /// The fewest entries behind since `since`.
     var lowest: UInt64
-    /// Bytes of the snapshot under way; how many were begun since it last followed closely.
+    /// The bytes of the running snapshot, and the number begun since the follower was last close.
     var snapshotBytes: UInt64?
     var snapshots = 0
-    /// Of a snapshot that is no longer reported, was not installed, and may resume.
+    /// The bytes of a snapshot that is no longer reported, was not installed, and may resume.
     fileprivate var interruptedBytes: UInt64?
-    /// No progress since then.
+    /// The follower has made no progress since this time.
     var since: Instant
     /// The follower has all entries that the leader had at this time; nil if no such time is known.
     fileprivate var levelAt: Instant?
-    /// The leader's last entry at a later moment.
+    /// The leader's last log index at a later time, which the follower must reach next.
     fileprivate var goal: LogIndex
     fileprivate var goalAt: Instant
     /// It was at most `closeMax` behind at the latest report.
@@ -55,7 +55,8 @@ public struct Lag: Hashable, Sendable {
     /// This many snapshots count as progress. Further ones show that snapshots do not help.
     fileprivate static let snapshotsMax = 2
 
-    /// How much longer a follower may stall that has so much of a snapshot: about what another node would need for it.
+    /// The extra time that a follower with a partial snapshot may stall: about as long as another
+    /// node would need to receive the same bytes.
     static func grace(_ snapshotBytes: UInt64?) -> Nanoseconds {
         .seconds(min(600, (snapshotBytes ?? 0) / (64 << 20)))
     }
@@ -88,8 +89,9 @@ struct LagRule: Rule {
         }
     }
 
-    /// Takes in how far a leader's followers are, and returns the nodes of those that no longer lag.
-    /// `isFirst`: this controller knows nothing of the age of its entries. `isCopying`: the group is copying a shard.
+    /// Records the progress of a leader's followers, and returns the nodes of those that no longer
+    /// lag. `isFirst`: this controller knows nothing of the age of its entries. `isCopying`: the
+    /// group is copying a shard.
     mutating func observe(
         _ report: ReplicaReport, of group: GroupStatus, isFirst: Bool, entriesMax: UInt64,
         now: Instant, isCopying: () -> Bool

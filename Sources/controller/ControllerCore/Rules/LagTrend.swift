@@ -2,13 +2,14 @@
 
 import KVBase
 
-/// Compares samples that are taken when the follower has just received entries. Between those moments every lag grows.
+/// Whether a follower's lag grows or shrinks. It is sampled just after the follower received
+/// entries, since every lag grows in between.
 struct LagTrend: Hashable, Sendable {
     /// Long enough for the difference to exceed the entries in flight.
     private static let interval = Nanoseconds.seconds(3)
 
     private(set) var isGrowing = false
-    /// At a pace that would end the lag within five minutes.
+    /// Whether the lag shrinks fast enough to end within five minutes.
     private(set) var isShrinking = false
     private var sampledEntries: UInt64 = 0
     private var sampledAt: Instant?

@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 struct LargeShardRule: Rule {
-    /// Above `split.bytes`, sorted.
+    /// The shards that exceed `split.bytes`, sorted.
     private(set) var shards: [ShardID] = []
 
     /// Called for each size that a leader reports.
@@ -18,7 +18,7 @@ struct LargeShardRule: Rule {
         }
     }
 
-    /// The limit has changed.
+    /// Rebuilds the list after the limit has changed.
     mutating func rescan(_ all: Shards, bytesMax: UInt64) {
         shards = all.reports.elements.filter { $0.bytes > bytesMax }.map(\.shard).sorted()
     }
@@ -53,7 +53,7 @@ struct LargeShardRule: Rule {
         return []
     }
 
-    /// Only well below the limit, so that proposals do not flap.
+    /// Withdraws a proposed split only well below the limit, so that proposals do not flap.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
         guard proposed.rule == .largeShard, proposed.kind == .split,
             cluster.capacity(of: proposed.group)?.isLarge != true,

@@ -17,7 +17,7 @@ struct LogTailRule: Rule {
     private typealias Log = (shard: Shard, size: ShardReport, newest: Bytes)
 
     private static let retryInterval = Nanoseconds.seconds(60)
-    /// The least part of the bytes that a cut must leave behind, of `KeySpread.whole`.
+    /// The smallest share of the bytes that a split must leave behind, out of `KeySpread.whole`.
     private static let stayingMin: UInt64 = 900
 
     /// For look-up only.

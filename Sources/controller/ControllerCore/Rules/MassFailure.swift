@@ -6,8 +6,8 @@ import ShardCore
 struct MassFailure: Sendable {
     /// In what way the limit is exceeded; nil if it is not.
     private(set) var reason: String?
-    /// The limit is exceeded, if need be with planned absences. The pause runs during their grace period, so that the
-    /// two waits do not add up.
+    /// Whether the limit is exceeded when planned absences count too. The pause runs during their
+    /// grace period, so that the two waits do not add up.
     private(set) var startsPause = false
     /// Enough is lost for repair to replace one replica at a time.
     private(set) var slowsRepair = false

@@ -5,7 +5,7 @@ import ShardCore
 
 struct NightlyDrillRule: Rule {
     static let origin = RuntimeSetting.dataBackupDrill.name
-    /// Between two nightly drills at least, in milliseconds: clocks are set, and nights are long.
+    /// The minimum time between nightly drills, in milliseconds, in case the clock is changed.
     private static let nightMin: UInt64 = 20 * 3_600_000
 
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {

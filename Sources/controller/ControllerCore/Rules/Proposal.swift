@@ -14,13 +14,13 @@ struct Proposal: Sendable {
         case abandon(OperationRecord)
         /// Cancels an operation on shards that a rule started, if it still can be.
         case cancel(OperationID)
-        /// The set of this table is together again.
+        /// Records that the colocated set of this table is in one group again.
         case endReunion(TableID)
         case substitutes(GroupID, HintedHandoffRule.Change)
         case dissolve(GroupID)
         /// Puts an empty node into the spare pool.
         case makeSpare(NodeID)
-        /// Tests the data backup with the table whose turn it is.
+        /// Tests the data backup by restoring the next table in rotation.
         case drill
         /// Stores state of the rule itself, for the next controller.
         case persist(MetadataTransaction)
@@ -37,15 +37,15 @@ struct Proposal: Sendable {
     }
 
     var action: Action
-    /// Its mode decides whether the action is started, waits for `kvctl ops apply`, or is dropped. Nil for what no mode governs;
-    /// operations and refusals need one.
+    /// The rule whose mode decides whether the action starts, waits for `kvctl ops apply`, or is
+    /// dropped. Operations and refusals need one; other actions may have nil.
     var origin: RuleName?
     /// Replaces the mode of `origin`, for a rule whose mode depends on the subject.
     var mode: RuleMode?
     var reason = ""
-    /// Only of a `note`: stored with its decision.
+    /// For a `note`, the check to store with its decision.
     var check: DecisionCheck?
-    /// Only of a `note` that concerns several groups.
+    /// For a `note` that concerns several groups, those groups.
     var groups: [GroupID] = []
 }
 

@@ -21,12 +21,12 @@ struct Refusals: Sendable {
         var decision: UInt64
         /// Repetitions since then, counted at most once a minute.
         var repeats = 0
-        /// The last time that counted.
+        /// When the last counted repetition occurred.
         var at: Instant
         var saidAt: Instant
     }
 
-    /// Further refusals are not logged.
+    /// The most refusals that are remembered. Further ones are not logged.
     private static let countMax = 4_096
     /// A rule retries after this.
     private static let interval = Nanoseconds.seconds(60)
@@ -36,7 +36,7 @@ struct Refusals: Sendable {
     /// Oldest first.
     private(set) var list: [Refusal] = []
 
-    /// Whether a rule is to leave something alone, because it could not act on it a moment ago.
+    /// Whether a rule must skip the subject because it recently failed to act on it.
     func isRecent(_ rule: RuleName, _ subject: Subject, now: Instant) -> Bool {
         list.contains {
             $0.rule == rule && $0.subject == subject && now - $0.at < Self.interval

@@ -7,7 +7,7 @@ import ShardCore
 struct Repair: Sendable {
     /// In order of priority.
     enum Need: Int, Sendable {
-        /// Its node or disk is gone, or it has been ill or behind for too long.
+        /// The replica's node or disk is gone, or it has been degraded or lagging for too long.
         case lost
         /// The group has fewer replicas than its tables ask for.
         case lacking
@@ -65,7 +65,7 @@ struct Repair: Sendable {
     /// Some repair is running or due. One that is paused, or found no node, does not count: that may last for ever.
     private(set) var hasWork = false
 
-    /// Why optional copies must wait; nil if they need not. After the pause, they only yield to the repairs.
+    /// Why optional copies must wait, or nil. After the pause, they only yield to repairs.
     var brake: String? { isPauseOver && !hasWork ? nil : massFailure }
 
     init(of cluster: any ClusterView, _ history: inout History) {
@@ -89,7 +89,8 @@ struct Repair: Sendable {
                 if due.contains(where: { $0.need == .lost }) {
                     wait = Wait(pausedBy: reason, left: left)
                 }
-                // No returning node brings a replica that never existed, and a revived group may have only one.
+                // No returning node brings a replica that never existed, and a recovered group may
+                // have only one.
                 due.removeAll { $0.need == .lost }
             } else {
                 isPauseOver = true

@@ -5,9 +5,9 @@ import ShardCore
 
 /// Divides lost replicas into those that are replaced now and those that wait.
 struct RepairGrace: Sendable {
-    /// Those with `graceLeft` may still wait for a node in the right zone.
+    /// The replicas to replace now. Those with `graceLeft` may still wait for the right zone.
     private(set) var due: [Repair.Damage] = []
-    /// They wait for a cleanly stopped node.
+    /// The replicas that wait for a cleanly stopped node to return.
     private(set) var awaited: [Repair.Damage] = []
 
     init(for lost: [Repair.Damage], zoneWaits: NodeTimers, in cluster: any ClusterView) {

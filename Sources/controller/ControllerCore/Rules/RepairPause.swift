@@ -23,8 +23,9 @@ struct RepairPause: Sendable {
         return end()
     }
 
-    /// An inherited pause that began so long ago may have run while the whole cluster was off, and nodes that boot late
-    /// deserve a new one. The factor leaves repair as much time as the pause takes, however often controllers fail over.
+    /// Ends an inherited pause that is so old that the whole cluster may have been off, since nodes
+    /// that boot late deserve a new one. The factor gives repair as much time as the pause takes,
+    /// however often controllers fail over.
     mutating func endIfStale(limit: Nanoseconds, at time: StoredTimer.Reading) -> MetadataChange? {
         guard let age = timer?.inheritedAge(at: time), age > limit * 2 else { return nil }
         return end()

@@ -45,7 +45,7 @@ struct RuleSet: Sendable {
         RuleSlot(\.nightlyDrill),
     ]
 
-    /// By index of `order`.
+    /// When each rule is next due, by its index in `order`.
     private var dueAt = [Instant](repeating: .origin, count: order.count)
 
     /// Whether the rule at this index of `order` is to be evaluated. If it is due, its next interval begins.
@@ -80,7 +80,7 @@ struct RuleSlot: Sendable {
     let evaluate: @Sendable (inout RuleSet, inout any ClusterView) -> [Proposal]
     /// A cheap test that spares a frequent rule the cost of a view.
     fileprivate let hasWork: @Sendable (Nodes) -> Bool
-    /// Changes nothing. A key path that is applied to an immutable set copies all its rules.
+    /// Does not mutate. It takes `inout` because a key path on an immutable set copies all rules.
     fileprivate let read: @Sendable (inout RuleSet) -> any Rule
     fileprivate let observe: @Sendable (inout RuleSet, RuleEvent, Instant) -> Void
 

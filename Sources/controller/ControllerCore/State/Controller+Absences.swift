@@ -4,7 +4,8 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// With the first heartbeat of a connection: what the node has confirmed before counts only as far as it still has it.
+    /// Checks a connection's first heartbeat: what the node confirmed earlier counts only if it
+    /// still has it.
     mutating func takeStock(_ reports: [ReplicaReport], of node: NodeID, now: Instant) {
         let present = Set(reports.map(\.replica))
         let lost = createdExtras(on: node).filter { !present.contains($0) }
@@ -15,7 +16,7 @@ extension Controller {
         }
     }
 
-    /// Whether a newcomer or a substitute is gone from its node.
+    /// Whether a joining owner or a hint replica is missing from its node.
     func isLost(extra place: Placement) -> Bool {
         nodes[place.node]?.lostExtras.replicas.contains(place.replica) == true
     }
@@ -26,7 +27,7 @@ extension Controller {
         return places.filter { $0.node == node }.map(\.replica)
     }
 
-    /// Voters and owners that the node does not host (any more): one that led is lost.
+    /// Handles voters and owners that the node does not host. If one led, its leadership is lost.
     mutating func observeAbsent(
         _ reports: [ReplicaReport], _ placed: [GroupID], of node: NodeID, now: Instant,
         into effects: inout ControllerEffects

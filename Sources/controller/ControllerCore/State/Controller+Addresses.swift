@@ -11,21 +11,20 @@ struct Unreached: Sendable {
 }
 
 extension Controller {
-    /// Who tries in vain says so at least this often: every 3 s when nothing answers at all.
+    /// A daemon that fails to connect reports it at least this often: every 3 s on a timeout.
     private static let complaintPause = Nanoseconds.seconds(5)
-    /// Links that were about to be made count for nothing.
+    /// Failures must last this long, so that connections being established are not reported.
     private static let complaintPatience = Nanoseconds.seconds(3)
     /// Reporters tracked per node, which keeps the state linear in the size of the cluster.
     private static let reportersMax = 16
 
-    /// The registration with addresses that mean the same to everybody: in place of "every interface" stands
-    /// the host at which the node is seen.
+    /// Replaces wildcard addresses in the registration with the host at which the node is seen.
     func placed(_ registration: NodeRegistration) -> NodeRegistration {
         guard let sighting = registration.sighting,
             let listening = try? SocketAddress.parse(registration.rpcAddress)
         else { return registration }
-        // Of its own machine a controller learns from others how they reach it. Until one comes, what was
-        // found out before stands.
+        // A controller learns its own machine's address from remote peers. Until one connects, the
+        // previously known address is used.
         let before = knownAddress(of: registration.node)
         let known = before?.isEveryInterface == false ? before?.host : nil
         let address = listening.reached(at: sighting.host ?? known ?? "127.0.0.1")
@@ -35,7 +34,7 @@ extension Controller {
         return placed
     }
 
-    /// Why a node cannot be of use at its address: only its own machine reaches it, and there are others.
+    /// Refuses an address that only the node's own machine can reach, if there are other machines.
     func unreachability(of registration: NodeRegistration) -> DatabaseError? {
         let before = knownAddress(of: registration.node)
         guard let sighting = registration.sighting,
@@ -58,7 +57,7 @@ extension Controller {
                 + "external address: listen.rpc = :\(address.port)")
     }
 
-    /// Why a node cannot be placed, as it registers: it listens in one family, and is seen in the other.
+    /// Refuses a node that listens in one address family but connects from the other.
     func wrongFamily(of request: NodeRegistration) -> DatabaseError? {
         guard let address = try? SocketAddress.parse(request.rpcAddress), address.host == "0.0.0.0",
             let host = request.sighting?.host, host.contains(":")
@@ -97,7 +96,7 @@ extension Controller {
         }
     }
 
-    /// The same with the name of the reporting node; nil for a router.
+    /// Like `brokenLinks`, but with the name of the reporting node, or nil for a router.
     public func unreachedNodes(now: Instant) -> [(node: Node, by: String?)] {
         brokenLinks(now: now).map { link in
             (link.to, nodes.id(on: link.from).flatMap { nodes[$0]?.record.name })

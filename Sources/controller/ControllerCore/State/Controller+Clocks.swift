@@ -1,7 +1,7 @@
-// Nodes whose wall clock is ahead. Versions of records never go back, so what a leader there wrote would keep
-// all later ones ahead too, in every group that takes a shard over. Such a node leads only what nobody else
-// can (`keepMaintenance` asks its leaders to go); what it does lead it dates by the controller's clock
-// (`ClockOffset.bounded`).
+// Handles nodes whose wall clock is ahead. Record versions never decrease, so a leader there would
+// push all later versions ahead, in every group that takes over a shard. Such a node therefore
+// leads only if no other can (`keepMaintenance` moves its leaders away), and then dates its writes
+// by the controller's clock (`ClockOffset.bounded`).
 
 import KVBase
 import ShardCore

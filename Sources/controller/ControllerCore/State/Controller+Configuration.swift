@@ -12,7 +12,7 @@ extension Controller {
         runtime[.clusterName] == 0 ? String(hex(cluster).prefix(8)) : runtime.text(.clusterName)
     }
 
-    /// How far back the backup of the data is to go.
+    /// The retention period of the data backup.
     public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
 
     /// The setting `copy.rate` in bytes per second; nil while it is off, or while some nodes may not know it.
@@ -20,7 +20,7 @@ extension Controller {
         level >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
     }
 
-    /// For so long at most a rule waits before it answers a failure or a load.
+    /// The longest time that any rule waits before it reacts to a failure or to load.
     public var longestWait: Nanoseconds {
         max(
             runtime.time(.repairAfter), runtime.time(.lagAfter), repairGrace,
@@ -31,7 +31,7 @@ extension Controller {
 
     public func mode(of rule: RuleName) -> RuleMode { runtime.mode(rule) }
 
-    /// `value` is `default` to go back to the default.
+    /// The value `default` resets the setting.
     mutating func configure(
         _ name: String, _ value: String, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
@@ -74,12 +74,12 @@ extension Controller {
         outbox.answer(request, .success(.none))
     }
 
-    /// Takes the settings from the store. One that this version does not know or allow has its
-    /// default; the words are for the decision log.
+    /// Loads the stored settings, and returns messages for the decision log. A setting that this
+    /// release does not know or allow keeps its default.
     mutating func adopt(_ settings: [(name: String, value: String)]) -> [String] {
         var objections: [String] = []
         var left = settings
-        // Some go only with others, which may stand behind them: what is refused is tried once more.
+        // Some settings depend on others that may come later, so refused ones are tried once more.
         for _ in 0..<2 {
             objections = []
             left.removeAll { name, value in

@@ -1,9 +1,9 @@
 // Dissolving a group that has no shards.
 //
-// The record goes and the replicas are retired in one transaction. From the moment of the decision no
-// later one can choose the group, because it is not known any more and the store keeps the order of
-// decisions. Before, nothing may name it: a shard that is on its way into a group, or out of it, has an
-// operation that does, and a table on its way counts its shards.
+// One transaction deletes the record and retires the replicas. No later decision can choose the
+// group, because it is forgotten at once and the store keeps decisions in order. Nothing may refer
+// to it beforehand: a moving shard's operation names its groups, and a table being created counts
+// its shards.
 
 import KVBase
 import ShardCore
@@ -69,15 +69,14 @@ extension Controller {
         outbox.publish(.groupRemoved(id))
     }
 
-    /// Shards of dropped tables that the group has yet to remove. One that is lost never does: they go with it, and
-    /// nodes that come back all the same delete its replicas.
+    /// The shards of dropped tables that the group has yet to remove. A lost group never does, so
+    /// they are dropped with it, and nodes that return delete its replicas.
     func droppedShards(of id: GroupID) -> [Shard] {
         tables.procedures.elements.filter { $0.isDrop && $0.phase == .commanding }
             .flatMap { $0.shards.filter { $0.group == id } }
     }
 
-    /// Whether an operation has to do with the group, one on its way to the store and a proposal
-    /// included.
+    /// Whether any operation involves the group, including proposed and not yet stored ones.
     func isNamedByOperation(_ id: GroupID) -> Bool {
         func names(_ record: OperationRecord) -> Bool {
             record.group == id || record.work?.source == id || record.work?.target == id

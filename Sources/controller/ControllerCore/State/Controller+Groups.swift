@@ -16,23 +16,23 @@ extension Controller {
         store(transaction, then: .groupsFormed(records), into: &effects)
     }
 
-    /// Whether nodes are still coming in, so that groups formed now would leave some out.
+    /// Whether nodes are still joining, so that groups formed now would leave some out.
     func awaitsNodes(now: Instant) -> Bool {
         guard let first = nodes.firstAdmittedAt else { return true }
         return now - first < settings.formationDelay
             && now - nodes.lastAdmittedAt < settings.formationQuiet
     }
 
-    /// How many groups of a kind are formed at once. Those that are not led are as many as nodes, for shards do not move
-    /// between them: so each node has its part.
+    /// The number of groups of a kind that are formed at once. Shards cannot move between quorum
+    /// groups, so there is one of those per node, to spread the load.
     func groupsFormed(of kind: GroupKind) -> Int {
         let eligible = kind.isLed ? 0 : nodes.elements.count(where: \.isEligible)
         return max(1, settings.groupsInitial, eligible)
     }
 
-    /// Plans the first groups of a kind and takes their ids. The caller stores them with `ids`.
-    /// With too few nodes they get fewer replicas, but not fewer than `replicas.min`.
-    /// Those that are not led are never short.
+    /// Plans the first groups of a kind and allocates their ids, which the caller stores with
+    /// `ids`. With too few nodes, Raft groups shrink, down to `replicas.min`. Quorum groups never
+    /// do.
     mutating func plan(_ kind: GroupKind) -> Result<[GroupRecord], DatabaseError> {
         var places = places(now: stepTime)
         let replicas = kind.replicas
@@ -55,7 +55,7 @@ extension Controller {
         return .success(records)
     }
 
-    /// Takes the ids of a group and its replicas.
+    /// Allocates the ids of a group and its replicas.
     mutating func newGroup(on places: [Placement], engine: EngineKind) -> Group {
         Group(
             id: IDAllocators.take(&ids.group), engine: engine,
@@ -115,7 +115,7 @@ extension Controller {
         consider(id, now: now, into: &effects)
     }
 
-    /// Stores what changed in a group's record: replicas created, first leader.
+    /// Stores changes to a group's record: created replicas and its first leader.
     mutating func maybeStoreGroup(_ id: GroupID, into effects: inout ControllerEffects) {
         guard let group = groups[id], !group.isStoring else { return }
         var record = group.stored
@@ -140,7 +140,7 @@ extension Controller {
         if before != record.shown { outbox.publish(.group(record.shown)) }
     }
 
-    /// Takes stored placements into what is known of a group.
+    /// Applies stored placements to the group's status.
     mutating func takeOver(placementsOf record: GroupRecord, now: Instant) {
         let id = record.group.id
         guard let before = groups[id] else { return }

@@ -1,8 +1,8 @@
-// Who leads: reports, nominations and transfers.
+// Tracks group leaders through reports, nominations and transfers.
 //
-// A group without a leader gets a nominee at a term above every known one: stored first, then told.
-// A nominee that does not lead in time is followed by the next. A leader that is heard of is never
-// deposed here; safety never depends on any of this, for the nominee must still win its group.
+// A leaderless group gets a nominee at a term above all known ones, which is stored before it is
+// sent. A nominee that does not win in time is followed by the next. A responsive leader is never
+// deposed here, and safety never depends on this, as the nominee must still win its election.
 
 import KVBase
 import ShardCore
@@ -75,7 +75,8 @@ extension Controller {
         }
     }
 
-    /// Records that nobody leads. `isLost`: the leader's node is gone, so nobody hands over.
+    /// Records that the group has no leader. `isLost` means that its node is gone, so no leadership
+    /// transfer will follow.
     mutating func loseLeader(
         _ id: GroupID, isLost: Bool, because reason: String, now: Instant
     ) {
@@ -88,7 +89,7 @@ extension Controller {
             groups.update(id) { $0.former = former }
         }
         groups.loseLeader(of: id, isLost: isLost, on: &nodes, now: now)
-        // Whoever leads next does so because of the failure.
+        // The next leader results from the failure, not from the transfer.
         if isLost, let request = leaderTransfers.end(id) { outbox.forget(request.command) }
         rules.observe(.leaderChanged(id), now: now)
         outbox.publish(.leader(GroupLeader(group: id, term: group.leader.term, node: .none)))
@@ -123,8 +124,8 @@ extension Controller {
             guard let group = groups[id], group.attempt?.nomination == nomination,
                 let index = group.placementIndex(replica: nomination.nominee)
             else { continue }
-            // Rounds in which nobody won take longer and longer: the voters may be bound to a leader that
-            // this controller does not hear.
+            // Back off after failed elections: the voters may be bound to a leader that this
+            // controller cannot hear.
             let rounds = min(group.attempts / max(1, group.record.placements.count), 4)
             let node = group.record.placements[index].node
             let isLive = nodes[node]?.isLive == true
@@ -247,9 +248,9 @@ extension Controller {
         return areAllKnown || now - actingSince >= settings.takeOverGrace
     }
 
-    /// Whether reports that came after the nomination show another replica ahead of the nominee, so
-    /// that it cannot win: logs of a leaderless group stand still. An entry of the nominee's own
-    /// term is the contrary: it has won, and others tell of it first.
+    /// Whether later reports show another replica ahead of the nominee, which then cannot win,
+    /// since the logs of a leaderless group do not grow. An entry of the nominee's own term instead
+    /// means that it has won, and that others reported it first.
     private func isBehind(_ attempt: GroupStatus.Attempt, _ group: GroupStatus) -> Bool {
         guard let nominee = group.placementIndex(replica: attempt.nomination.nominee),
             let own = group.reports[nominee], group.reportedAt[nominee] > attempt.startedAt
@@ -271,9 +272,9 @@ extension Controller {
         var isAway: Bool
         var leaders: Int
         var node: NodeID
-        /// It has so much left to apply (it has just been started) that it could not serve at once.
+        /// Whether it has too much left to apply to serve at once, as after a restart.
         var isLagging: Bool
-        /// The wall clock of its node is.
+        /// Whether its node's wall clock is ahead.
         var isAhead: Bool
 
         static func isBetter(_ left: Nominee, _ right: Nominee) -> Bool {
@@ -302,8 +303,8 @@ extension Controller {
                 continue
             }
             if let report, report.state != .active || report.role == .learner { continue }
-            // Reports of just before the failure tell nothing sure about whose log is longer; once
-            // that is known it decides.
+            // Reports from just before the failure do not show whose log is longer; newer ones
+            // decide.
             let unapplied = report.map {
                 $0.lastIndex.rawValue - min($0.applied, $0.lastIndex).rawValue
             }
@@ -318,7 +319,7 @@ extension Controller {
                     isLagging: !wasBehind && (unapplied ?? 0) > settings.unappliedMax,
                     isAhead: !wasBehind && nodes[placement.node]?.isClockAhead == true))
         }
-        // Without a majority nobody can win; terms are not burnt for nothing.
+        // No nominee can win without a majority, so do not waste terms.
         guard nominees.count > group.record.placements.count / 2 else { return }
         nominees.sort(by: Nominee.isBetter)
         if isNew, let wanted = formations.firstLeader(of: id, among: operations),

@@ -4,10 +4,10 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// In milliseconds: a clock that differs by more from the time that has passed was set.
+    /// A clock that deviates from elapsed time by more milliseconds than this has been set.
     static let clockStepMax: UInt64 = 60_000
 
-    /// In force: no record of a higher level is stored.
+    /// The finalized format version. No record of a higher version is stored.
     public var level: FormatVersion { rise.level }
 
     /// Refuses a request below `version`. `features` is a plural, such as "quotas".
@@ -20,13 +20,13 @@ extension Controller {
                 + "\(level.rawValue): see kvctl upgrade status")
     }
 
-    /// By the newest word of an operator, be it on its way to the store.
+    /// Whether an operator holds the upgrade, even if that setting is not durable yet.
     public var isRiseHeld: Bool { configured[.upgradeHold] != 0 }
 
-    /// How long all daemons must know the next level before it comes into force.
+    /// How long all daemons must support the next format version before it is finalized.
     public var upgradeWait: Nanoseconds { runtime.time(.upgradeAfter) }
 
-    /// From then on the level rises by itself, in milliseconds since 1970; nil while it does not wait.
+    /// When the upgrade finalizes automatically, in Unix milliseconds. Nil unless it is waiting.
     public var risesAt: UInt64? {
         rise.since.map { $0 - upgradeWaitLead + upgradeWait.count / 1_000_000 }
     }
@@ -41,7 +41,7 @@ extension Controller {
         return seen.since - min(seen.since, look.clock - min(look.clock, watched))
     }
 
-    /// All that must be able to read a form before it is written, in the order in which they are upgraded.
+    /// All daemons that must support a format before it is written, in upgrade order.
     public var daemons: [FormatUpgrade.Daemon] {
         otherDaemons.filter { $0.kind == .controller }
             + nodes.elements.filter { !$0.isSuperseded }.map { node in
@@ -54,14 +54,15 @@ extension Controller {
             } + otherDaemons.filter { $0.kind == .router }
     }
 
-    /// Whether a majority of the group's nodes is down, so that only `revive` helps it, which the next level brings.
+    /// Whether most of the group's nodes are down. Only a quorum recovery helps then, and that
+    /// needs the next format version.
     func hasLostMajority(_ id: GroupID) -> Bool {
         guard let group = groups[id], !group.hasLeader else { return false }
         let places = group.record.placements
         return places.count { nodes[$0.node]?.health != .down } <= places.count / 2
     }
 
-    /// Takes over what is known of the others, and looks whether the level may rise.
+    /// Records the other daemons, and checks whether the format version can be raised.
     mutating func observe(
         _ others: [FormatUpgrade.Daemon], now: Instant, into effects: inout ControllerEffects
     ) {
@@ -69,7 +70,7 @@ extension Controller {
         if isActing { tellDaemons(others, now: now, into: &effects) }
         let clock = wallClock(now)
         guard isActing, !isRiseOnItsWay, clock != 0 else { return }
-        // A clock that is set says nothing about the time that has passed.
+        // A clock that was set does not measure elapsed time.
         let expected = levelsSeen.map { $0.clock + (now - $0.at).count / 1_000_000 } ?? clock
         levelsSeen = (now, clock)
         let isSet = max(clock, expected) - min(clock, expected) > Self.clockStepMax
@@ -131,7 +132,7 @@ extension Controller {
         if let request { outbox.answer(request, .success(.none)) }
     }
 
-    /// For the decision log.
+    /// Describes the change for the decision log.
     private func words(for next: FormatUpgrade) -> String? {
         let level = (rise.target ?? next.level).rawValue
         if next.level != rise.level {

@@ -1,11 +1,11 @@
-// What heartbeats tell of load, and of shards on the move.
+// Handles the load and the progress of moving shards that heartbeats report.
 
 import BalanceCore
 import KVBase
 import ShardCore
 
 extension Controller {
-    /// For its smoothed loads and its budget.
+    /// Exposes the balancer's smoothed loads and its budget.
     public var balancer: Balancer { rules.balancing.balancer }
 
     /// Nodes that stay busy, the busiest first. Unlike the balancer's list, this respects a set `split.rate`.
@@ -14,7 +14,7 @@ extension Controller {
     /// Empty unless `split.rate` is set.
     public var hotGroups: [HotGroup] { balancer.hotGroups }
 
-    /// Keeps what a node tells of the load on what it leads or owns.
+    /// Records the load that a node reports for the groups that it leads or owns.
     mutating func observe(_ report: LoadReport, of node: NodeID, now: Instant) {
         // The CPU time of copies says nothing about requests.
         if let timings = report.timings, operations.open.allSatisfy(\.isProposed) {
@@ -43,7 +43,7 @@ extension Controller {
         observe(load.heat, of: node)
     }
 
-    /// Keeps what is told of copies and digests; the operations that wait for it go on at once.
+    /// Records reported copy progress and digests, and wakes the operations that wait for them.
     mutating func observeMoves(_ heartbeat: NodeHeartbeat, of node: NodeID) {
         for var report in heartbeat.copies {
             // An owner that resumes a restore starts a little earlier, which must not count as a new copy.

@@ -6,9 +6,9 @@ import ShardCore
 
 /// Carries the remaining time of maintenances from one controller to the next.
 struct StoredMaintenances: Sendable {
-    /// By the previous controller's wall clock; empty once this one knows its own.
+    /// The end times by the previous controller's clock. Empty once this one knows its own clock.
     fileprivate var inherited: [(node: NodeID, until: UInt64)]
-    /// What that clock showed last; nil when it is not known.
+    /// The last reading of that clock, or nil if it is unknown.
     fileprivate let clockBefore: UInt64?
     fileprivate var storeAt = Instant.origin
 
@@ -19,10 +19,10 @@ struct StoredMaintenances: Sendable {
 }
 
 extension Controller {
-    /// Leaders told to leave in one look, once a second.
+    /// The most leaders that are told to leave in one pass, which runs once a second.
     private static let handOversMax = 64
     private static let maintenanceMax = Nanoseconds.seconds(7 * 86_400)
-    /// Well below `clockStepMax`.
+    /// How often the clock is stored. This must be well below `clockStepMax`.
     private static let storeInterval = Nanoseconds.seconds(10)
 
     mutating func beginMaintenance(
@@ -37,12 +37,12 @@ extension Controller {
             throw DatabaseError(.unavailable, "the controller has just started; retry")
         }
         let id = node.record.id
-        // What the node itself says of others may be its own fault.
+        // A node's own reports of unreachable peers may be its own fault.
         let unreached = unreachedNodes(now: now).filter { $0.by != nil && $0.by != name }
         for group in node.groups {
             try checkStands(group, without: id, unreached: unreached.map(\.node.id))
         }
-        // From now on nobody counts on it; a later decision is stored behind this.
+        // Stop relying on the node at once. Any later decision is stored after this one.
         nodes.update(id) { $0.maintenanceEnd = now + time }
         var transaction = MetadataTransaction()
         putMaintenances(into: &transaction, now: now)
@@ -63,8 +63,8 @@ extension Controller {
         end(maintenanceOf: node, OperationRecord.operatorReason, request, now: now, into: &effects)
     }
 
-    /// Ends what has expired, and moves leaders off the nodes that remain and those whose clock is ahead. Once a
-    /// second: while a leader tries to go its group takes no writes, for up to half a second.
+    /// Ends expired maintenances, and moves leaders off nodes in maintenance or with a clock that
+    /// is ahead. Runs only once a second, because a transfer blocks writes for up to half a second.
     mutating func keepMaintenance(now: Instant, into effects: inout ControllerEffects) {
         for node in nodes.elements {
             if node.maintenanceEnd.map({ now >= $0 }) ?? false {
@@ -89,7 +89,7 @@ extension Controller {
 
     // MARK: What is left
 
-    /// As wall clock, for controllers of the first release, and with what that shows.
+    /// Stores the ends as wall-clock times, which the first release reads, with a clock checkpoint.
     private mutating func putMaintenances(
         into transaction: inout MetadataTransaction, now: Instant
     ) {
@@ -104,8 +104,8 @@ extension Controller {
         maintenances.storeAt = now + Self.storeInterval
     }
 
-    /// Goes on with what is left of each. A wall clock far from what the controller before had was set, or nobody
-    /// acted for long: no time has passed then.
+    /// Resumes each maintenance with its remaining time. If the clock is far from the previous
+    /// controller's, it was set or no controller was active, and no time counts as elapsed.
     mutating func resumeMaintenances(at clock: UInt64, now: Instant) {
         let before = maintenances.clockBefore ?? clock
         let isSet = max(clock, before) - min(clock, before) > Self.clockStepMax
@@ -131,13 +131,13 @@ extension Controller {
         decide(
             .maintenanceEnded(node: node.record.name, reason: reason), nodes: [id], now: now,
             into: &effects)
-        // Whatever is decided from now on is stored behind this.
+        // Any later decision is stored after this one.
         nodes.update(id) { $0.maintenanceEnd = nil }
         store(transaction, then: .nodeChanged(.maintenance, request), into: &effects)
     }
 
-    /// Whether the group goes on while the node is away: with a majority of replicas that lack
-    /// nothing, and as many as its quorum tables ask for.
+    /// Checks that the group stays available without the node: it needs a majority of up-to-date
+    /// replicas, and as many as its quorum tables require.
     private func checkStands(
         _ id: GroupID, without node: NodeID, unreached: [NodeID]
     ) throws(DatabaseError) {
@@ -154,7 +154,7 @@ extension Controller {
                     : "first " + ways.joined(separator: " and ")))
     }
 
-    /// What must come first for a replica to keep its group going; nil when it can, be it slowly.
+    /// Returns what must happen before the replica can support its group, or nil if it already can.
     private func remedy(
         for index: Int, in group: GroupStatus, unreached: [NodeID]
     ) -> String? {
@@ -177,12 +177,12 @@ extension Controller {
         }
     }
 
-    /// The command that ends it.
+    /// Returns the command that ends the node's maintenance.
     static func endOfMaintenance(_ name: String) -> String {
         Shell.kvctl("node maintenance", name, flags: ["--end"])
     }
 
-    /// Asks the leaders there to go to the followers with the fewest.
+    /// Asks the node's leaders to transfer to the followers whose nodes lead the fewest groups.
     private mutating func handOver(
         leadersOf node: NodeStatus, into effects: inout ControllerEffects
     ) {

@@ -9,12 +9,12 @@ import ShardCore
 import ValueCore
 
 extension Controller {
-    /// Whoever meets the claim of a table that is still being created finds it in the map.
+    /// Whether the map shows tables being created, so that a name claim can be resolved.
     var showsNewTables: Bool { level >= .loggedUpdates }
 
     // MARK: Claims
 
-    /// Every group has carried out what was asked for its shards.
+    /// Call once every group has carried out the commands for the table's shards.
     mutating func beginNaming(
         _ procedure: TableProcedure, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -39,20 +39,20 @@ extension Controller {
         }
     }
 
-    /// Whether the table of names is there, or claims the names of others right now. One that is not that far finds
-    /// every table that is.
+    /// Whether the keyspace table exists, or is claiming the names of other tables now. At an
+    /// earlier stage, it will find every existing table by itself.
     private var canClaim: Bool {
         guard let id = tables.id(named: Table.ofNames) else { return false }
         guard let procedure = tables.procedures[id] else { return true }
         return procedure.phase == .naming || procedure.phase == .finishing
     }
 
-    /// Tells of the names that are due, and finishes the procedure when none is left.
+    /// Sends the name commands that are due, and finishes the procedure when none is left.
     mutating func pumpNames(
         _ procedure: TableProcedure, now: Instant, into effects: inout ControllerEffects
     ) {
         let id = procedure.table.id
-        // Without a table of names nobody has one.
+        // Without a keyspace table, there are no names to claim.
         guard !procedure.names.isEmpty, tables.id(named: Table.ofNames) != nil else {
             return finish(procedure, into: &effects)
         }
@@ -66,7 +66,7 @@ extension Controller {
             else { continue }
             underWay += 1
             if pending.command != 0 { outbox.forget(pending.command) }
-            // Whether the hash is where the table's shard is, the log says: here it may be in the table already.
+            // Only the group's log knows whether the hash is still there, or already converted.
             let action: RecordUpdate.Action =
                 procedure.isDrop
                 ? .release(pending.table)
@@ -82,7 +82,7 @@ extension Controller {
         }
     }
 
-    /// Claims the names of tables that are there, as far as the groups serve that judge them; returns the commands.
+    /// Claims the names of existing tables in the groups that serve, and returns the commands.
     mutating func claimAgain(_ named: some Sequence<Table>, target: (TableID) -> Outbox.Target)
         -> [UInt64]
     {
@@ -97,7 +97,7 @@ extension Controller {
         }
     }
 
-    /// The shards with the records of names. Goes over all that there are.
+    /// The shards that hold the name records. Scans all shards.
     private var homes: [Shard] {
         guard let table = tables.id(named: Table.ofNames) else { return [] }
         return shards.elements.filter { $0.table == table }
@@ -105,8 +105,8 @@ extension Controller {
 
     func home(of name: String) -> Shard? { homes.first { $0.holds(name) } }
 
-    /// The table is dropped. One that is made of its name may claim that before the table of names is there, and would
-    /// keep this one from it for ever.
+    /// Stops claiming the name of a dropped table. A new table of that name may claim it before the
+    /// keyspace table exists, and would block this claim forever.
     mutating func claimNoMore(_ table: TableID) {
         guard let names = tables.id(named: Table.ofNames) else { return }
         tables.update(names) { $0.names.removeAll { $0.table == table } }
@@ -181,8 +181,7 @@ extension Controller {
 
     // MARK: Inline hashes
 
-    /// Makes a table of an inline hash, in the group that has it: there the records change hands in
-    /// one step.
+    /// Promotes an inline hash to a table in the same group, so the records transfer atomically.
     mutating func grow(
         _ waiter: TableProcedure.Waiter, _ name: String, into effects: inout ControllerEffects
     ) {
@@ -209,7 +208,7 @@ extension Controller {
         begin(table, on: [home.group], takesHash: true, waiter, into: &effects)
     }
 
-    /// Answers once the table is there.
+    /// Responds once the table exists.
     mutating func join(_ waiter: TableProcedure.Waiter, _ id: TableID) {
         if tables.isHidden(id) {
             refuse(waiter, .refused, "a table of this name is being restored; see: kvctl ops list")
@@ -222,6 +221,6 @@ extension Controller {
 }
 
 extension Shard {
-    /// Of the table of names.
+    /// Whether this shard of the keyspace table contains the name.
     fileprivate func holds(_ name: String) -> Bool { range.contains(Bytes(name.utf8)) }
 }

@@ -3,14 +3,14 @@
 import KVBase
 import ShardCore
 
-/// A change of a node that is on its way to the store.
+/// A change to a node that is being stored.
 enum NodeChange: Sendable {
     case weight(NodeID, UInt8)
-    /// The record as it becomes; a node that is put into the pool is not held any more.
+    /// The node's new record. A node that enters the spare pool is no longer held.
     case pool(Node)
-    /// `isSentAway`: its certificates became void with that.
+    /// `isSentAway` means that the removal also revoked the node's certificates.
     case removed(NodeID, isSentAway: Bool)
-    /// Its beginning or its end: either counts since it was decided.
+    /// The start or end of a maintenance. Both take effect as soon as they are decided.
     case maintenance
     case probationEnded
 }
@@ -41,7 +41,7 @@ extension Controller {
         store(transaction, then: .nodeChanged(.weight(id, weight), request), into: &effects)
     }
 
-    /// Why the balance leaves replicas on a node of weight 0, as far as can be told now.
+    /// Explains, as far as is known, why balancing leaves replicas on a node of weight 0.
     private func obstacleToEmpty(_ node: NodeStatus, now: Instant) -> String? {
         guard !node.groups.isEmpty else { return nil }
         guard mode(of: .rebalance) != .off else {
@@ -112,7 +112,7 @@ extension Controller {
         if isSpare, node.isHeld {
             transaction.changes.append(.delete(key: StoreKey.held(id)))
         }
-        // From now on nobody counts on it; a later decision is stored behind this.
+        // Stop relying on the node at once. Any later decision is stored after this one.
         nodes.update(id) { $0.record.isSpare = isSpare }
         decide(
             "\(name) is \(isSpare ? "a spare" : "no longer a spare"): \(reason)",
@@ -129,8 +129,8 @@ extension Controller {
             into: &effects)
     }
 
-    /// Everybody dials every node of the map, so of a node that is wiped again and again only the last former id stays for
-    /// operators to see. One that is still needed goes the next time.
+    /// Every daemon dials every node in the map, so a repeatedly wiped node keeps only its last
+    /// former id. A former id that is still needed is removed the next time.
     mutating func forgetFormerNodes(
         of name: String, but last: NodeID, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -234,7 +234,7 @@ extension Controller {
         if let arrival = arrival(at: node) { throw arrival }
     }
 
-    /// Why a node that holds nothing is not empty for all that: a replica is on its way there.
+    /// Returns an error if a replica is being copied to a node that otherwise looks empty.
     func arrival(at node: NodeStatus) -> DatabaseError? {
         let (id, name) = (node.record.id, node.record.name)
         let coming = operations.open.first {

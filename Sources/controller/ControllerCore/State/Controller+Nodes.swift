@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// On which nodes were seen.
+    /// The number of distinct machines on which nodes were seen.
     public var machineCount: Int { Set(nodes.elements.compactMap(\.machine)).count }
 
     mutating func observe(
@@ -108,7 +108,7 @@ extension Controller {
         guard isActing, let node = nodes[id], nodes.id(on: reporter) != id else { return }
         noteUnreached(id, by: reporter, now: now)
         guard node.health == .up else {
-            // Of a node that did not come back after this controller began it tells that none will.
+            // For a node that never reconnected to this controller, this shows that it will not.
             if node.connection == nil {
                 nodes.update(id) { node in
                     if !node.reporters.contains(reporter) { node.reporters.append(reporter) }
@@ -158,7 +158,7 @@ extension Controller {
         }
     }
 
-    /// Its leaders are replaced at once, and so are nominees on it.
+    /// Marks the node as suspect. Its leaders and nominees are replaced at once.
     private mutating func suspect(
         _ id: NodeID, because reason: String, now: Instant, into effects: inout ControllerEffects
     ) {

@@ -6,8 +6,8 @@ import QuorumCore
 import ShardCore
 
 extension Controller {
-    /// Commands on their way to one node. Until a shard's replicas have done theirs it takes no requests by the new
-    /// placement, so that many go at once; each is a record in a log.
+    /// The most commands in flight to one node. It is high because a shard's new placement serves
+    /// no requests until its replicas have logged theirs.
     private static let commandsMax = 1_024
 
     mutating func tellOwners(now: Instant) {
@@ -100,7 +100,7 @@ extension Controller {
         }
     }
 
-    /// Those of new shards. Everybody begins with nothing, as there is nothing yet.
+    /// Returns the owners of new shards. They all start empty, so none needs a copy.
     func firstOwners(
         of shards: [Shard], in newGroups: [GroupRecord], epoch: Epoch = Epoch(1)
     ) -> [OwnerRecord] {
@@ -119,15 +119,15 @@ extension Controller {
         }
     }
 
-    /// Takes in stored placements.
+    /// Applies stored placements.
     mutating func keep(_ records: [OwnerRecord]) {
         for record in records {
             if let shard = shards[record.shard] { owners.keep(record, in: shard.group) }
         }
     }
 
-    /// Takes the next steps of a quorum table: it is there once its shards take reads and writes,
-    /// and gone once nobody has them.
+    /// Advances the creation or drop of a quorum table. It exists once its shards serve reads and
+    /// writes, and is gone once no replica has them.
     mutating func pumpOwners(
         _ procedure: TableProcedure, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -141,8 +141,8 @@ extension Controller {
         if waiting.isEmpty { beginNaming(procedure, now: now, into: &effects) }
     }
 
-    /// Whether everybody who can has the first placement, and these are enough to fill others from. When writes need more
-    /// of them they wait for repair, which begins once the table is there.
+    /// Whether every available replica has the first placement, and these suffice to copy to the
+    /// others. Writes that need more wait for repair, which begins once the table exists.
     func isReady(_ status: OwnerStatus, _ table: Table) -> Bool {
         guard let terms = table.quorum, groups[status.group] != nil else { return false }
         let settled = status.settled
@@ -151,7 +151,7 @@ extension Controller {
             && status.placement.owners.count(where: settled.contains) >= needed.reads
     }
 
-    /// Whether a replica that could do what it is told of the shard has not done it yet.
+    /// Whether an available replica has not yet carried out its command for the shard.
     func isSomebodyLate(_ status: OwnerStatus) -> Bool {
         status.members.contains { member in
             !member.isSettled && !member.isRefused

@@ -1,4 +1,4 @@
-// Who may join: identities, names and addresses of nodes.
+// Admits nodes, and checks their identities, names and addresses.
 
 import KVBase
 import ShardCore
@@ -135,7 +135,7 @@ extension Controller {
         return false
     }
 
-    /// A refused node comes again and again: what it was told is noted once.
+    /// Logs a refusal only once, because a refused node keeps retrying.
     private mutating func note(
         _ objection: DatabaseError, to registration: NodeRegistration, now: Instant,
         into effects: inout ControllerEffects
@@ -204,7 +204,7 @@ extension Controller {
             return DatabaseError(.unavailable, "node \(name) is being registered; retry")
         }
         let holder = nodes.named(name).flatMap { $0.record.id == registration.node ? nil : $0 }
-        // Renaming a node would store its record again behind the deletion.
+        // Renaming a node would store its record again after its deletion.
         if [holder, nodes[registration.node]].contains(where: { $0?.isBeingRemoved == true }) {
             return DatabaseError(.unavailable, "node \(name) is being removed; retry")
         }
@@ -274,7 +274,7 @@ extension Controller {
         }
     }
 
-    /// What a node is called of which a restore knew the id only.
+    /// The name of a node of which a restore knew only the id.
     static func unknownNode(_ id: NodeID) -> String { "unknown~\(id)" }
 
     private func isHeard(_ node: NodeStatus, now: Instant) -> Bool {
@@ -283,7 +283,7 @@ extension Controller {
 }
 
 extension NodeStatus {
-    /// A node on other data directories took its name over. It may return: see `Readmission`.
+    /// Whether a node with other data directories took its name. It may return; see `Readmission`.
     public var wasWiped: Bool {
         record.name.contains("~") && record.name != Controller.unknownNode(record.id)
     }
@@ -298,6 +298,6 @@ extension NodeStatus {
         wasWiped ? "\(configuredName) on the data directories of node \(record.id)" : record.name
     }
 
-    /// It lost its name, and others have taken over what it held.
+    /// Whether the node lost its name, and others have taken over all its replicas.
     var isSuperseded: Bool { groups.isEmpty && wasWiped }
 }

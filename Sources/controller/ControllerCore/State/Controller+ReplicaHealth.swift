@@ -14,7 +14,7 @@ extension Controller {
     /// Groups in which most followers are behind the leader.
     public var burdenedGroups: [GroupID] { rules.lag.burdened }
 
-    /// Whether a follower has what its leader has, but for what is on its way.
+    /// Whether a follower has all of its leader's entries, except those in flight.
     public func isUpToDate(_ replica: ReplicaID) -> Bool { rules.lag.isUpToDate(replica) }
 
     /// Whether a follower that is not up to date falls further behind, or receives nothing.

@@ -4,17 +4,17 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// Records in a group: of its own shards, as last counted, and of those that it holds though another
-    /// group owns them.
+    /// The last measured size of a group's shards, including former copies that it still holds.
     public func bytes(of group: GroupID) -> UInt64 {
         var total = shards.bytes(in: group)
         addUpFormer { if $0 == group { total += $1 } }
         return total
     }
 
-    /// About what a new replica of the group takes in. Where nobody has counted that yet, as when a leader and the
-    /// controller were lost together, the group is taken for all that its replicas' disks have beside the counted
-    /// ones, and for an average one of theirs at least: bytes on disks may be fewer than those of records.
+    /// Estimates the bytes that a new replica of the group must copy. If the group was never
+    /// measured, as when its leader and the controller were lost together, it is charged with all
+    /// space on its disks that measured groups do not explain. It counts at least as an average
+    /// group there, because records can be larger than their size on disk.
     func bytesToCopy(of id: GroupID) -> UInt64 {
         guard let group = groups[id], !shards.isCounted(id) else { return bytes(of: id) }
         let parts = group.record.placements.indices.compactMap { index -> UInt64? in
@@ -34,7 +34,7 @@ extension Controller {
         return max(bytes(of: id), parts.min() ?? 0)
     }
 
-    /// The same of all groups. For look-up only.
+    /// The result of `bytes(of:)` for all groups. For look-up only.
     func bytesOfGroups() -> [GroupID: UInt64] {
         var totals: [GroupID: UInt64] = [:]
         for group in groups.elements {
@@ -44,7 +44,7 @@ extension Controller {
         return totals
     }
 
-    /// What groups hold of shards that others own.
+    /// Reports the bytes that groups hold of shards which other groups own.
     private func addUpFormer(_ take: (GroupID, UInt64) -> Void) {
         for status in leftovers.former.elements { take(status.record.group, status.record.bytes) }
         for status in operations.open {
@@ -56,13 +56,13 @@ extension Controller {
         }
     }
 
-    /// The group that a shard on the move is leaving, or is to come back to.
+    /// The group that a moving shard is leaving, or is being rolled back to.
     private func secondHolder(of shard: Shard, _ work: ShardWork) -> GroupID? {
         if shard.group == work.target { return work.source }
         return work.isTurned ? work.target : nil
     }
 
-    /// Keeps what a leader counted, unless it is of before a change of the shard.
+    /// Records a size that a leader measured, unless the shard has changed since.
     mutating func observe(_ report: ShardReport) {
         // The half that a cut makes is counted before the cut may be stored.
         guard shards[report.shard] != nil || operations.working(on: report.shard) != nil,
@@ -93,12 +93,12 @@ extension Controller {
         operations.rates.seconds(toMove: shardBytes, limit: copyRateLimit)
     }
 
-    /// Likewise to restore a table.
+    /// Estimates the seconds needed to restore a table.
     public func secondsToRestore(bytes: UInt64) -> UInt64? {
         operations.rates.seconds(toRestore: bytes)
     }
 
-    /// Likewise to fill the new replicas of these plans.
+    /// Estimates the seconds needed to copy the new replicas of these plans.
     public func secondsToCopy(replicas plans: [Replacement]) -> UInt64? {
         operations.rates.seconds(toFill: plans, parallelMax: runtime[.replacementsMax])
     }

@@ -23,14 +23,14 @@ extension Controller {
         }
     }
 
-    /// Whether a node has a substitute, which may keep writes for others.
+    /// Whether a node has a hint replica, which may keep writes for other replicas.
     public func hasSubstitute(_ node: NodeID) -> Bool {
         groups.elements.contains { group in group.stored.others.contains { $0.node == node } }
     }
 
     // MARK: Helpers
 
-    /// Stores the group's replicas, with everybody who was created as a substitute of its shards.
+    /// Stores the group's replicas, and lists every created hint replica in its shards.
     private mutating func store(
         _ next: GroupRecord, without old: Placement?, _ reason: String?, now: Instant,
         into effects: inout ControllerEffects
@@ -59,7 +59,7 @@ extension Controller {
         store(transaction, then: .substitutes(next, late, retired), into: &effects)
     }
 
-    /// Shards that have other substitutes than the group, as they are to be.
+    /// Returns updated records for the shards whose hint replicas differ from the group's.
     func lateShards(of group: GroupRecord) -> [OwnerRecord] {
         let wanted = group.substitutes
         return owners.of(group.group.id).filter {

@@ -180,7 +180,7 @@ extension Controller {
                 }
                 forgetHistory(of: shard.id, in: &transaction)
             }
-            // Last, so that whoever takes over goes on with the rest.
+            // Delete the table's record last, so that a new controller resumes the rest.
             transaction.changes.append(.delete(key: StoreKey.table(id)))
             tables.update(id) { $0.phase = .finishing }
         } else {
@@ -204,7 +204,7 @@ extension Controller {
         for shard in own { shards.set(shard) }
     }
 
-    /// Sent to the present leader and not yet overdue.
+    /// Whether the command was sent to the current leader and is not overdue yet.
     private func isUnderWay(
         _ pending: TableProcedure.Pending, leader: NodeID?, now: Instant
     ) -> Bool {

@@ -108,7 +108,7 @@ extension Controller {
             table, splits: splits, on: eligible, newGroups: newGroups, waiter, into: &effects)
     }
 
-    /// A number that no node has, and no other process gets.
+    /// Issues a number that no node has and that no other process will get.
     private mutating func issueNumber(_ request: RequestID, into effects: inout ControllerEffects) {
         guard level >= .quorumTables else {
             return outbox.answer(request, TableRules.formatVersionTooLow(level))
@@ -119,8 +119,9 @@ extension Controller {
         store(transaction, then: .numbered(number, request), into: &effects)
     }
 
-    /// Groups that new tables go to. One without a majority takes them when it has one again: not while others can,
-    /// nor once it is given up. One without a leader takes none while an owner is replaced, as all its shards change together, or lacks.
+    /// The groups on which new tables are placed. A group without a majority is used only if no
+    /// other is available and it has not been given up. A quorum group is skipped while an owner is
+    /// missing or being replaced, since all its shards change together.
     func takers(of kind: GroupKind) -> [GroupID] {
         let hoped = groups.ids(of: kind).filter { id in
             !isGivenUp(id)
@@ -159,7 +160,7 @@ extension Controller {
         store(transaction, then: .table(table.id), into: &effects)
     }
 
-    /// The shards of a new table, spread over the groups, which count them from now on.
+    /// Creates the shards of a new table, spread over the groups, and counts them in those groups.
     mutating func newShards(
         of table: Table, _ ranges: [KeyRange], on eligible: [GroupID]
     ) throws(DatabaseError) -> [Shard] {
@@ -270,7 +271,7 @@ extension Controller {
             into: &effects)
     }
 
-    /// `areChanged`: the shards' records are older.
+    /// `areChanged` means that the shards differ from their stored records.
     mutating func beginDrop(
         _ table: Table, shards own: [Shard], areChanged: Bool = false,
         _ waiters: [TableProcedure.Waiter], into effects: inout ControllerEffects
@@ -304,7 +305,7 @@ extension Controller {
         tables.lingering.follow(waiter, request)
     }
 
-    /// Answers those who wait for a removal, once its shards and its claim are gone or the groups have had their time.
+    /// Responds to drop requests once the shards and name claim are gone, or after a timeout.
     mutating func endLingering(_ id: TableID, now: Instant, into effects: inout ControllerEffects) {
         guard let procedure = tables.procedures[id],
             let until = tables.lingering.settleEnd(of: id, now + settings.dropPatience)
@@ -325,7 +326,7 @@ extension Controller {
         }
     }
 
-    /// Of a shard whose removal is not confirmed. Nobody waits for nodes that are down.
+    /// Whether a shard whose removal is unconfirmed may still be served. Down nodes do not count.
     private func mayBeServed(_ shard: Shard, now: Instant) -> Bool {
         guard let group = groups[shard.group] else { return false }
         if group.record.isLed { return !hasLostMajority(shard.group) }

@@ -3,9 +3,10 @@
 import KVBase
 import ShardCore
 
-/// Counted as reports arrive: a short copy begins and ends between two updates of the metrics.
+/// Totals of copied data. They are counted as reports arrive, because a short copy can begin and
+/// end between two updates of the metrics.
 public struct CopyTotals: Hashable, Sendable {
-    /// Of keys and values.
+    /// The size of the copied keys and values.
     public private(set) var bytes: UInt64 = 0
     public private(set) var records: UInt64 = 0
 

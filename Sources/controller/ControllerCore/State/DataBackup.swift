@@ -1,46 +1,45 @@
-// What the active controller knows of the backup of the data: who sends the changes of which group,
-// and how far that is. Nothing of it is stored: a controller that takes over hears it from the
-// nodes.
+// The active controller's view of the data backup: which node uploads each group, and how far. None
+// of it is stored; a new controller learns it from the nodes.
 
 import KVBase
 import ShardCore
 
-/// Who sends the changes of one group, and what was heard of it last.
+/// Which node uploads a group's changes to the data backup, and its latest report.
 public struct GroupBackup: Sendable {
-    /// As the backup knows it: without a leader each replica is one.
+    /// The group's id in the backup. Each replica of a quorum group has its own, as a stream.
     public let group: GroupID
-    /// Whose log it is.
+    /// The group whose log is uploaded.
     public let source: GroupID
-    /// Of a stream: the only one that has this log sends nothing.
+    /// For a stream, whether the only replica that has this log is not uploading.
     public internal(set) var isAway = false
-    /// And enough other owners do.
+    /// Whether enough other owners upload to make up for that.
     public internal(set) var isSpared = false
-    /// Of a stream: what its replica told last, and when.
+    /// For a stream, its replica's latest report and when that arrived.
     var replica: (commit: LogIndex, isActive: Bool, at: Instant)?
-    /// `.none`: nobody can at present.
+    /// The uploading node, or `.none` if no node can upload at present.
     public internal(set) var node = NodeID.none
-    /// Of the duty; 0 before the first one.
+    /// The number of the upload assignment, or 0 before the first.
     var number: UInt64 = 0
-    /// When the node got it.
+    /// When the node received the assignment.
     var since = Instant.origin
-    /// Nil until the node has told of this duty.
+    /// Nil until the node has reported on this assignment.
     public internal(set) var report: DutyReport?
-    /// When that came, and since when it told of a lag that is too long; nil while it is not.
+    /// When the report arrived, and since when the lag has been too high, if it is.
     var reportedAt = Instant.origin
     var lateSince: Instant?
-    /// The furthest that any report had stored.
+    /// The highest log index that any report showed as uploaded.
     public internal(set) var stored = LogIndex.none
     var storedTerm = Term.none
-    /// Changes were lost before they were stored, and not everything is copied again yet, as far as
-    /// is known. A node that gets the duty meanwhile knows nothing of it, and says soon that it has
-    /// nothing to copy: then somebody has to look.
+    /// Whether changes were lost before upload, and not all records are known to be copied again. A
+    /// newly assigned node is unaware of this and reports nothing to copy, so the backup must then
+    /// be checked.
     public internal(set) var isTorn = false
-    /// The last one that was reported. The keys that it is about may have left the group, which has nothing to copy then.
+    /// The last reported gap. Its keys may have left the group, which then has nothing to copy.
     public internal(set) var gap = LogIndex.none
-    /// An entry that the group had committed and nobody had stored, and when that was seen.
+    /// A committed entry that had not been uploaded, and when that was observed.
     var awaited: (entry: Entry, since: Instant)?
 
-    /// A revived group has other entries at indexes that were stored before. A stream needs no term.
+    /// The term matters because a quorum recovery reuses uploaded indexes. A stream needs none.
     typealias Entry = (term: Term?, index: LogIndex)
 
     func hasStored(_ entry: Entry) -> Bool {
@@ -51,7 +50,7 @@ public struct GroupBackup: Sendable {
     public func lag(now: Instant) -> Nanoseconds {
         guard !isSpared else { return .zero }
         guard let report else { return now - since }
-        // What it tells of is that old already; a node that says nothing more has something to send, perhaps.
+        // The report has aged since, and a silent node may have changes to upload.
         let silence = now - reportedAt
         let told = report.lag + (silence > DataBackup.silenceMax ? silence : .zero)
         // A node that its group's leader does not reach has nothing to send, and knows of no lag.
@@ -59,21 +58,21 @@ public struct GroupBackup: Sendable {
         return wait > DataBackup.waitMax ? max(told, wait) : told
     }
 
-    /// `committed`: as the leader told last.
+    /// Waits for the upload of `committed`, the leader's latest reported commit.
     mutating func expect(_ committed: Entry, now: Instant) {
         if let awaited, !hasStored(awaited.entry) { return }
         awaited = hasStored(committed) ? nil : (entry: committed, since: now)
     }
 }
 
-/// Keys of which the backup leads no further than to a moment.
+/// A key range that the backup can restore only up to some earlier time.
 public struct BackupHole: Sendable {
     public var table: TableID
-    /// Of routed keys, or of a stream's.
+    /// A range of routed keys, or of a stream's keys.
     public var range: KeyRange
-    /// Zero: to none.
+    /// The latest restorable time, or zero if there is none.
     public var known: Sequencer
-    /// What is missing does not come any more. Otherwise it may be on its way.
+    /// Whether the missing changes are lost for good. Otherwise they may still arrive.
     public var isCut: Bool
 
     public init(table: TableID, range: KeyRange, known: Sequencer, isCut: Bool) {
@@ -83,7 +82,7 @@ public struct BackupHole: Sendable {
         self.isCut = isCut
     }
 
-    /// Whose records these are: of a stream the table that it is of.
+    /// The table that the records belong to. For a stream, this is the quorum table.
     public var source: TableID {
         table.isStream ? StreamKey.table(of: range.start) : table
     }
@@ -92,33 +91,34 @@ public struct BackupHole: Sendable {
 public struct DataBackup: RecordOwner, Sendable {
     /// The RPO at the shortest upload interval.
     public static let lagMax = Nanoseconds.seconds(2)
-    /// Nodes tell more often.
+    /// Healthy nodes report more often than this.
     static let silenceMax = Nanoseconds.milliseconds(600)
-    /// In good order an entry takes less time from its commit until the controller hears that it is stored.
+    /// Normally the controller learns of an entry's upload within this time of its commit.
     static let waitMax = Nanoseconds.seconds(5)
-    /// A duty whose lag is too long for so long goes to a node that does better.
+    /// An assignment that lags for this long is passed to a node that does better.
     static let latePatience = Nanoseconds.seconds(10)
-    /// For so long, in nanoseconds, what is missing may be on its way: after an outage groups catch up one by one.
+    /// How long missing changes may still arrive, in nanoseconds. After an outage, groups catch up
+    /// one by one.
     static let arrivalMax: UInt64 = 600_000_000_000
-    /// Copies are no slower, whatever clients do.
+    /// Copies reach at least this rate under any client load.
     static let copyBytesPerSecondMin: UInt64 = 8 << 20
-    /// A node has a duty for so long before it is passed on because the node leads the group now.
+    /// How long a node keeps an assignment before it passes to the group's current leader.
     static let leaderPatience = Nanoseconds.seconds(5)
 
     public private(set) var records = SortedRecords<GroupID, GroupBackup>()
-    /// When duties are next assigned.
+    /// When uploads are next assigned.
     var assignAt = Instant.origin
     var uploads = UploadSchedule()
-    /// Duties that were given since this controller acts.
+    /// The number of assignments issued since this controller became active.
     private var issued: UInt64 = 0
 
-    /// The next number: above all of controllers before this one, since their terms are lower.
+    /// Returns a number above those of all earlier controllers, whose terms are lower.
     mutating func takeNumber(in term: Term) -> UInt64 {
         issued += 1
         return term.rawValue << 32 | issued
     }
 
-    /// `source`: nil for the same.
+    /// `source` defaults to `group`.
     mutating func add(_ group: GroupID, of source: GroupID? = nil, now: Instant) {
         guard records[group] == nil else { return }
         var backup = GroupBackup(group: group, source: source ?? group)
@@ -132,7 +132,7 @@ public struct DataBackup: RecordOwner, Sendable {
         records.update(id, body)
     }
 
-    /// Takes in what a node tells of a duty. One that was given by a controller before this one is its own from now on.
+    /// Records a node's upload report, adopting an assignment that an earlier controller made.
     mutating func observe(
         _ report: DutyReport, from node: NodeID, lagMax: Nanoseconds, now: Instant
     ) {
@@ -150,7 +150,7 @@ public struct DataBackup: RecordOwner, Sendable {
             backup.reportedAt = now
             backup.isTorn = report.pagesDue > 0 && (backup.isTorn || report.gap != .none)
             if report.gap != .none { backup.gap = report.gap }
-            // One that has just got the duty may know less than the one before it.
+            // A newly assigned node may know less than its predecessor.
             if (report.storedTerm, report.stored) > (backup.storedTerm, backup.stored) {
                 (backup.storedTerm, backup.stored) = (report.storedTerm, report.stored)
             }
@@ -159,7 +159,7 @@ public struct DataBackup: RecordOwner, Sendable {
         }
     }
 
-    /// Takes in what a replica without a leader tells of its log.
+    /// Records what a replica of a quorum group reports about its log.
     mutating func observe(_ report: ReplicaReport, now: Instant) {
         update(GroupID(streamOf: report.replica)) { backup in
             backup.replica = (report.commit, report.state == .active, now)

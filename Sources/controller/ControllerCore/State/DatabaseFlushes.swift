@@ -11,7 +11,7 @@ struct DatabaseFlushes: Sendable {
     enum Readiness {
         case ready(leader: NodeID, NodeCommand.Action)
         case moving, leaderless
-        /// It was split, merged or dropped.
+        /// The shard was split, merged or dropped.
         case replaced
     }
 
@@ -20,7 +20,7 @@ struct DatabaseFlushes: Sendable {
         let table: TableID
         let deadline: Instant
         var unsent: [Shard]
-        /// By command. The order does not matter.
+        /// The shards that were sent, by command id. The order does not matter.
         var sent: [UInt64: Shard] = [:]
         var hasDeleted = false
         var hasWaitedForMove = false
@@ -112,7 +112,7 @@ struct DatabaseFlushes: Sendable {
         isDue = false
     }
 
-    /// The controller resigns with `error`.
+    /// Fails the pending flushes because the controller resigns with `error`.
     mutating func abandon(_ error: DatabaseError, _ outbox: inout Outbox) {
         while let first = flushes.first {
             end(0, first.mayHaveDeleted ? Self.interrupted : error, &outbox)

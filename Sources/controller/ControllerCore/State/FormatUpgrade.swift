@@ -19,10 +19,10 @@ public struct FormatUpgrade: Hashable, Sendable {
         public var name: String
         /// Empty for the first release.
         public var version: String
-        /// Nil while this controller has not heard it.
+        /// The supported format versions, or nil if this controller has not heard from it.
         public var levels: FormatVersionRange?
         public var isUp: Bool
-        /// The closing for which its disks are marked; nil for one that keeps nothing.
+        /// The finalization for which its disks are marked. Nil for a daemon without storage.
         public var marked: UInt64?
         public var replicas: Int
         /// All groups of its replicas have lost their majority, so the replicas cannot be replaced.
@@ -44,18 +44,18 @@ public struct FormatUpgrade: Hashable, Sendable {
     }
 
     public struct Closing: Hashable, Sendable {
-        /// The metadata's revision when it began: no other closing has the same. Not 0.
+        /// The metadata revision at which the finalization began. It is unique and never 0.
         public var number: UInt64
         /// Daemons that are not waited for, by name: they have no data, or none that could be saved.
         public var without: [String]
     }
 
-    /// No daemon was heard that cannot do the next level.
+    /// A period in which every daemon seen supported the next format version.
     private struct Watch: Hashable, Sendable {
-        /// Without a break since then; wall clock in milliseconds since 1970. Nil: since the cluster was founded, and
-        /// no time is waited for.
+        /// The start of the period, in milliseconds since 1970. Nil means since the cluster was
+        /// founded, which needs no waiting.
         var since: UInt64?
-        /// Of the controller that watches.
+        /// The term of the controller that is watching.
         var term: Term
     }
 
@@ -125,9 +125,9 @@ public struct FormatUpgrade: Hashable, Sendable {
 
     // MARK: Steps
 
-    /// What follows from these daemons; equal to this one while nothing does. `wait`: how long all must be
-    /// able to. `clock` in milliseconds since 1970; `revision` is the newest of the metadata; `term` that of the
-    /// controller which looks.
+    /// Returns the next state, which equals this one if nothing changes. All daemons must support
+    /// the next version for `wait`. `clock` is in milliseconds since 1970, `revision` is the newest
+    /// metadata revision, and `term` is this controller's.
     func next(
         _ daemons: [Daemon], after wait: Nanoseconds, isHeld: Bool, clock: UInt64,
         revision: Revision, term: Term
@@ -153,29 +153,29 @@ public struct FormatUpgrade: Hashable, Sendable {
         return next
     }
 
-    /// A new cluster goes on to the next level without a pause.
+    /// A new cluster continues to the next format version without waiting.
     private func risen(to level: FormatVersion) -> FormatUpgrade {
         var next = FormatUpgrade(level: level)
         if since == nil, level < .highest { next.watch = watch }
         return next
     }
 
-    /// The time in which all daemons were able to starts over, where it counts.
+    /// Restarts the waiting period, if one applies.
     func interrupted() -> FormatUpgrade {
         var next = self
         if since != nil { next.watch = nil }
         return next
     }
 
-    /// As the controller of `term` founds the cluster.
+    /// Returns the state of a cluster that the controller of `term` founds.
     func founded(in term: Term) -> FormatUpgrade {
         var next = self
         next.watch = Watch(since: nil, term: term)
         return next
     }
 
-    /// As the controller of `term` takes it over, behind the one of term `last`. One of the first release that acted
-    /// in between did not watch who came and went.
+    /// Returns the state after a failover from term `last`. If a controller of the first release
+    /// was active in between, it did not watch the daemons.
     func passed(from last: Term, to term: Term) -> FormatUpgrade {
         var next = self
         next.watch = watch?.term == last ? watch : nil
@@ -183,7 +183,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         return next
     }
 
-    /// Closes at once. Throws `.refused` with who is in the way.
+    /// Begins the finalization at once. Throws `.refused`, naming the daemons that block it.
     func finish(
         _ daemons: [Daemon], without: [String], isHeld: Bool, revision: Revision
     ) throws(DatabaseError) -> FormatUpgrade {
@@ -238,19 +238,19 @@ public struct FormatUpgrade: Hashable, Sendable {
 
     // MARK: Records
 
-    /// Among the settings, where controllers of the first release read past what they do not know: one of them
-    /// may act in between.
+    /// These keys are among the settings, where controllers of the first release ignore unknown
+    /// keys. Such a controller may become active during the upgrade.
     static let sinceKey = Bytes("setting/upgrade.since".utf8)
     static let closingKey = Bytes("setting/upgrade.closing".utf8)
 
-    /// As a copy of the metadata has it.
+    /// Reads the state from a copy of the metadata.
     public init(_ value: (Bytes) -> Bytes?) throws(DatabaseError) {
         for key in [StoreKey.level, Self.sinceKey, Self.closingKey] {
             if let value = value(key) { _ = try take(key, value) }
         }
     }
 
-    /// Reads a record; false when it is none of these.
+    /// Reads one record. Returns false if the key does not belong to the upgrade.
     mutating func take(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
         switch key {
         case StoreKey.level:
@@ -272,7 +272,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         return true
     }
 
-    /// What makes the records of this one those of `next`. `version` is that of this program.
+    /// Returns the changes that turn the stored state into `next`. `version` is this program's.
     func changes(to next: FormatUpgrade, version: String) -> [MetadataChange] {
         func change(_ key: Bytes, _ text: String?) -> MetadataChange {
             guard let text else { return .delete(key: key) }

@@ -3,9 +3,10 @@
 import KVBase
 import ShardCore
 
-/// Not stored: another controller chooses as it does for an operator, and balancing corrects the leader.
+/// Remembers the nodes chosen for groups that operations will form. This is not stored: a new
+/// controller chooses again, and balancing corrects the leader.
 struct GroupFormations: Sendable {
-    /// The leader comes first.
+    /// The nodes chosen for each operation, with the leader first.
     private var choices: [(operation: OperationID, nodes: [NodeID])] = []
 
     /// Also forgets the operations that have ended.

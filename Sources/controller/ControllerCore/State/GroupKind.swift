@@ -9,7 +9,6 @@ struct GroupKind: Hashable, Sendable {
 }
 
 extension GroupKind {
-    /// Of the groups that the table lives on.
     init(_ table: Table) {
         self.init(
             engine: table.engine, replicas: Int(table.replicas), isLed: table.quorum == nil)

@@ -5,48 +5,48 @@ import KVBase
 import ShardCore
 
 public struct GroupStatus: Sendable {
-    /// One nomination on its way.
+    /// A nomination in progress.
     struct Attempt: Sendable {
         let nomination: Nomination
         var startedAt: Instant
-        /// Nominate again when it did not lead by then.
+        /// If the nominee does not lead by this time, the nomination is repeated.
         var deadline: Instant
-        /// Durable, so the nominee was told.
+        /// Whether the nomination is durable, and has therefore been sent to the nominee.
         var isStored = false
-        /// The newest command that told the nominee; 0 for none.
+        /// The id of the latest command to the nominee, or 0.
         var command: UInt64 = 0
     }
 
     fileprivate(set) var stored: GroupRecord
-    /// With the owners alone where it is not led.
+    /// The stored group. For a quorum group it lists only the owners.
     public var record: Group { stored.group }
-    /// The newest report of each placement's replica, in order of the placements, and when it came; before the first
-    /// one, since when it is awaited.
+    /// The latest report of each replica, in placement order, and its arrival time. Before the
+    /// first report, the time is when the wait began.
     public internal(set) var reports: [ReplicaReport?]
     var reportedAt: [Instant]
     /// The leader as last known; node `.none` when that leader is gone.
     public fileprivate(set) var leader: GroupLeader
-    /// The leader's own term's first entry is applied.
+    /// Whether the leader has applied the first entry of its own term.
     public internal(set) var isServing = false
     var logs = LogMemory()
-    /// When it was noticed that nobody leads.
+    /// When the controller noticed that the group has no leader.
     var leaderlessSince: Instant?
-    /// The leader's node is known to be lost: no grace for hand-overs.
+    /// Whether the leader's node is known to be lost, so that no transfer is waited for.
     var isLeaderLost = false
-    /// Who led before; nil once the group is served and that was told of.
+    /// The previous leader. Nil once the group is served again and the change was recorded.
     var former: FormerLeader?
     fileprivate(set) var attempt: Attempt?
-    /// Nominations since it had a leader, less those after which the nominee was behind.
+    /// The nominations since the last leader, excluding those whose nominee was behind.
     var attempts = 0
-    /// The newest nomination that is durable or on its way there.
+    /// The latest nomination that is stored or being stored.
     var nomination: Nomination?
-    /// Repeat `createReplica` to place i after this.
+    /// When to repeat `createReplica`, by placement index.
     var createAgainAt: [Instant]
-    /// The newest such command; 0 for none.
+    /// The id of the latest `createReplica` command for each placement, or 0.
     var createCommands: [UInt64]
-    /// Created replicas as outcomes and reports told, ahead of the stored mask.
+    /// The replicas known to be created. This may be ahead of the stored mask.
     var createdMask: UInt8
-    /// The record is on its way to the store.
+    /// Whether the record is being stored.
     var isStoring = false
 
     init(_ record: GroupRecord) {
@@ -60,10 +60,10 @@ public struct GroupStatus: Sendable {
         leader = GroupLeader(group: record.group.id, term: .none, node: .none)
     }
 
-    /// Replicas that the tables of its kind ask for, and how many of these have no place yet.
+    /// The number of replicas that the group should have, and how many of them are not placed yet.
     public var wanted: Int { Int(stored.wanted) }
     var kind: GroupKind { stored.kind }
-    /// With all replicas that were created by now.
+    /// The record, updated with all replicas that have been created so far.
     var current: GroupRecord {
         var record = stored
         record.createdMask = createdMask
@@ -73,7 +73,7 @@ public struct GroupStatus: Sendable {
 
     public var hasLeader: Bool { leader.node != .none }
     var wantsLeader: Bool { record.isLed && !hasLeader }
-    /// It needs neither a leader, nor replicas, nor an activation.
+    /// Whether the group needs no leader, replicas or activation.
     var isSettled: Bool { !wantsLeader && record.state == .active && stored.isComplete }
 
     var lacksReport: Bool {
@@ -100,15 +100,15 @@ public struct GroupStatus: Sendable {
         record.placements.firstIndex { $0.replica == replica }
     }
 
-    /// Where those are that keep what owners cannot take.
+    /// The placements of the hint replicas, which keep writes for unavailable owners.
     public var substitutes: [Placement] {
         stored.others.filter { stored.substitutes.contains($0.replica) }
     }
 
-    /// Newcomers and substitutes, whether it is stored yet that they were created or not.
+    /// The joining owners and hint replicas that were created, even if that is not stored yet.
     var createdOthers: [Placement] { stored.others.filter { isCreated($0.replica) } }
 
-    /// Where a replica is, be it an owner or not.
+    /// Finds any replica of the group, whether or not it is an owner.
     public func place(of replica: ReplicaID) -> Placement? {
         stored.places.first { $0.replica == replica }
     }
@@ -121,26 +121,25 @@ public struct GroupStatus: Sendable {
 
 public struct Groups: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<GroupID, GroupStatus>()
-    /// On their way to the store.
+    /// The new groups that are being stored.
     private(set) var planned: [GroupRecord] = []
-    /// That want a leader, replicas or an activation; sorted.
+    /// The groups that need a leader, replicas or an activation, sorted.
     private(set) var attention: [GroupID] = []
-    /// Reports of replicas that operations bring in.
+    /// The reports of replicas that operations are adding.
     public private(set) var newcomers = SortedRecords<ReplicaID, ReplicaReport>()
 
-    /// Changes what concerns the group alone.
+    /// Makes a change that affects no state outside the group.
     mutating func update(_ id: GroupID, _ body: (inout GroupStatus) -> Void) {
         records.update(id, body)
     }
 
     // MARK: Kinds
 
-    /// Groups of a kind, those on their way to the store and those that lack replicas included.
+    /// Returns the groups of a kind, including those being stored and those that lack replicas.
     func ids(of kind: GroupKind) -> [GroupID] {
         (elements.map(\.stored) + planned).filter { $0.kind == kind }.map(\.group.id)
     }
 
-    /// Whether there are any of the kind.
     func hasAny(of kind: GroupKind) -> Bool {
         elements.contains { $0.kind == kind } || planned.contains { $0.kind == kind }
     }
@@ -152,10 +151,9 @@ public struct Groups: RecordOwner, Sendable {
 
     // MARK: Records
 
-    /// A group on its way to the store.
     mutating func plan(_ record: GroupRecord) { planned.append(record) }
 
-    /// Takes a stored group into what is known.
+    /// Adds a group whose record has been stored.
     mutating func insert(_ record: GroupRecord, on nodes: inout Nodes) {
         let id = record.group.id
         planned.removeAll { $0.group.id == id }
@@ -163,7 +161,7 @@ public struct Groups: RecordOwner, Sendable {
         for place in record.group.placements { nodes.place(id, on: place.node) }
     }
 
-    /// Takes in a stored record with the same placements.
+    /// Applies a stored record whose placements are unchanged.
     mutating func keep(_ record: GroupRecord) {
         update(record.group.id) { group in
             group.stored = record
@@ -172,7 +170,7 @@ public struct Groups: RecordOwner, Sendable {
         attend(record.group.id)
     }
 
-    /// Takes in a stored record with other placements. What is known of replicas that stay is kept.
+    /// Applies a stored record with new placements, keeping the state of the replicas that stay.
     mutating func replace(_ record: GroupRecord, on nodes: inout Nodes, now: Instant) {
         let id = record.group.id
         guard let old = records[id] else { return }
@@ -205,19 +203,19 @@ public struct Groups: RecordOwner, Sendable {
         attend(id)
     }
 
-    /// The group is to be no more. Its nodes have its replicas until that is stored.
+    /// Removes the group. Its nodes still count its replicas until the removal is stored.
     mutating func remove(_ id: GroupID) {
         records.remove(id)
         settle(id)
     }
 
-    /// It is stored that the group is no more: its nodes have nothing of it.
+    /// Removes the group from its nodes once its removal is stored.
     func vacate(_ places: [NodeID], _ id: GroupID, leader: NodeID, on nodes: inout Nodes) {
         for node in places { nodes.take(id, off: node) }
         nodes.count(leaders: -1, on: leader)
     }
 
-    /// A replica is somewhere else, in a forecast.
+    /// Moves a replica, for a forecast.
     mutating func move(
         _ old: Placement, of id: GroupID, to node: NodeID, _ disk: UInt8, on nodes: inout Nodes
     ) {
@@ -239,7 +237,7 @@ public struct Groups: RecordOwner, Sendable {
 
     // MARK: Leaders
 
-    /// A group is led from another node; `.none`: by nobody.
+    /// Sets the node that leads the group. `.none` means that there is no leader.
     mutating func lead(_ id: GroupID, from node: NodeID, on nodes: inout Nodes) {
         guard let old = records[id]?.leader.node else { return }
         nodes.count(leaders: -1, on: old)
@@ -247,7 +245,7 @@ public struct Groups: RecordOwner, Sendable {
         update(id) { $0.leader.node = node }
     }
 
-    /// A leader was heard of.
+    /// Records a leader that was reported.
     mutating func install(_ leader: GroupLeader, on nodes: inout Nodes) {
         lead(leader.group, from: leader.node, on: &nodes)
         update(leader.group) { group in
@@ -260,7 +258,7 @@ public struct Groups: RecordOwner, Sendable {
         attend(leader.group)
     }
 
-    /// Nobody leads any more. `isLost`: the leader's node is gone, so nobody hands over.
+    /// Records that the group has no leader. `isLost` means that the leader's node is gone.
     mutating func loseLeader(of id: GroupID, isLost: Bool, on nodes: inout Nodes, now: Instant) {
         lead(id, from: .none, on: &nodes)
         update(id) { group in
@@ -288,7 +286,6 @@ public struct Groups: RecordOwner, Sendable {
         }
     }
 
-    /// Changes the nomination under way, if there is one.
     mutating func updateAttempt(of id: GroupID, _ body: (inout GroupStatus.Attempt) -> Void) {
         update(id) { group in
             guard var attempt = group.attempt else { return }
@@ -297,7 +294,7 @@ public struct Groups: RecordOwner, Sendable {
         }
     }
 
-    /// Ends the nomination under way; returns it.
+    /// Ends and returns the nomination in progress.
     mutating func endAttempt(of id: GroupID, on nodes: inout Nodes) -> GroupStatus.Attempt? {
         guard let group = records[id], let attempt = group.attempt else { return nil }
         if let index = group.placementIndex(replica: attempt.nomination.nominee) {

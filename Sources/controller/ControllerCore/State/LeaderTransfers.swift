@@ -1,9 +1,9 @@
-// Tells the changes of leader that the controller asked for from those that just happened.
+// Distinguishes the leader changes that the controller requested from unplanned ones.
 
 import KVBase
 import ShardCore
 
-/// The old leader answers the command, and reports that it stepped down, before or after the new one reports. So a request
+/// Tracks requested leadership transfers. The old and new leaders report in any order, so a request
 /// is remembered until a leader is installed, whatever the command's outcome.
 struct LeaderTransfers: Sendable {
     struct Request: Sendable {
@@ -58,6 +58,5 @@ struct LeaderTransfers: Sendable {
         return expired
     }
 
-    /// The group is dissolved.
     mutating func forget(_ group: GroupID) { unplannedAt.remove(group) }
 }

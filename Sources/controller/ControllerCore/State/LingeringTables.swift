@@ -3,18 +3,20 @@
 import KVBase
 import ShardCore
 
-/// Routers learn of a drop one by one, so only the groups can end a table for all of them at once. Until they have, nobody
-/// is told that it is gone, and its name is not used again.
+/// Dropped tables that groups may still serve. Routers learn of a drop one by one, so only the
+/// groups can end a table for all at once. Until then, the drop is not acknowledged and the name is
+/// not reused.
 struct LingeringTables: Sendable {
     private struct Entry: Sendable {
         var table: TableID
         var name: String
         var serial: UInt64
-        /// When its groups are waited for no longer; nil before they are told.
+        /// When the wait for its groups ends. Nil until they have been told of the drop.
         var until: Instant?
     }
 
-    /// Both in order of their serials. A request has that of the newest table before it: later drops cannot starve it.
+    /// Both lists are sorted by serial. A request gets the serial of the newest table before it, so
+    /// later drops cannot starve it.
     private var entries: [Entry] = []
     private var followers:
         [(waiter: TableProcedure.Waiter, request: TableRequest, serial: UInt64)] = []
@@ -26,7 +28,7 @@ struct LingeringTables: Sendable {
 
     func table(named name: String) -> TableID? { entries.last { $0.name == name }?.table }
 
-    /// One that has never served lingers only until its removal is stored.
+    /// A table that never served lingers only until its removal is stored.
     mutating func add(_ table: Table, hasServed: Bool) {
         lastSerial += 1
         entries.append(
@@ -35,7 +37,7 @@ struct LingeringTables: Sendable {
                 until: hasServed ? nil : .origin))
     }
 
-    /// Until when the table lingers at most: `latest`, unless that was settled before. Nil when it does not.
+    /// Returns when the wait ends: `latest`, unless already set. Nil if the table does not linger.
     mutating func settleEnd(of table: TableID, _ latest: Instant) -> Instant? {
         guard let place = entries.firstIndex(where: { $0.table == table }) else { return nil }
         entries[place].until = entries[place].until ?? latest
@@ -47,7 +49,7 @@ struct LingeringTables: Sendable {
         followers.append((waiter, request, lastSerial))
     }
 
-    /// Answers the requests that wait for nothing else.
+    /// Removes the table, and returns the requests that waited for nothing else.
     mutating func remove(_ table: TableID) -> [(TableProcedure.Waiter, TableRequest)] {
         entries.removeAll { $0.table == table }
         let oldest = entries.first?.serial ?? .max

@@ -1,4 +1,4 @@
-// Requests to groups and shards, as their leaders or owners told last.
+// The load of groups and shards, as their leaders or owners last reported it.
 
 import KVBase
 import ShardCore
@@ -7,31 +7,28 @@ public struct Loads: Sendable {
     /// The newest report of a node.
     private struct Report: Sendable {
         var at: Instant
-        /// That it named, busiest first.
+        /// The shards that the report listed, busiest first.
         var shards: [ShardID]
     }
 
-    /// A report older than this says nothing any more; nodes send one about once a second.
+    /// Older reports are ignored. Nodes send one about once a second.
     private static let ageMax = Nanoseconds.seconds(5)
-    /// After this a leader has told what it was handed over, or it is asked for nothing there.
+    /// By this time a leader has reported on a shard that it received, unless the shard is idle.
     private static let patience = Nanoseconds.seconds(3)
 
     public private(set) var groups = SortedRecords<GroupID, GroupLoad>()
-    /// Of those that have any.
     public private(set) var shards = SortedRecords<ShardID, ShardLoad>()
     /// Tables that served a transaction over several records.
     private(set) var transactionalTables = RecentTables(retention: .seconds(3_600))
     private var reports = SortedRecords<NodeID, Report>()
-    /// What the loads of groups without a leader add up from.
+    /// The per-owner reports from which the loads of quorum groups are summed.
     private var owners = SortedRecords<GroupID, OwnerLoads>()
-    /// Shards that were cut or moved, and when: their load is an estimate until a leader names them.
+    /// Recently split or moved shards, whose load is estimated until a leader reports it.
     private var estimates: [(shard: ShardID, at: Instant)] = []
 
-    /// Requests per second; 0 when nothing was told.
     public func operations(of group: GroupID) -> UInt64 { groups[group]?.operations ?? 0 }
     public func operations(of shard: ShardID) -> UInt64 { shards[shard]?.operations ?? 0 }
 
-    /// Whether the node has told lately.
     func isRecent(_ node: NodeID, now: Instant) -> Bool {
         reports[node].map { now - $0.at <= Self.ageMax } ?? false
     }
@@ -50,8 +47,8 @@ public struct Loads: Sendable {
         return load.median == cut ? KeySpread.whole / 2 : load.spread.below(cut)
     }
 
-    /// Keeps what a node tells of what it leads. Shards that it names no more have no load, but for those that
-    /// another node leads by now.
+    /// Records a node's load report. Shards that it no longer lists have no load, unless another
+    /// node leads them now.
     mutating func take(
         _ report: LoadReport, of node: NodeID, now: Instant, isElsewhere: (ShardID) -> Bool
     ) {
@@ -68,7 +65,7 @@ public struct Loads: Sendable {
         reports.set(Report(at: now, shards: named), for: node)
     }
 
-    /// After `take`: what the node told of a group without a leader, and of its shards, is its part only.
+    /// Call after `take` for a quorum group, of whose load each node reports only its own part.
     mutating func share(
         _ group: GroupLoad, _ named: [ShardLoad], of node: NodeID, now: Instant
     ) {
@@ -84,8 +81,8 @@ public struct Loads: Sendable {
         for load in present { shards.set(load, for: load.shard) }
     }
 
-    /// Of stored shards, before they are taken into `known`. Leaders tell a moment later how much it really is;
-    /// what is decided meanwhile must not take a group that was just given a load for one without any.
+    /// Estimates the load of changed shards before they enter `known`. Until leaders report, a
+    /// group that has just received load must not look idle.
     mutating func follow(_ changed: [Shard], in known: Shards, now: Instant) {
         if changed.count == 2, known[changed[1].id] == nil {
             cut(changed[0], changed[1], now: now)
@@ -97,8 +94,8 @@ public struct Loads: Sendable {
         }
     }
 
-    /// Each half has its part, equal ones where the keys are not known. With the epoch of before: rules act on what
-    /// leaders tell of a shard as it is.
+    /// Divides the load between the halves, equally if the key distribution is unknown. The
+    /// estimates keep the old epoch, so that rules act only on reports of the current shard.
     private mutating func cut(_ lower: Shard, _ upper: Shard, now: Instant) {
         guard let whole = shards[lower.id], whole.epoch < lower.epoch else { return }
         let below = requestsBelow(upper.range.start, in: lower.id) ?? KeySpread.whole / 2
@@ -117,7 +114,6 @@ public struct Loads: Sendable {
         estimates.append((upper.id, now))
     }
 
-    /// The requests go where the shard goes.
     mutating func move(_ shard: ShardID, from source: GroupID, to target: GroupID) {
         guard let load = shards[shard] else { return }
         if groups[target] == nil {
@@ -135,7 +131,7 @@ public struct Loads: Sendable {
         }
     }
 
-    /// For a forecast.
+    /// Sets a shard's key distribution, for a forecast.
     mutating func assume(_ spread: KeySpread, of shard: ShardID) {
         shards.update(shard) { $0.spread = spread }
     }

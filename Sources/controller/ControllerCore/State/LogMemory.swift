@@ -1,9 +1,10 @@
-// How far the logs of a group's replicas have been, as its leader told. In memory only.
+// How far the logs of a group's replicas have been, according to its leader. In memory only.
 
 import KVBase
 import ShardCore
 
-/// Each report of a leader renews this for a majority, which is enough to keep a candidate out.
+/// Remembers how far a group's log is committed. Each leader report renews this for a majority,
+/// which suffices to block a candidate that lacks entries.
 struct LogMemory: Sendable {
     /// The newest entry that is known to be committed.
     private(set) var committed = LogEnd(term: .none, index: .none)
@@ -18,12 +19,12 @@ struct LogMemory: Sendable {
         return (report.lastTerm, report.lastIndex) < (held.term, held.index)
     }
 
-    /// Precondition: of a leader that serves, so that what it applied last is of its own term.
+    /// Precondition: the report is from a serving leader, whose last applied entry is of its term.
     mutating func hear(_ leader: ReplicaReport) {
         let applied = LogEnd(term: leader.term, index: leader.applied)
         guard applied >= committed else { return }
         committed = applied
-        // Nobody has more than a replica that is alone.
+        // In a group of one, no other replica can have more entries.
         let members = leader.members.count > 1 ? leader.members : []
         reminders = members.compactMap { member in
             member.match >= applied.index
@@ -53,7 +54,7 @@ extension Controller {
         }
     }
 
-    /// Live nodes whose replica has a place in the group, and lacks entries that it needs to lead.
+    /// The live nodes whose replica is a member of the group but lacks entries needed to lead.
     public func lackingNodes(of group: GroupStatus) -> [NodeID] {
         zip(group.record.placements, group.reports).filter { place, report in
             nodes[place.node]?.isLive == true && report?.role == .learner

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// The caller stores the change that a mutation returns.
+/// A stored timer for each node. The caller stores the change that each mutation returns.
 struct NodeTimers: Sendable {
     private let key: @Sendable (NodeID) -> Bytes
     private var timers: [NodeID: StoredTimer] = [:]

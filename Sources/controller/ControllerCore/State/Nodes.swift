@@ -1,5 +1,5 @@
-// Nodes as the controller knows them: the durable records and what was heard of them, their connections, and
-// who is about to join.
+// The controller's view of nodes: their stored records, latest reports and connections, and pending
+// registrations.
 
 import KVBase
 import ShardCore
@@ -24,10 +24,10 @@ public struct NodeStatus: Sendable {
     /// Nil while it is not connected.
     public fileprivate(set) var connection: ConnectionID?
     public internal(set) var incarnation: UInt64 = 0
-    /// Of its program; nil while this controller has not heard it.
+    /// The format versions that it supports, or nil if this controller has not heard from it.
     public internal(set) var levels: FormatVersionRange?
     public internal(set) var version = ""
-    /// The closing of a level for which its disks are marked.
+    /// The upgrade finalization for which its disks are marked.
     var marked: UInt64 = 0
     /// When it was last heard of (registration or heartbeat).
     public internal(set) var lastHeard: Instant
@@ -40,50 +40,50 @@ public struct NodeStatus: Sendable {
     public fileprivate(set) var leaders = 0
     /// Nominations under way for replicas here.
     fileprivate(set) var pledges = 0
-    /// Whether a heartbeat came since it registered: what it hosts is known.
+    /// Whether a heartbeat has arrived since it registered, so that its replicas are known.
     public internal(set) var hasReported = false
-    /// Newcomers and substitutes that were created here, and that the first of these heartbeats lacked.
+    /// The joining owners and hint replicas created here, but missing from that heartbeat.
     var lostExtras: (replicas: [ReplicaID], since: Instant) = ([], .origin)
-    /// Given no replicas: an operator drains or replaces it.
+    /// Whether it gets no replicas because an operator drains or replaces it.
     public internal(set) var isHeld = false
-    /// The deletion of its record is on its way to the store.
+    /// Whether the deletion of its record is being stored.
     var isBeingRemoved = false
-    /// Share of replicas in comparison with other nodes; 0...100, 0 takes none.
+    /// Its share of replicas relative to other nodes, from 0 (none) to 100.
     public internal(set) var weight: UInt8 = Self.defaultWeight
-    /// When its maintenance is over; nil when it is in none. Not by the wall clock, which may be set;
-    /// `.distantFuture` for one of another controller while the wall clock is not known.
+    /// When its maintenance ends, in monotonic time, or nil. An inherited maintenance has
+    /// `.distantFuture` until the wall clock is known.
     public internal(set) var maintenanceEnd: Instant?
     /// Since when it reports a disk or a replica that failed; nil while it reports none.
     var failedSince: Instant?
-    /// What ails its event loop, and each of its disks; see `Degradation`.
+    /// The degradation of its event loop, and of each of its disks.
     public internal(set) var loopIllness: Degradation?
     public internal(set) var diskIllnesses: [Degradation?] = []
     var delays = DelayHistory()
-    /// When it was well again last, and how often it fell ill again soon after that.
+    /// When it last recovered, and how often it relapsed soon after a recovery.
     var recoveredAt: Instant?
     var relapses = 0
     public internal(set) var probation = Probation()
-    /// When it last connected, fell silent, fell ill or recovered.
+    /// When it last connected, fell silent, became degraded or recovered.
     var unsettledAt = Instant.origin
-    /// From its latest load report; nil below level 6.
+    /// From its latest load report; nil below format version 6.
     public internal(set) var vitals: NodeVitals?
     /// Its wall clock is too far ahead; see `Controller+Clocks`.
     var isClockAhead = false
     /// Groups that it leads whose records are dated ahead of the clocks.
     public internal(set) var datedAhead: [DatedAhead] = []
-    /// What it tells of the backup of the data; nil while it has none to send to.
+    /// Its data backup report, or nil if it has no backup destination.
     public internal(set) var backup: BackupReport?
-    /// When it was told its duties there.
+    /// When its upload assignments were last sent.
     var dutiesToldAt = Instant.origin
     /// Since when it is down; nil while it is not.
     public internal(set) var downSince: Instant?
-    /// Followers of groups that it leads which do not answer it; nil when it does not tell.
+    /// The followers that do not respond to its leaders, or nil if it does not report them.
     var silentFollowers: [ReplicaID]?
     /// From its latest load report; see `LoadReport.blockedGroups`.
     var blockedGroups: [GroupID] = []
-    /// Who found it unreachable since the last heartbeat.
+    /// The connections that reported it unreachable since its last heartbeat.
     var reporters: [ConnectionID] = []
-    /// Since it registered, while it was heard here. One entry per reporter.
+    /// Failures to reach it while it was connected here, with one entry per reporter.
     var unreached: [Unreached] = []
     /// On which machine it was seen last; nil when this controller has not seen it.
     var machine: String?
@@ -108,8 +108,8 @@ public struct NodeStatus: Sendable {
         now - unsettledAt >= duration
     }
 
-    /// `up`, `ill`, `suspect`, `down`, `spare`, `draining` or `maintenance`, as operators read it. One that is worked
-    /// on may be off.
+    /// The state that operators see: `up`, `ill`, `suspect`, `down`, `spare`, `draining` or
+    /// `maintenance`. A node in maintenance may be switched off.
     public var stateName: String {
         guard health == .up else { return isInMaintenance ? "maintenance" : health.rawValue }
         if isIll { return "ill" }
@@ -117,14 +117,14 @@ public struct NodeStatus: Sendable {
         return isHeld ? "draining" : record.isSpare ? "spare" : "up"
     }
 
-    /// Whether a follower of a group that it leads answers it, as far as it tells. One that does not cannot take
-    /// over: asked to, the leader only keeps the group from working.
+    /// Whether the follower responds to this node's leader, as far as is reported. A transfer to a
+    /// silent follower would only block the group.
     func hears(_ follower: ReplicaID) -> Bool { silentFollowers?.contains(follower) != true }
 
     /// Groups it leads or is about to lead.
     var expectedLeaders: Int { leaders + pledges }
 
-    /// Why it is given no replica, whatever the group; nil when it may be. `now` is for the words only.
+    /// Why the node gets no replica of any group, or nil. `now` affects only the message.
     func objection(now: Instant) -> String? {
         firmObjection(now: now) ?? illness.map { "is degraded: \($0.reason)" }
             ?? (probation.isActive ? "is on probation" : nil)
@@ -150,7 +150,7 @@ public struct NodeStatus: Sendable {
     public var isEligible: Bool { !record.isSpare && objection(now: lastHeard) == nil }
 }
 
-/// A registration whose record is on its way to the store.
+/// A registration whose record is being stored.
 struct Admission: Sendable {
     var connection: ConnectionID
     var incarnation: UInt64
@@ -160,17 +160,17 @@ struct Admission: Sendable {
     /// The earlier holder of the name, under its new name.
     var renamed: Node?
     var isNew: Bool
-    /// On which machine the node is; nil when the shell did not say.
+    /// The node's machine, or nil if the runtime did not supply it.
     var machine: String?
 }
 
-/// What every tick looks at of a node.
+/// The few fields of a node that every tick reads.
 struct Pulse: Sendable {
     var node: NodeID
     var lastHeard: Instant
     var isDown: Bool
     var leaders: Int
-    /// It leads, although it is ill or on probation.
+    /// Whether the node leads groups although it is degraded or on probation.
     var isUnfitLeader: Bool
     var failedAt: Instant?
     var isSlow: Bool
@@ -194,24 +194,23 @@ public struct Nodes: RecordOwner, Sendable {
     private static let refusalsMax = 1_000
 
     public private(set) var records = SortedRecords<NodeID, NodeStatus>()
-    /// Of all nodes, beside their records: a walk over those copies each of them.
+    /// Kept apart from the node records, because iterating over those copies each one.
     private(set) var pulses = SortedRecords<NodeID, Pulse>()
     /// The nodes that hold a replica, sorted.
     private(set) var replicaHolders: [NodeID] = []
     /// For look-up only.
     private var connections: [ConnectionID: NodeID] = [:]
     private(set) var admissions: [Admission] = []
-    /// What nodes that were refused were told last, and when, by name.
+    /// The latest refusal of each refused node, by name.
     private var refusals: [String: (text: String, reason: String, at: Instant)] = [:]
-    /// Who is refused comes again within a second or two.
+    /// A refused node retries every second or two, so older refusals are forgotten.
     private static let refusalMemory = Nanoseconds.seconds(10)
-    /// Since this controller acts.
+    /// When this controller first admitted a node.
     private(set) var firstAdmittedAt: Instant?
     private(set) var lastAdmittedAt: Instant = .origin
 
     func named(_ name: String) -> NodeStatus? { elements.first { $0.record.name == name } }
 
-    /// The node that is connected there.
     public func id(on connection: ConnectionID) -> NodeID? { connections[connection] }
 
     mutating func add(_ record: Node, now: Instant) {
@@ -241,7 +240,7 @@ public struct Nodes: RecordOwner, Sendable {
 
     mutating func expect(_ admission: Admission) { admissions.append(admission) }
 
-    /// The record of an admission is stored.
+    /// Applies an admission whose record has been stored.
     mutating func keep(_ admission: Admission, now: Instant) {
         let id = admission.record.id
         admissions.removeAll { $0.record.id == id }
@@ -253,7 +252,7 @@ public struct Nodes: RecordOwner, Sendable {
         }
     }
 
-    /// The node is there, on a connection that takes the place of its last one.
+    /// Attaches the node to a new connection, which replaces its previous one.
     mutating func connect(_ admission: Admission, now: Instant) {
         let id = admission.record.id
         if let old = records[id]?.connection { connections[old] = nil }
@@ -276,7 +275,6 @@ public struct Nodes: RecordOwner, Sendable {
         lastAdmittedAt = now
     }
 
-    /// The node that was connected there.
     mutating func disconnect(_ connection: ConnectionID) -> NodeID? {
         guard let id = connections.removeValue(forKey: connection) else { return nil }
         update(id) { node in
@@ -286,8 +284,8 @@ public struct Nodes: RecordOwner, Sendable {
         return id
     }
 
-    /// Whether a node of this name hears the refusal for the first time since it was told another one. It comes
-    /// again and again. `text`: for the decision log, `reason` as the node hears it.
+    /// Whether this refusal differs from the node's previous one, since refused nodes keep
+    /// retrying. `text` is for the decision log, and `reason` is what the node is told.
     mutating func isNews(_ text: String, _ reason: String, for name: String, now: Instant) -> Bool {
         let isNews = refusals[name]?.text != text
         if isNews, refusals.count >= Self.refusalsMax { refusals.removeAll() }

@@ -1,20 +1,20 @@
-// Operations: those under way and the last that ended, and who works on what.
+// The running and recently finished operations, and what each works on.
 
 import KVBase
 import ShardCore
 
-/// An operation as the active controller drives it.
+/// The active controller's in-memory state for an operation.
 public struct OperationStatus: Sendable {
     public fileprivate(set) var record: OperationRecord
-    /// A newer record is on its way to the store: nothing is done before it is there.
+    /// Whether a newer record is being stored. The operation pauses until that is durable.
     fileprivate(set) var isStoring = true
-    /// Some record of it is in the store.
+    /// Whether any record of the operation has been stored.
     fileprivate(set) var isStored = false
-    /// The step of that newer record.
+    /// The step in the record that is being stored.
     fileprivate var storing = OperationRecord.Step.forming
-    /// Its new replica.
+    /// The new replica in the record that is being stored.
     fileprivate var storingNew: Placement?
-    /// The newest command; 0 for none.
+    /// The id of the latest command, or 0.
     var command: UInt64 = 0
     /// A command of this step may have been sent, by this controller or one before it.
     var mayHaveSent = true
@@ -23,38 +23,38 @@ public struct OperationStatus: Sendable {
     var isConfirmed = false
     /// Why the newest command was refused, or what is waited for.
     public internal(set) var note = ""
-    /// The furthest point reached in this step, and when that was. Of a copy: bytes, as the leader
-    /// that copies now counts them.
+    /// The furthest progress in this step, and its time. For a copy it is in bytes, as counted by
+    /// the current leader.
     public internal(set) var reached: UInt64 = 0
     public internal(set) var reachedAt: Instant
-    /// Of the step's copy, if it makes one.
+    /// The progress of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
-    /// Outlasts the step: the durations of later steps follow from it.
+    /// Kept beyond the step, because the durations of later steps are estimated from it.
     fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopySpeed?)?
     var newReplica = NewReplicaWatch()
     /// When the new replica is next told its sources.
     var nameSourcesAt = Instant.origin
-    /// Who waits until the record is stored.
+    /// The requests that wait until the record is stored.
     var requests: [RequestID] = []
-    /// Cancellations that wait until nothing is on its way to the store.
+    /// The cancellations that wait until no record is being stored.
     var cancellations: [RequestID] = []
-    /// Wishes to pause (true) or resume, likewise.
+    /// The requests to pause (true) or resume that wait until no record is being stored.
     var pauses: [(request: RequestID, isPaused: Bool)] = []
     /// The shard commands whose success counts, the newest last. They are repetitions of one command.
     var shardCommands: [UInt64] = []
     /// When a paused operation next tells nodes to hold its copy.
     var holdAgainAt: Instant = .origin
-    /// This is nil until a step of a shard move is taken up.
+    /// Nil until a step of a shard move has started.
     var move: ShardMove?
-    /// Of the shards of a table that is being restored; nil until this step is taken up.
+    /// The progress of each shard of a table restore. Nil until the step has started.
     var restore: RestoreProgress?
-    /// Of a backup of the data: how far it must reach, by group; nil until it is taken up.
+    /// How far a data backup must reach in each group. Nil until the step has started.
     var marks: SortedRecords<GroupID, GroupWatermark>?
-    /// Of a reconciliation; nil until it is taken up.
+    /// The progress of a reconciliation. Nil until it has started.
     var reconciliation: ReconciliationProgress?
-    /// Of a table swap; nil until the step has stored its shards.
+    /// The progress of a table swap. Nil until the step has stored its shards.
     var swap: SwapProgress?
-    /// Of a verification of tables; nil until it is taken up.
+    /// The progress of a table verification. Nil until it has started.
     var verification: Verification?
 
     public var verifiedPercent: Int { verification?.percent ?? 0 }
@@ -73,8 +73,8 @@ public struct OperationStatus: Sendable {
         }
     }
 
-    /// Where it brings or brought a replica; nil if it has given up. A record that is being stored counts already:
-    /// the parts of one operation end, or choose another node, in the same step.
+    /// Where the operation places a replica, or nil if it gave up. A record being stored already
+    /// counts, because several parts of one operation may end or choose nodes in the same step.
     var destination: Placement? {
         latestStep == .cancelled || latestStep == .failed ? nil : storingNew ?? record.new
     }
@@ -88,23 +88,22 @@ public struct OperationStatus: Sendable {
 }
 
 struct Operations: RecordOwner, Sendable {
-    /// That ended and are kept for operators.
+    /// The number of finished operations that are kept for operators.
     private static let finishedMax = 200
-    /// In milliseconds. A site restore has an operation per table, by which kvctl awaits and resumes it.
+    /// How long the operations of a site restore are kept, in milliseconds. It has an operation per
+    /// table, by which kvctl awaits and resumes it.
     private static let siteRestoreMemory: UInt64 = 7 * 86_400_000
 
-    /// Those included that were never stored yet.
+    /// All operations, including those that have not been stored yet.
     private(set) var records = SortedRecords<OperationID, OperationStatus>()
-    /// Those of `records` that have not ended, in order. Heartbeats ask about each group and shard that they tell of, and
-    /// must not pay for the history each time.
+    /// The unfinished operations, in order. Every heartbeat looks up its groups and shards here,
+    /// and must not pay for the history.
     private var openIDs: [OperationID] = []
-    /// The next id.
     private(set) var next: UInt32
-    /// Want a look in this step.
+    /// The operations to advance before this step ends.
     private var woken: [OperationID] = []
     private(set) var rates = CopyRates()
 
-    /// As the store has them.
     init(_ operations: [OperationRecord], next: UInt32, now: Instant) {
         self.next = next
         for record in operations {
@@ -126,10 +125,10 @@ struct Operations: RecordOwner, Sendable {
 
     var open: [OperationStatus] { openIDs.compactMap { records[$0] } }
 
-    /// On shards.
+    /// The unfinished operations on shards, excluding proposals.
     var onShards: [OperationStatus] { open.filter { $0.record.work != nil && !$0.isProposed } }
 
-    /// The operation on the members or the leader of a group, if any. Those on its shards go on beside it.
+    /// The operation on a group's members or leader, if any. Shard operations run alongside it.
     func working(on group: GroupID) -> OperationStatus? {
         latest { $0.group == group && $0.work == nil }
     }
@@ -181,7 +180,7 @@ struct Operations: RecordOwner, Sendable {
         record.isPaused || record.parent != .none && records[record.parent]?.record.isPaused == true
     }
 
-    /// Whether it is part of a cancelled one, and not cancelled yet.
+    /// Whether its parent was cancelled, but it has not been cancelled yet.
     func losesParent(_ record: OperationRecord) -> Bool {
         !record.isCancelled && record.parent != .none
             && records[record.parent]?.record.isCancelled == true
@@ -191,7 +190,7 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func takeID() -> OperationID { IDAllocators.take(&next) }
 
-    /// A new operation, on its way to the store.
+    /// Adds a new operation whose record is being stored.
     mutating func begin(_ record: OperationRecord, for request: RequestID?, now: Instant) {
         var status = OperationStatus(record: record, reachedAt: now)
         status.mayHaveSent = false
@@ -201,7 +200,7 @@ struct Operations: RecordOwner, Sendable {
         index(record)
     }
 
-    /// A newer record is on its way to the store. Returns the commands of which the outcomes count no more.
+    /// Notes that a newer record is being stored. Returns the commands whose outcomes are now void.
     mutating func store(_ record: OperationRecord) -> [UInt64] {
         var ended: [UInt64] = []
         update(record.id) { status in
@@ -218,7 +217,7 @@ struct Operations: RecordOwner, Sendable {
         return ended
     }
 
-    /// Forgets those that ended longest ago, so that there is room for one more.
+    /// Forgets the oldest finished operations, to make space for one more.
     mutating func removeOldest(cluster: UInt64, wallClock: UInt64) -> [OperationID] {
         var (finished, siteRestores) = ([OperationID](), [OperationID]())
         for status in elements where status.record.isFinished {
@@ -238,7 +237,7 @@ struct Operations: RecordOwner, Sendable {
         return surplus
     }
 
-    /// The newer record is stored. Returns who waits for that.
+    /// Applies a record that is now durable, and returns the requests that waited for it.
     mutating func stored(_ record: OperationRecord, now: Instant) -> [RequestID] {
         var requests: [RequestID] = []
         update(record.id) { status in
@@ -274,7 +273,6 @@ struct Operations: RecordOwner, Sendable {
 
     // MARK: Driving
 
-    /// Changes what is known of its present step.
     mutating func update(_ id: OperationID, _ body: (inout OperationStatus) -> Void) {
         records.update(id, body)
     }
@@ -284,7 +282,7 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func note(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
 
-    /// What held it up until now does not count against it.
+    /// Restarts the stall timer, so that earlier delays do not count against the operation.
     mutating func rest(_ id: OperationID, now: Instant) {
         update(id) { status in
             status.reachedAt = now
@@ -298,7 +296,7 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func forgetRates() { rates = CopyRates() }
 
-    /// Something of its copy has arrived.
+    /// Records progress of the operation's copy.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
             status.copied.restoringShards = status.restore?.copyingCount ?? 0
@@ -315,7 +313,7 @@ struct Operations: RecordOwner, Sendable {
         }
     }
 
-    /// It is looked at before this step ends.
+    /// Schedules the operation to be advanced before this step ends.
     mutating func wake(_ id: OperationID) { woken.append(id) }
 
     mutating func takeWoken() -> [OperationID] {

@@ -13,7 +13,7 @@ struct OwnerLoads: Sendable {
 
     private var parts = SortedRecords<NodeID, Part>()
 
-    /// Replaces what the node told before. What others told `ageMax` ago says nothing any more.
+    /// Replaces the node's previous report, and drops other reports that are older than `ageMax`.
     mutating func take(
         _ group: GroupLoad, _ shards: [ShardLoad], of node: NodeID, now: Instant,
         ageMax: Nanoseconds
@@ -29,7 +29,7 @@ struct OwnerLoads: Sendable {
             cost: told.reduce(.zero) { $0 + $1.cost })
     }
 
-    /// In order of their ids. Which keys are asked for is known from the owner that counted most.
+    /// The shard loads in order of id. The key distribution is that of the busiest owner.
     var shards: [ShardLoad] {
         let told = parts.elements.flatMap(\.shards).sorted {
             ($0.shard, $1.operations) < ($1.shard, $0.operations)

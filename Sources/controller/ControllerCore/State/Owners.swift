@@ -1,4 +1,4 @@
-// Who holds the shards of quorum tables, and who of them has done what the newest placement asks.
+// The owners of quorum shards, and which of them have stored the newest placement.
 
 import KVBase
 import QuorumCore
@@ -8,15 +8,15 @@ public struct OwnerStatus: Sendable {
     /// One replica that the placement names.
     public struct Member: Sendable {
         public let replica: ReplicaID
-        /// It has the placement on disk, or has deleted the shard of a dropped table.
+        /// Whether it has stored the placement, or has deleted the shard of a dropped table.
         public fileprivate(set) var isSettled = false
-        /// It was told, and its node cannot do it: the replica or its disk has failed.
+        /// Whether the command was refused because the replica or its disk has failed.
         var isRefused = false
-        /// What it told last, perhaps of an earlier placement.
+        /// Its latest report, which may concern an earlier placement.
         public fileprivate(set) var report: RangeReport?
-        /// Since when it has kept writes for owners, as far as this controller knows.
+        /// Since when it has held hints for owners, as far as this controller knows.
         public fileprivate(set) var keptSince: Instant?
-        /// The command that tells it; 0 for none.
+        /// The id of the command that sends it the placement, or 0.
         var command: UInt64 = 0
         var sendAgainAt = Instant.origin
     }
@@ -26,7 +26,7 @@ public struct OwnerStatus: Sendable {
     public fileprivate(set) var members: [Member]
     /// The table is dropped: the replicas are to delete the shard.
     fileprivate(set) var isDropped = false
-    /// Routers were told of the placement.
+    /// Whether the placement has been published to routers.
     fileprivate(set) var isShown = false
 
     fileprivate init(_ record: OwnerRecord, in group: GroupID) {
@@ -42,41 +42,42 @@ public struct OwnerStatus: Sendable {
 
     var settled: [ReplicaID] { members.filter(\.isSettled).map(\.replica) }
 
-    /// Who said last that the newcomer holds what the readers held, so that it may count for reads.
+    /// The replicas that last confirmed that the joining owner has all data and may serve reads.
     var fillers: [ReplicaID] {
         members.filter { $0.report?.isFilled == true && $0.report?.epoch == placement.epoch }
             .map(\.replica)
     }
 
-    /// Writes that wait on substitutes for their owners.
+    /// The number of hints that wait on hint replicas for their owners.
     public var kept: UInt64 { members.reduce(0) { $0 + UInt64($1.report?.kept ?? 0) } }
 
-    /// Since when some substitute has kept any.
+    /// Since when any hint replica has held hints.
     public var keptSince: Instant? { members.compactMap(\.keptSince).min() }
 
-    /// When the oldest delete came that cannot be let go yet, in nanoseconds since 1970; nil when there is none.
+    /// The time of the oldest tombstone that cannot be purged yet, in nanoseconds since 1970.
     public var oldestDelete: UInt64? {
         members.compactMap { $0.report?.oldestDelete }.filter { $0 != 0 }.min()
     }
 
-    /// Whose answers are waited for, so that deletes can be let go.
+    /// The replicas whose responses are awaited before tombstones can be purged.
     public var silent: [ReplicaID] {
         let silent = members.flatMap { $0.report?.silent ?? [] }
-        // Mostly nobody is, and metrics ask for each shard.
+        // This is usually empty, and metrics call it for each shard.
         return silent.isEmpty ? [] : Set(silent).sorted()
     }
 }
 
 public struct Owners: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, OwnerStatus>()
-    /// Shards of which some replica has still to be told.
+    /// The shards in which some replica has not confirmed its placement.
     private(set) var restless = SortedRecords<ShardID, ShardID>()
-    /// Those among them whose replicas are all on nodes that are away.
+    /// The shards whose unconfirmed replicas are all on unavailable nodes.
     private var asleep: [ShardID] = []
     /// The shards of each group, in order. For look-up only.
     private var shards: [GroupID: [ShardID]] = [:]
 
-    /// A stored placement: whoever it names has to store it, too. `isShown`: routers have it with the whole map.
+    /// Applies a stored placement, which each of its replicas must store too. `isShown` means that
+    /// routers get it with the whole map.
     mutating func keep(_ record: OwnerRecord, in group: GroupID, isShown: Bool = false) {
         var status = OwnerStatus(record, in: group)
         status.isShown = isShown
@@ -95,7 +96,7 @@ public struct Owners: RecordOwner, Sendable {
         restless.set(record.shard, for: record.shard)
     }
 
-    /// It is stored that the table is dropped.
+    /// Records that the drop of the shard's table is durable.
     mutating func drop(_ shard: ShardID) {
         let isThere = records.update(shard) { status in
             status.isDropped = true
@@ -119,7 +120,7 @@ public struct Owners: RecordOwner, Sendable {
 
     // MARK: Telling
 
-    /// Changes what is known of a replica that has to be told.
+    /// Updates the state of a replica that must be sent the placement.
     mutating func update(
         _ replica: ReplicaID, of shard: ShardID, _ body: (inout OwnerStatus.Member) -> Void
     ) {
@@ -131,7 +132,7 @@ public struct Owners: RecordOwner, Sendable {
         }
     }
 
-    /// The replica has done what it was told.
+    /// Records that the replica has carried out its command.
     mutating func settle(_ replica: ReplicaID, of shard: ShardID) {
         update(replica, of: shard) { member in
             member.isSettled = true
@@ -140,7 +141,7 @@ public struct Owners: RecordOwner, Sendable {
         }
     }
 
-    /// The replica is told of its shards again, unless it reports that it has them.
+    /// Schedules the replica's placements to be resent, unless it reports that it has them.
     mutating func unsettle(_ replica: ReplicaID, in group: GroupID) {
         for shard in of(group).map(\.shard) {
             update(replica, of: shard) { member in
@@ -150,25 +151,24 @@ public struct Owners: RecordOwner, Sendable {
         }
     }
 
-    /// Routers are told of the placement.
+    /// Records that the placement has been published to routers.
     mutating func show(_ shard: ShardID) { records.update(shard) { $0.isShown = true } }
 
-    /// Nobody has to be told of the shard any more.
+    /// Records that no replica needs a command for the shard any more.
     mutating func rest(_ shard: ShardID) { restless.remove(shard) }
 
-    /// Whoever has still to be told is away.
+    /// Suspends the shard, because all replicas that still need a command are unavailable.
     mutating func sleep(_ shard: ShardID) {
         restless.remove(shard)
         asleep.append(shard)
     }
 
-    /// A node is there again.
     mutating func wake() {
         for shard in asleep where records[shard] != nil { restless.set(shard, for: shard) }
         asleep = []
     }
 
-    /// Takes in what a replica tells of a shard.
+    /// Records a replica's report on a shard.
     mutating func take(_ report: RangeReport, from replica: ReplicaID, now: Instant) {
         guard let status = records[report.shard] else { return }
         update(replica, of: report.shard) { member in

@@ -4,17 +4,16 @@ import KVBase
 import ShardCore
 
 public struct PendingDeletions: Sendable {
-    /// Deleted when their nodes answer.
+    /// The retired replicas, which are deleted once their nodes respond.
     public private(set) var retired = SortedRecords<ReplicaID, RetiredReplica>()
-    /// Where the logs of retired replicas end, as heard last.
+    /// The last reported log end of each retired replica.
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
-    /// By the operation that moved the shard.
+    /// The former shard copies, by the operation that moved the shard.
     public private(set) var former = SortedRecords<OperationID, FormerShardStatus>()
-    /// The next look at either.
+    /// When the retired replicas and former shards are next checked.
     var retiredLookAt: Instant = .origin
     var formerLookAt: Instant = .origin
 
-    /// As the store has them.
     init(_ retired: [RetiredReplica], _ former: [FormerShard]) {
         for replica in retired { keep(replica) }
         for shard in former { keep(shard) }
@@ -26,7 +25,7 @@ public struct PendingDeletions: Sendable {
 
     mutating func keep(_ replica: RetiredReplica) { retired.set(replica, for: replica.replica) }
 
-    /// It is deleted, or nobody will.
+    /// Forgets a replica that has been deleted, or never will be.
     @discardableResult
     mutating func remove(_ replica: ReplicaID) -> RetiredReplica? {
         ends.remove(replica)

@@ -3,7 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Sums over all nodes, because followers spend CPU time on requests that only the leader counts.
+/// Estimates the CPU cost of requests. It sums over all nodes, because followers spend CPU time on
+/// requests that only the leader counts.
 struct PriceEstimate: Sendable {
     /// The time constant with which older reports fade.
     private static let memory = Nanoseconds.seconds(20)

@@ -2,7 +2,8 @@
 
 import SettingsCore
 
-/// Works with controllers of any release. Names that this release does not know get no special treatment.
+/// Formats and parses runtime settings for controllers of any release. Names that this release does
+/// not know get no special treatment.
 public struct RuntimeSettingText {
     private let setting: RuntimeSetting?
     private let unsetText: String?

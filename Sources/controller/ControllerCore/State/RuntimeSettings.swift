@@ -6,7 +6,7 @@ import KVBase
 import SecurityCore
 import SettingsCore
 
-/// What the controller does without being asked.
+/// The automatic actions of the controller.
 public enum RuleName: String, CaseIterable, Sendable {
     /// Replaces replicas of nodes that stay down and of disks that failed.
     case repair = "repair"
@@ -14,7 +14,7 @@ public enum RuleName: String, CaseIterable, Sendable {
     case hotShard = "split.hot"
     /// Splits shards with too many bytes, and moves shards out of groups with too many.
     case largeShard = "split.large"
-    /// Joins what a split made and nobody needs any more.
+    /// Merges shards that were split and have become cold.
     case coldShards = "merge.cold"
     /// Evens out load, bytes and replicas.
     case rebalance = "rebalance"
@@ -31,7 +31,7 @@ public enum RuleName: String, CaseIterable, Sendable {
 }
 
 public enum RuleMode: String, CaseIterable, Sendable {
-    /// Not even looked for.
+    /// The rule does not even look for work.
     case off
     /// Plans are stored and wait for `kvctl ops apply`.
     case propose
@@ -193,7 +193,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         }
     }
 
-    /// With the configuration file's word where it has one.
+    /// The default, which the configuration file overrides for some settings.
     func defaultValue(_ settings: ControllerSettings) -> UInt64 {
         switch self {
         case .repair: Self.ordinal(settings.repairs ? .auto : .off)
@@ -457,14 +457,14 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         ordinal == 0 ? .off : ordinal == 1 ? .propose : .auto
     }
 
-    /// `30s`, `10m`, `1h`.
+    /// Formats a duration as in `30s`, `10m` or `1h`.
     static func written(_ time: Nanoseconds) -> String { DurationText.write(time) }
 }
 
 /// The value of every setting.
 struct RuntimeSettings: Sendable {
     private let defaults: [UInt64]
-    /// In order of `RuntimeSetting.allCases`; nil for the default.
+    /// The values in the order of `RuntimeSetting.allCases`. Nil stands for the default.
     private var values: [UInt64?]
     /// For settings of the form `.name` that are set.
     private var names: [RuntimeSetting: String] = [:]
@@ -474,7 +474,7 @@ struct RuntimeSettings: Sendable {
         values = Array(repeating: nil, count: defaults.count)
     }
 
-    /// Throws `.refused`: there is no setting of this name.
+    /// Throws `.refused` if there is no setting of this name.
     static func setting(named name: String) throws(DatabaseError) -> RuntimeSetting {
         guard let setting = RuntimeSetting.named(name) else {
             throw DatabaseError(
@@ -487,7 +487,7 @@ struct RuntimeSettings: Sendable {
         values[setting.rawValue] ?? defaults[setting.rawValue]
     }
 
-    /// Nil unless an operator has set it, be it to the default value.
+    /// Nil unless an operator has set it, even if to the default value.
     func explicit(_ setting: RuntimeSetting) -> UInt64? { values[setting.rawValue] }
 
     /// The value as an operator would write it.
@@ -504,8 +504,8 @@ struct RuntimeSettings: Sendable {
     func mode(_ rule: RuleName) -> RuleMode { RuntimeSetting.mode(self[rule.setting]) }
     func time(_ setting: RuntimeSetting) -> Nanoseconds { Nanoseconds(self[setting]) }
 
-    /// Nil goes back to the default. Throws `.refused` when the value has another form or does not
-    /// go with the others; then nothing is changed.
+    /// Nil resets the setting. Throws `.refused`, changing nothing, if the value is malformed or
+    /// conflicts with other settings.
     mutating func set(_ setting: RuntimeSetting, to text: String?) throws(DatabaseError) {
         var next = self
         next.values[setting.rawValue] = try text.map { (text) throws(DatabaseError) in

@@ -1,31 +1,31 @@
-// Shards: their records, how much each holds, and what is told of those on the move. How many shards and bytes
-// each group has follows from every change.
+// The shards' records, sizes and move progress. Each group's shard count and size are updated with
+// every change.
 
 import KVBase
 import ShardCore
 
 public struct Shards: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, Shard>()
-    /// What leaders counted last; an estimate where a shard was cut or joined since.
+    /// The sizes that leaders last measured, or estimates for shards split or merged since.
     public private(set) var reports = SortedRecords<ShardID, ShardReport>()
-    /// From the leaders that copy.
+    /// The progress that the leaders of copying groups report.
     public private(set) var copies = SortedRecords<ShardID, CopyReport>()
     public private(set) var copied = CopyTotals()
-    /// Of shards that are being verified: the newest of each replica.
+    /// The latest digest from each replica of the shards being verified.
     public private(set) var digests = SortedRecords<ShardID, [ShardDigest]>()
 
     // All for look-up only.
-    /// Shards with an estimate in the place of a report.
+    /// The shards whose size is an estimate instead of a report.
     private var estimated: Set<ShardID> = []
-    /// Shards of new tables on their way to the store: groups count them already.
+    /// The shards of new tables that are being stored. Their groups already count them.
     private var planned: Set<ShardID> = []
     private var counts: [GroupID: Int] = [:]
     private var bytes: [GroupID: UInt64] = [:]
-    /// Shards of which the bytes are known.
+    /// The number of shards with a known size in each group.
     private var sized: [GroupID: Int] = [:]
     private var changes: [GroupID: UInt64] = [:]
 
-    /// As the store has them: those that were decoded before, and further ones.
+    /// Loads the stored shards: those that were decoded on standby, and the remaining ones.
     init(_ standby: StandbyShards?, _ shards: [Shard]) {
         if let standby {
             records = standby.shards
@@ -42,16 +42,16 @@ public struct Shards: RecordOwner, Sendable {
     /// Shards of a group, those of tables that are being created or dropped included.
     public func count(in group: GroupID) -> Int { counts[group] ?? 0 }
 
-    /// Rises whenever a shard of the group is stored, comes or goes.
+    /// Increases whenever a shard of the group is stored, added or removed.
     func changes(in group: GroupID) -> UInt64 { changes[group] ?? 0 }
 
-    /// The sum of what is known of the shards that a group owns.
+    /// The total known size of the shards that a group owns.
     func bytes(in group: GroupID) -> UInt64 { bytes[group] ?? 0 }
 
-    /// Whether that sum says something: some shard was counted, or there is none.
+    /// Whether the group's size is meaningful: some shard was measured, or it has no shards.
     func isCounted(_ group: GroupID) -> Bool { count(in: group) == 0 || sized[group] ?? 0 > 0 }
 
-    /// A group without shards is no more.
+    /// Forgets a dissolved group, which has no shards.
     mutating func forget(_ group: GroupID) {
         counts[group] = nil
         bytes[group] = nil
@@ -61,13 +61,13 @@ public struct Shards: RecordOwner, Sendable {
 
     // MARK: Records
 
-    /// Counts a shard that is on its way to the store.
+    /// Counts a shard whose record is being stored.
     mutating func plan(_ shard: Shard) {
         planned.insert(shard.id)
         counts[shard.group, default: 0] += 1
     }
 
-    /// Takes in a shard as it is from now on. What was told of its copy is of before.
+    /// Sets a shard's current record, and discards copy progress, which is now outdated.
     mutating func set(_ shard: Shard) {
         let before = records[shard.id]?.group
         records.set(shard, for: shard.id)
@@ -83,14 +83,14 @@ public struct Shards: RecordOwner, Sendable {
         moveSize(of: shard.id, from: before, to: shard.group)
     }
 
-    /// Takes in what an operation has changed.
+    /// Applies the changes of an operation.
     mutating func change(_ changed: [Shard], removed: [Shard]) {
         estimateSizes(of: changed, removed: removed)
         for shard in removed { remove(shard.id) }
         for shard in changed { set(shard) }
     }
 
-    /// A shard that is there no more, and everything known of it.
+    /// Removes a shard, and everything known about it.
     mutating func remove(_ id: ShardID) {
         if let group = records.remove(id)?.group {
             counts[group, default: 0] -= 1
@@ -105,12 +105,12 @@ public struct Shards: RecordOwner, Sendable {
 
     // MARK: Sizes
 
-    /// As last counted, or estimated since; nil while nothing is known.
+    /// Returns the last measured or estimated size, or nil if neither exists.
     func size(of id: ShardID) -> (bytes: UInt64, records: UInt64)? {
         reports[id].map { ($0.bytes, $0.records) }
     }
 
-    /// What the leader counted of the shard as it is now, for what must not rest on an estimate.
+    /// Returns the leader's measurement of the current shard, never an estimate.
     func count(of shard: Shard) -> ShardReport? {
         guard let report = reports[shard.id], report.epoch == shard.epoch,
             !estimated.contains(shard.id)
@@ -124,7 +124,7 @@ public struct Shards: RecordOwner, Sendable {
         return report.middle == cut ? KeySpread.whole / 2 : report.spread.below(cut)
     }
 
-    /// Keeps what a leader counted; false when that is of before a change of the shard.
+    /// Records a leader's measurement. Returns false if it predates a change of the shard.
     mutating func take(_ report: ShardReport) -> Bool {
         guard report.epoch >= reports[report.shard]?.epoch ?? .none else { return false }
         keep(report)
@@ -132,8 +132,8 @@ public struct Shards: RecordOwner, Sendable {
         return true
     }
 
-    /// Before stored shards are taken into what is known: a cut gives each half its part, equal ones
-    /// where the keys are not known, and a join the sum. Moves change no size.
+    /// Call before applying stored shards. A split divides the size, equally if the key
+    /// distribution is unknown, a merge adds the sizes, and a move changes none.
     private mutating func estimateSizes(of changed: [Shard], removed: [Shard]) {
         if changed.count == 2, removed.isEmpty, records[changed[1].id] == nil,
             let whole = reports[changed[0].id], whole.epoch < changed[0].epoch
@@ -156,7 +156,7 @@ public struct Shards: RecordOwner, Sendable {
     }
 
     private mutating func estimate(_ shard: Shard, bytes: UInt64, records: UInt64) {
-        // Its leader may have told of the new shard already.
+        // Its leader may have reported the new shard already.
         guard reports[shard.id]?.epoch ?? .none < shard.epoch else { return }
         keep(ShardReport(shard: shard.id, epoch: shard.epoch, bytes: bytes, records: records))
         estimated.insert(shard.id)
@@ -169,7 +169,7 @@ public struct Shards: RecordOwner, Sendable {
         moveSize(of: report.shard, from: nil, to: group)
     }
 
-    /// A shard, as it is reported, leaves a group or comes to one.
+    /// Moves a shard's reported size from one group's total to another's.
     private mutating func moveSize(of id: ShardID, from old: GroupID?, to new: GroupID?) {
         guard let size = reports[id]?.bytes else { return }
         if let old {
@@ -184,7 +184,7 @@ public struct Shards: RecordOwner, Sendable {
 
     // MARK: On the move
 
-    /// Keeps how far the copy of a shard has come; false when that is of before a change of the shard.
+    /// Records copy progress. Returns false if the report predates a change of the shard.
     mutating func take(_ report: CopyReport) -> Bool {
         guard records[report.shard]?.epoch == report.epoch else { return false }
         copied.count(report, after: copies[report.shard])
@@ -192,7 +192,7 @@ public struct Shards: RecordOwner, Sendable {
         return true
     }
 
-    /// Keeps a digest; false when it is of before a change of the shard.
+    /// Records a digest. Returns false if it predates a change of the shard.
     mutating func take(_ digest: ShardDigest) -> Bool {
         guard let shard = records[digest.shard], shard.epoch == digest.epoch,
             shard.group == digest.group

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// The start is stored as the wall clock, in milliseconds since 1970. The caller stores the changes.
+/// A timer that survives a failover. Its start is stored as wall-clock milliseconds since 1970, and
+/// the caller stores the changes.
 struct StoredTimer: Sendable {
     /// The present time, by both clocks.
     struct Reading: Sendable {

@@ -3,26 +3,26 @@
 import KVBase
 import ShardCore
 
-/// The creation or removal of one table on its way.
+/// A table creation or drop in progress.
 struct TableProcedure: Sendable {
     enum Phase: Sendable {
-        /// Table and shards, in their first state, are on their way to the store.
+        /// The initial records of the table and its shards are being stored.
         case storing
-        /// Group leaders are told, shard by shard.
+        /// Commands are sent to the group leaders, one for each shard.
         case commanding
-        /// The table of names is told, name by name.
+        /// Commands are sent to the keyspace table, one for each name.
         case naming
-        /// The last state is on its way to the store.
+        /// The final state is being stored.
         case finishing
 
-        /// Nodes are told something, and nothing is on its way to the store.
+        /// Whether commands are being sent to nodes, and nothing is being stored.
         var isTelling: Bool { self == .commanding || self == .naming }
     }
 
     struct Waiter: Sendable {
         var request: RequestID
         var deadline: Instant
-        /// Why the creation that it asked for was given up; told with those who wait for the removal.
+        /// Why the requested creation was abandoned. It is sent once the table has been removed.
         var refusal: DatabaseError?
     }
 
@@ -35,59 +35,59 @@ struct TableProcedure: Sendable {
         var sendAgainAt: Instant = .origin
     }
 
-    /// A name that the table of names has yet to take as claimed, or as free.
+    /// A name that the keyspace table has yet to claim or release.
     struct PendingName: Sendable {
         var name: String
         var table: TableID
-        /// As in `Pending`.
+        /// The id of the command in flight, or 0.
         var command: UInt64 = 0
         var sendAgainAt: Instant = .origin
     }
 
     var table: Table
     var isDrop: Bool
-    /// It takes in the inline hash of its name, so its shard is in the group that has the hash.
+    /// Whether the table absorbs the inline hash of its name, and so starts in that hash's group.
     var takesHash = false
     var phase: Phase
     /// In order of shard id.
     var pending: [Pending]
-    /// The own one; of the table of names those of all others.
+    /// The table's own name or, for the keyspace table, the names of all other tables.
     var names: [PendingName] = []
     /// All shards of the table, for a creation (a removal keeps them in the committed records).
     var shards: [Shard]
-    /// The operation that has restored it: what bars the name is for an operator to settle.
+    /// The operation that restored the table. An operator must resolve any conflict over its name.
     var operation = OperationID.none
     /// Groups formed for this table, stored with it.
     var newGroups: [GroupRecord] = []
-    /// Who holds the shards of a new quorum table.
+    /// The owners of the shards of a new quorum table.
     var owners: [OwnerRecord] = []
-    /// Who waits for a creation.
+    /// The requests that wait for the creation.
     var waiters: [Waiter] = []
-    /// Who waits for the removal, which may have been asked for during the creation.
+    /// The requests that wait for the drop, which may have arrived during the creation.
     var dropWaiters: [Waiter] = []
 }
 
 public struct Tables: RecordOwner, Sendable {
-    /// As stored, whatever their state.
+    /// All stored tables, whatever their state.
     public private(set) var records = SortedRecords<TableID, Table>()
-    /// Those that are not being dropped; those being created included. For look-up only.
+    /// The tables by name, including those being created but not those being dropped.
     private var names: [String: TableID] = [:]
     private(set) var procedures = SortedRecords<TableID, TableProcedure>()
-    /// Procedures whose commands want a look in this step; sorted.
+    /// The procedures to advance in this step, sorted.
     private var woken: [TableID] = []
     /// Requests that wait until enough nodes are there, while the cluster starts.
     private(set) var parked: [(waiter: TableProcedure.Waiter, request: TableRequest)] = []
     var lingering = LingeringTables()
     var claims = StaleClaims()
-    /// Of active tables that are not being dropped.
+    /// The colocated sets of active tables that are not being dropped.
     public private(set) var colocated = ColocatedSets()
     /// When an operator last took tables out of their sets.
     private var releases = SortedRecords<TableID, Instant>()
 
-    /// As the store has them. Procedures that it shows unfinished are taken up; the shards of a table that is
-    /// being dropped are marked by the table alone.
+    /// Loads the stored tables, and resumes unfinished procedures. The shards of a table being
+    /// dropped are marked only through the table's record.
     init(_ tables: [Table], _ shards: inout Shards) {
-        // Of unfinished tables, for look-up only: one walk over all shards, however many tables were dropped at once.
+        // Collects the shards of all unfinished tables in a single scan. For look-up only.
         var found: [TableID: [Shard]] = [:]
         for table in tables where table.state == .creating || table.state == .dropping {
             found[table.id] = []
@@ -114,7 +114,7 @@ public struct Tables: RecordOwner, Sendable {
         }
     }
 
-    /// Those included that are on their way in or out. A table that is dropped has no name any more.
+    /// The number of tables, including those being created or dropped.
     public var total: Int { names.count + procedures.elements.count(where: \.isDrop) }
 
     func id(named name: String) -> TableID? { names[name] }
@@ -124,7 +124,7 @@ public struct Tables: RecordOwner, Sendable {
         records[id] != nil || procedures[id] != nil || names.values.contains(id)
     }
 
-    /// In order of id. Those being created included, but not those being dropped or restored.
+    /// The named tables in order of id, including those being created, but not dropped or restored.
     var named: [Table] {
         records.elements.filter { $0.state != .restoring && names[$0.name] == $0.id }
     }
@@ -140,10 +140,10 @@ public struct Tables: RecordOwner, Sendable {
         records[id]?.state == .active && procedures[id] == nil
     }
 
-    /// Keeps a name for a table that is on its way to the store and has no procedure.
+    /// Reserves the name of a table that is being stored and has no procedure.
     mutating func reserve(_ table: Table) { names[table.name] = table.id }
 
-    /// The same for a restored table, which also keeps its place in its set. `group`: nil if it has several.
+    /// Reserves a restored table's name and set membership. `group` is nil if it has several.
     mutating func reserve(_ table: Table, in group: GroupID?) {
         reserve(table)
         colocated.reserve(table, in: group)
@@ -154,7 +154,6 @@ public struct Tables: RecordOwner, Sendable {
         procedures[id] == nil && records[id]?.state != .active
     }
 
-    /// Takes in a stored table.
     mutating func keep(_ table: Table) {
         records.set(table, for: table.id)
         if procedures[table.id]?.isDrop != true { colocated.update(table) }
@@ -168,7 +167,7 @@ public struct Tables: RecordOwner, Sendable {
 
     // MARK: Procedures
 
-    /// A removal frees the name at once; it takes the place of a creation.
+    /// Begins a procedure. A drop frees the name at once, and replaces a running creation.
     mutating func begin(_ procedure: TableProcedure) {
         names[procedure.table.name] = procedure.isDrop ? nil : procedure.table.id
         procedures.set(procedure, for: procedure.table.id)
@@ -181,7 +180,7 @@ public struct Tables: RecordOwner, Sendable {
         procedures.update(id, body)
     }
 
-    /// The table is there, or gone.
+    /// Ends the procedure once the table has been created or removed.
     mutating func end(_ procedure: TableProcedure) {
         procedures.remove(procedure.table.id)
         if procedure.isDrop { records.remove(procedure.table.id) }
@@ -189,7 +188,7 @@ public struct Tables: RecordOwner, Sendable {
 
     mutating func wake(_ id: TableID) { woken.insert(inOrder: id) }
 
-    /// The group has another leader, or it began to serve.
+    /// Wakes the procedures that wait for a group, which has a new leader or began to serve.
     mutating func wake(waitingFor group: GroupID) {
         for procedure in procedures.elements
         where procedure.pending.contains(where: { $0.shard.group == group }) {
@@ -202,7 +201,7 @@ public struct Tables: RecordOwner, Sendable {
         return woken
     }
 
-    /// A table of which shards are being made in the group.
+    /// Returns a table whose shards are being created in the group.
     func creating(in group: GroupID) -> Table? {
         procedures.elements.first { procedure in
             !procedure.isDrop && procedure.shards.contains { $0.group == group }

@@ -3,9 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Text of keys for operators, and back.
+/// Converts keys to printable text for operators, and back.
 public enum KeyText {
-    /// The text of a key.
     public static func text(_ key: some Sequence<UInt8>) -> String { EscapedText.text(key) }
 
     /// Reads what `text` writes; UTF-8 that is not escaped stands for its bytes. Nil when an escape
@@ -45,7 +44,7 @@ public enum KeyText {
             }
             return key
         }
-        // The empty key is none of a virtual range: the core says what would be one.
+        // The empty key is not a valid boundary, so the core refuses it and explains what is.
         guard text.hasPrefix("hash:"), let range = UInt16(text.dropFirst(5)) else { return [] }
         guard range < ranges else {
             throw DatabaseError(

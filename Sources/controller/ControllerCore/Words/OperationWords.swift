@@ -13,7 +13,7 @@ public protocol DisplayNamed: CaseIterable, CustomStringConvertible {
 extension DisplayNamed {
     public var description: String { wireName }
 
-    /// Of a case as programs get it; one of a later version stays as it is.
+    /// Returns the display name for a wire name. A name from a later release is returned as it is.
     public static func words(for name: String) -> String {
         allCases.first { $0.wireName == name }?.words ?? name
     }
@@ -45,7 +45,7 @@ extension OperationRecord.Kind: DisplayNamed {
         }
     }
 
-    /// `replace replica`, `move`.
+    /// The display name, such as `replace replica` or `move`.
     public var words: String {
         switch self {
         case .replaceReplica: "replace replica"
@@ -92,7 +92,7 @@ extension OperationRecord.Step: DisplayNamed {
         }
     }
 
-    /// `catching up`, `handing over`.
+    /// The display name, such as `catching up` or `handing over`.
     public var words: String {
         switch self {
         case .creating: "creating the replica"
@@ -112,7 +112,7 @@ extension OperationRecord.Step: DisplayNamed {
         }
     }
 
-    /// What follows `operation 17`: `is done`, `has failed`.
+    /// The text that follows `operation 17`, such as `is done` or `has failed`.
     public var predicate: String { self == .failed ? "has failed" : "is \(words)" }
 }
 

@@ -12,7 +12,6 @@ public struct CopyAdvance: Sendable {
         case shard(ShardID, Epoch)
     }
 
-    /// The receiving group.
     public let group: GroupID
     public let subject: Subject
     /// Counted once for each replica that receives them.

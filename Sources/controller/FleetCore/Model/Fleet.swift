@@ -8,9 +8,9 @@ import ShardCore
 
 /// Durations of simulated actions.
 public struct FleetTimings: Hashable, Sendable {
-    /// From a nomination until the new leader serves.
+    /// The time from a nomination until the new leader serves.
     var election: Nanoseconds
-    /// Bytes per second of a copy, of a group to a new replica and of a shard to another group; 0: at once.
+    /// The copy rates of replicas and of shards, in bytes per second. 0 makes copies instant.
     var replica: UInt64
     var shard: UInt64
 

@@ -1,5 +1,4 @@
-// A group of a simulated fleet, as its replicas know it: whatever the controller thinks, this is who belongs to it and
-// who leads.
+// A simulated group's true members and leader, whatever the controller believes.
 
 import KVBase
 import ShardCore
@@ -27,7 +26,7 @@ struct SimulatedCopy: Sendable {
     }
 }
 
-/// A shard that a group has taken over, and whose records still come.
+/// A shard that a group has taken over, and whose records are still being copied.
 struct ShardCopy: Sendable {
     var shard: Shard
     var copy: SimulatedCopy
@@ -59,13 +58,13 @@ public struct SimulatedGroup: Sendable {
     public let id: GroupID
     public internal(set) var voters: [Placement]
     public internal(set) var learners: [Learner] = []
-    /// Of the latest leader.
+    /// The term of the latest leader.
     public internal(set) var term = Term.none
-    /// `.none`: nobody leads.
+    /// `.none` if the group has no leader.
     public internal(set) var leader = ReplicaID.none
     /// The index of the leader's node, which is running.
     var leaderNode: Int?
-    /// Of the last applied entry.
+    /// The index of the last applied entry.
     public internal(set) var index = LogIndex.none
     var imports: [ShardCopy] = []
     /// The entries that followers lack; see `Fleet.replicate`. For look-up only.
@@ -78,7 +77,7 @@ public struct SimulatedGroup: Sendable {
 
     var members: [Placement] { voters + learners.map(\.place) }
 
-    /// Of the last applied entry.
+    /// The sequencer of the last applied entry.
     var sequencer: Sequencer { Sequencer(time: index.rawValue, counter: 0, node: NodeID(1)) }
 
     mutating func append() { index = index.next() }
@@ -112,7 +111,7 @@ public struct SimulatedGroup: Sendable {
     }
 }
 
-/// A time in which nobody served a group.
+/// A period in which a group was unavailable.
 public struct SimulatedOutage: Hashable, Sendable {
     public var group: GroupID
     public var from: Instant

@@ -3,8 +3,9 @@
 import KVBase
 import ShardCore
 
-/// Nodes are addressed by their index in the fleet. Healthy links are evidence only beside troubled ones, so to save
-/// time, links are reported only during trouble and for a while afterwards.
+/// Simulates link reports. Nodes are addressed by their index in the fleet. Healthy links are
+/// evidence only beside troubled ones, so to save time, links are reported only during trouble and
+/// for a while afterwards.
 struct SimulatedLinks {
     private struct Trouble {
         var isSlow = false

@@ -14,7 +14,7 @@ public struct SimulatedNode: Sendable {
 
     public internal(set) var isRunning = true
     var incarnation: UInt64 = 0
-    /// Of the last heartbeat.
+    /// The sequence number of the last heartbeat.
     var sequence: UInt64 = 0
     public internal(set) var seenControllerTerm = Term.none
 
@@ -28,7 +28,6 @@ public struct SimulatedNode: Sendable {
     public internal(set) var hasFailedDisks = false
     /// The percentage of its traffic that its network link can carry.
     var linkPercent: UInt64 = 100
-    /// Its disks as of its latest heartbeat.
     public internal(set) var latestDisks: [DiskReport] = []
 
     /// At most one of each group, in order of groups.
@@ -37,7 +36,7 @@ public struct SimulatedNode: Sendable {
     public internal(set) var leads: [GroupID] = []
     /// Removed replicas, which a late command must not recreate. For look-up only.
     var removed: Set<ReplicaID> = []
-    /// As they were when it came, and how many bytes of records its replicas had there then.
+    /// The node's initial disk reports, and the bytes of records on each disk at that time.
     var disks: [DiskReport]
     var bytesBefore: [UInt64]
 
@@ -88,7 +87,7 @@ public struct SimulatedNode: Sendable {
         if let slot = slot(of: group) { change(&replicas[slot]) }
     }
 
-    /// Idempotent.
+    /// Creates a replica. Repeating the call has no effect.
     mutating func create(_ new: SimulatedReplica) throws(DatabaseError) {
         guard !removed.contains(new.id) else {
             throw DatabaseError(.fenced, "replica \(new.id) was removed")
@@ -114,7 +113,7 @@ public struct SimulatedNode: Sendable {
     /// The disks, given what the replicas on each have now.
     func disks(holding bytes: [UInt64]) -> [DiskReport] {
         disks.indices.map { place in
-            // What lies on one file system takes from the same room.
+            // Disks on one file system share its free space.
             let system = disks[place].fileSystem
             let sharing = disks.indices.filter {
                 $0 == place || system != 0 && disks[$0].fileSystem == system

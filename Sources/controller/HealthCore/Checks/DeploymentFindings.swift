@@ -4,7 +4,6 @@
 public struct DeploymentFindings {
     private let machines: Int
     private let routers: Int
-    /// Of the nodes.
     private let zones: Set<String>
     private let isBackedUp: Bool
     private let hasDataBackup: Bool

@@ -2,7 +2,7 @@
 
 import TelemetryCore
 
-/// A limit that is only near is a caution, which changes no exit code.
+/// Reports resource limits. One that is only near is a caution, which changes no exit code.
 public struct LimitCheck: Sendable {
     private let percent: UInt64
 

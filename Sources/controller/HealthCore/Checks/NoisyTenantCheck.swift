@@ -13,7 +13,7 @@ public struct NoisyTenantCheck: Sendable {
     /// Load that lasts this long is the client's new average.
     private static let acceptAfter = Nanoseconds.seconds(3_600)
 
-    /// Cost per round times `smoothing`.
+    /// Each client's average cost per round, times `smoothing`.
     private var averages: [String: UInt64] = [:]
     private var firstTraffic: Instant?
     private var suspect: String?

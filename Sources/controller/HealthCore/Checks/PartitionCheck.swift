@@ -8,7 +8,7 @@ public enum PartitionCheck {
         let source: Subject
         let target: Subject
         let address: String
-        /// Since the target's last heartbeat.
+        /// The time since the target's last heartbeat.
         let silence: Nanoseconds
 
         public init(

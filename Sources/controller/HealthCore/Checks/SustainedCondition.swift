@@ -3,7 +3,7 @@
 import KVBase
 
 struct SustainedCondition: Sendable {
-    /// Longer than the interval of telemetry reports.
+    /// How long a condition must be absent to clear. It exceeds the interval of telemetry reports.
     private static let clearAfter = Nanoseconds.seconds(3)
 
     private var period: (start: Instant, last: Instant)?

@@ -4,7 +4,7 @@ import KVBase
 public struct InstalledHost: Equatable, Sendable {
     public var ssh: String
     public var hostname: String
-    /// Of `rangekeeper-common`.
+    /// The installed version of `rangekeeper-common`.
     public var version: String
     /// The settings files of the units that are enabled or running, in starting order.
     public var daemons: [DaemonSettings]

@@ -14,7 +14,7 @@ public struct ApplyOptions: Sendable {
 public struct ApplyObservation: Sendable {
     /// The reachable hosts, including those that were removed from the file.
     public var hosts: [String: HostFacts] = [:]
-    /// By host.
+    /// The inventory stored on each host.
     public var inventories: [String: Inventory] = [:]
     /// Nil if no controller is active.
     public var cluster: ClusterConfiguration?
@@ -72,7 +72,6 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var id: String
     public var controllers: [Controller] = []
     public var nodes: [Node] = []
-    /// The connected ones.
     public var routers: [String] = []
     /// The highest replication factor of any group.
     public var replicasMax = 0

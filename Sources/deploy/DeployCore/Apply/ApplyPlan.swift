@@ -128,7 +128,7 @@ public enum HostAction: Equatable, Sendable {
     case stop(ManagedService)
 }
 
-/// Of a runtime setting. Nil is the default.
+/// A change of a runtime setting. Nil stands for the default.
 public struct SettingChange: Equatable, Sendable {
     public let name: String
     public let old: String?

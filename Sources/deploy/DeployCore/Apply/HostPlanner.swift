@@ -1,6 +1,6 @@
 // The actions that bring one host's packages, files and units to their desired state.
 
-/// Each call assumes that the actions of the earlier calls have run.
+/// Plans the actions on one host. Each call assumes that those of earlier calls have run.
 struct HostPlanner {
     private var facts: HostFacts
     private var actions: [HostAction] = []

@@ -26,7 +26,7 @@ public struct Inventory: Equatable, Codable, Sendable {
         public var role: DaemonRole
         public var name: String
         public var disks: [String]
-        /// Of its main port.
+        /// The address of the daemon's main port.
         public var address: String
         /// As in the last applied file. The controller may have used the spare since.
         public var isSpare: Bool

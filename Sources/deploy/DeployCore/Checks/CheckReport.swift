@@ -51,7 +51,7 @@ public struct CheckObservations: Sendable {
     /// Why a host could not be examined, or not completely.
     public var errors: [String: DeployError] = [:]
     public var clocks: [String: ClockReading] = [:]
-    /// By data directory.
+    /// The sync measurements of each host, by data directory.
     public var syncs: [String: [String: SyncProbe]] = [:]
     /// The reason for each address that a host could not listen on.
     public var listenFailures: [String: [SocketAddress: String]] = [:]

@@ -9,7 +9,7 @@ public enum SyncProbe: Hashable, Sendable {
     case failed(String)
 }
 
-/// What stops a new directory from being used is only a warning for one that has data: adding hosts
+/// Checks data directories. A problem is only a warning for one that already has data: adding hosts
 /// must remain possible when the disks are full.
 struct DiskChecks {
     private static let freeBytesMin: UInt64 = 1 << 30

@@ -1,6 +1,6 @@
 // Whether the cluster survives the loss of any one host or zone.
 
-/// These are warnings, because a small cluster may be intended.
+/// Checks the cluster's layout. It only warns, because a small cluster may be intended.
 enum LayoutChecks {
     static func findings(_ topology: Topology) -> [CheckFinding] {
         let byHost = risks(topology, .hostLoss, noun: "hosts") { "host \($0.name)" }

@@ -4,7 +4,7 @@ public enum ChangeEffect: Comparable, Sendable {
     case nothing, reload, restart
 }
 
-/// Owned by root, with mode 644. It holds no secrets.
+/// A file to install, owned by root with mode 644. It holds no secrets.
 public struct DesiredFile: Equatable, Sendable {
     public enum Kind: Equatable, Sendable {
         case settings(DaemonRole)

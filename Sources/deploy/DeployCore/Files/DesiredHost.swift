@@ -1,6 +1,6 @@
 // What a topology requires of one host.
 
-/// Join tokens and the CA root secret are not part of it: they depend on the state of the cluster.
+/// What a host should have. Join tokens and the CA root secret depend on cluster state instead.
 public struct DesiredHost: Equatable, Sendable {
     /// Rangekeeper's packages.
     public var packages: [String] = []

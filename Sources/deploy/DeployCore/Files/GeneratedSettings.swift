@@ -2,8 +2,8 @@
 import KVBase
 
 extension Topology {
-    /// They depend on no other host than those of the controllers and HAProxy, so adding a host
-    /// leaves them unchanged.
+    /// Generates a daemon's settings. They refer only to controller and HAProxy hosts, so adding a
+    /// host leaves them unchanged.
     public func settings(of daemon: Daemon, on host: Host) -> DaemonSettings {
         var values = ["name": daemon.name, "data": daemon.disks.joined(separator: ",")]
         for port in Daemon.Port.allCases {

@@ -1,7 +1,7 @@
 // A Prometheus instance that scrapes all daemons and evaluates the packaged rules.
 import KVBase
 
-/// It has its own unit, configuration and data, so another Prometheus on the host is not affected.
+/// Generates a separate unit, configuration and data, leaving any other Prometheus alone.
 struct PrometheusFiles {
     let topology: Topology
     let host: Topology.Host
@@ -36,8 +36,8 @@ struct PrometheusFiles {
         }
     }
 
-    /// From the file instead of the controllers' service discovery, which would miss a daemon that
-    /// never joined, and all of them if Prometheus starts during an outage.
+    /// The targets come from the file, not from the controllers' service discovery, which would
+    /// miss a daemon that never joined, and all of them if Prometheus starts during an outage.
     private var targets: [Target] {
         topology.hosts.flatMap { host in
             host.daemons.filter { host.listenAddress(of: $0, .admin) != nil }.map { daemon in

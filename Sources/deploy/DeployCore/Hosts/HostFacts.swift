@@ -40,7 +40,6 @@ public struct HostFacts: Hashable, Sendable {
 public enum PendingAction: String, CaseIterable, Sendable {
     case reload, restart
 
-    /// Its key in `HostFacts.state`.
     public func stateKey(_ unit: String) -> String { "\(rawValue).\(unit)" }
 }
 
@@ -143,7 +142,7 @@ public struct FileFacts: Hashable, Sendable {
     /// SHA-256, in lowercase hexadecimal.
     public var digest: String
     public var mode: Int
-    /// `user:group`.
+    /// The owner as `user:group`.
     public var owner: String
 
     public init(
@@ -158,7 +157,7 @@ public struct FileFacts: Hashable, Sendable {
     }
 }
 
-/// For a missing directory, the file system is that of its nearest existing ancestor.
+/// Facts about a directory. If it is missing, the file system is that of its nearest ancestor.
 public struct DirectoryFacts: Hashable, Sendable {
     public var exists: Bool
     /// Also true if it is missing, or holds only `lost+found`.

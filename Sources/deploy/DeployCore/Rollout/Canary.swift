@@ -3,7 +3,7 @@
 import KVBase
 
 public struct HealthSample: Equatable, Sendable {
-    /// By name; without routers that did not respond.
+    /// The traffic of each router that responded, by name.
     public var routers: [String: Traffic] = [:]
     /// The texts of the warnings and critical findings, by code. Nil if no controller is active.
     public var findings: [String: String]?

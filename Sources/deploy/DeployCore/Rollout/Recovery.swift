@@ -15,8 +15,8 @@ public struct ReplicaPosition: Equatable, Sendable {
     }
 }
 
-/// The controller's view may predate the restart, so a node must also show that it has applied what
-/// its leaders had committed afterwards.
+/// Decides when a restarted daemon has recovered. The controller's view may predate the restart, so
+/// a node must also show that it applied what its leaders committed later.
 struct Recovery {
     /// A node that reaches a leader's former position within this time is at most that far behind.
     private static let roundMax = Nanoseconds.seconds(10)
@@ -25,7 +25,7 @@ struct Recovery {
     /// If admin endpoints cannot be read, the controller's view must hold for many heartbeats.
     private static let unconfirmedDelay = Nanoseconds.seconds(10)
 
-    /// By group; for look-up only.
+    /// The commit index that the node must reach in each group. For look-up only.
     private var goals: [UInt32: (commit: UInt64, setAt: Instant)] = [:]
     private var caughtUp: Set<UInt32> = []
     private var healthySince: Instant?

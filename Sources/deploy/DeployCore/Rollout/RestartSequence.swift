@@ -1,7 +1,7 @@
 // The steps that restart one batch of daemons.
 
-/// They are chosen when the batch's turn comes. Since the plan was made, a stopped daemon may have come
-/// up, or an operator may have begun a maintenance.
+/// The steps that restart one batch. They are chosen only when it is due, because a stopped daemon
+/// may have come up since the plan, or an operator may have begun a maintenance.
 struct RestartSequence {
     private let survey: RolloutSurvey
     private let cluster: ClusterFacts?

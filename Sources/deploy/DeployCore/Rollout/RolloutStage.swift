@@ -17,7 +17,7 @@ public struct RolloutStage: Equatable, Sendable {
     static func stages(_ survey: RolloutSurvey) -> [RolloutStage] {
         let running = survey.pending.filter(survey.isRunning)
         let stopped = survey.pending.filter { !survey.isRunning($0) }
-        // Stopped daemons serve nobody, and may need each other to form a quorum.
+        // Stopped daemons serve no requests, and may need each other to form a quorum.
         var stages =
             stopped.isEmpty
             ? [] : [RolloutStage(hosts: Set(stopped.map(\.host)).sorted(), batches: [stopped])]

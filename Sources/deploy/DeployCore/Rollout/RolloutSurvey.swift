@@ -5,7 +5,6 @@ struct RolloutSurvey {
 
     let request: RolloutRequest
     let topology: Topology
-    /// Without unreachable hosts.
     let hosts: [String: HostFacts]
     let cluster: ClusterFacts?
     /// The hosts that lack the requested packages.

@@ -20,7 +20,6 @@ public enum DaemonRole: String, CaseIterable, Sendable {
 extension Topology {
     public struct Daemon: Equatable, Sendable {
         public var role: DaemonRole
-        /// Its name in the cluster.
         public var name: String
         /// Data directories: one per disk for a node, one for a controller, none for a router.
         public var disks: [String]
@@ -67,7 +66,6 @@ extension Topology {
 
         public var usesEtcd: Bool { settings["metadata"] == "etcd" }
 
-        /// The port that it listens on.
         public func port(_ port: Port) -> UInt16 {
             if let address = address("listen", port) { return address.port }
             switch role {

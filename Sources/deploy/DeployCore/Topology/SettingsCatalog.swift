@@ -1,8 +1,7 @@
 // The settings that a topology file may name.
 import SettingsCore
 
-/// A copy of the daemons' declarations, because kvctl does not link the daemons. A test keeps it
-/// current.
+/// A copy of the daemons' setting declarations, since kvctl does not link them. A test checks it.
 public enum SettingsCatalog {
     public static func settings(of role: DaemonRole) -> [Setting] {
         switch role {

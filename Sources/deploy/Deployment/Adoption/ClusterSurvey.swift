@@ -5,7 +5,7 @@ import DeployCore
 import KVBase
 import TopologyFile
 
-/// The fleet's hosts are named after their SSH destinations.
+/// Inspects an installed cluster. The fleet's hosts are named after their SSH destinations.
 public struct ClusterSurvey {
     private let fleet: Fleet
 

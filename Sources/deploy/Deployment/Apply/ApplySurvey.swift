@@ -5,7 +5,7 @@ import DeployCore
 import KVBase
 
 struct ApplySurvey {
-    /// With the backup settings that the cluster's version understands.
+    /// The topology, with the backup settings that the cluster's version understands.
     private(set) var topology: Topology
     private(set) var observed: ApplyObservation
     /// Also reaches the controllers that were removed from the file.
@@ -84,7 +84,7 @@ struct ApplySurvey {
 }
 
 extension ClusterCalls {
-    /// Without settings and users. Throws `unhealthy` if no controller is active.
+    /// Returns members without settings and users. Throws `unhealthy` if no controller is active.
     func members() throws(DeployError) -> ClusterConfiguration {
         let status = try view("status", as: StatusView.self)
         guard status.controllers.contains(where: \.acting) else {

@@ -90,7 +90,7 @@ public struct ClusterApply {
         return try survey.calls.facts()
     }
 
-    /// Of the CA that signs; it arrives over SSH, so a login can trust it.
+    /// Returns the signing CA's fingerprint. It arrives over SSH, so a login can trust it.
     public func fingerprint() throws(DeployError) -> String? {
         try survey.calls.call("security status")["authorities"].elements
             .first { $0["phase"] == "signing" }?["fingerprint"].string

@@ -6,7 +6,8 @@ import KVBase
 import OperatorClient
 import Synchronization
 
-/// This needs no login and no route to the cluster besides SSH. The remote kvctl may be as old as 0.3.
+/// Calls the cluster by running kvctl, possibly as old as 0.3, on a controller's host. This needs
+/// no login, and no route besides SSH.
 ///
 /// A call moves on to the next host if its outcome is unknown, so it must be safe to repeat.
 public final class ClusterCalls: Sendable {

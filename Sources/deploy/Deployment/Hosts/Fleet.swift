@@ -5,7 +5,7 @@ import KVBase
 import Synchronization
 import Threads
 
-/// An unreachable host is not an error until its session is needed.
+/// The SSH sessions to all hosts. An unreachable host is an error only once it is needed.
 public final class Fleet: Sendable {
     private final class Sessions: Sendable {
         let byName = Mutex<[String: Result<HostSession, DeployError>]>([:])
@@ -39,7 +39,7 @@ public final class Fleet: Sendable {
 
     deinit { close() }
 
-    /// Sorted.
+    /// The names of the reachable hosts, sorted.
     public var reachable: [String] { sessions.open.map(\.name) }
 
     /// The hosts that could not be reached, or whose connection was lost since.

@@ -4,7 +4,8 @@ import DeployCore
 import Glibc
 import KVBase
 
-/// Relies on the file names, `NAME_VERSION_ARCHITECTURE.deb`. Hosts check them against the contents.
+/// A directory of packages named `NAME_VERSION_ARCHITECTURE.deb`. Hosts check the names against the
+/// contents.
 struct PackageDirectory: Sendable {
     private struct File {
         var path, name, version, architecture: String

@@ -3,7 +3,8 @@
 import DeployCore
 import KVBase
 
-/// Files from apt are kept too: a repository may have dropped the old version by the time of a rollback.
+/// The package files kept on a host for rollbacks. Those from apt are kept too, since a repository
+/// may drop old versions.
 public struct PackageStore {
     private static let root = HostPaths.deployment + "/packages"
     private static let timeout = Nanoseconds.seconds(1_800)
@@ -38,7 +39,6 @@ public struct PackageStore {
         "\(root)/\(build.id)/\(name).deb"
     }
 
-    /// Installs packages of the distribution.
     public func installFromApt(_ names: [String]) throws(DeployError) {
         guard !names.isEmpty else { return }
         try run("install \(names.joined(separator: ", "))", "apt_install -- \(names)")

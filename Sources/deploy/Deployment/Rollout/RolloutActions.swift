@@ -8,7 +8,7 @@ struct RolloutActions: Sendable {
     let fleet: Fleet
     let calls: ClusterCalls
     let request: RolloutRequest
-    /// As they were when the plan was made.
+    /// The hosts' facts as they were when the plan was made.
     let hosts: [String: HostFacts]
 
     func run(_ action: Rollout.Action) -> RolloutObservation {

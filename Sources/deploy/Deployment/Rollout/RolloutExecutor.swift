@@ -17,7 +17,7 @@ public struct RolloutExecutor: Sendable {
         (self.topology, self.fleet, self.calls) = (topology, fleet, calls)
     }
 
-    /// The reachable ones.
+    /// Gathers the facts of the reachable hosts.
     public func inspectHosts() throws(DeployError) -> [String: HostFacts] {
         try fleet.all(topology.hosts.map(\.name).filter(fleet.reachable.contains)) {
             (session) throws(DeployError) in

@@ -28,7 +28,8 @@ public struct CommandResult: Sendable {
     }
 }
 
-/// Concurrent calls run one after another. A lost session is never reopened, because its lock is gone.
+/// A root session on one host, which runs calls one after another. A lost session is never
+/// reopened, because its lock is gone.
 public final class HostSession: Sendable {
     /// Allowed for sending a request, and again for receiving its response.
     private static let transferTime = Nanoseconds.seconds(90)

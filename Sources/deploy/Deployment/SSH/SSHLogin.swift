@@ -120,6 +120,5 @@ struct SSHLogin: Sendable {
 }
 
 extension Nanoseconds {
-    /// Rounded up.
     var wholeSeconds: UInt64 { (millisecondsRoundedUp + 999) / 1_000 }
 }

@@ -5,7 +5,7 @@ import Glibc
 import KVBase
 import Threads
 
-/// For one thread at a time. The program must ignore SIGPIPE.
+/// A running `ssh` process, for one thread at a time. The program must ignore SIGPIPE.
 final class SSHProcess: @unchecked Sendable {
     enum Interruption: Error {
         case closed

@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// Runs as root under `set -euo pipefail`, with `LC_ALL=C` and umask 022. `$RK_STATE` is
-/// `HostPaths.deployment`, and `$RK_SESSION` is a private directory in memory that is removed with the
-/// session.
+/// A shell script that runs as root under `set -euo pipefail`, with `LC_ALL=C` and umask 022.
+/// `$RK_STATE` is `HostPaths.deployment`, and `$RK_SESSION` is a private directory in memory that
+/// is removed with the session.
 ///
 /// Interpolate outside quotes only. The source is not on any command line, but the arguments of the
 /// programs that it starts are, so pass secrets as input.

@@ -4,8 +4,8 @@ import CUV
 import Glibc
 import KVBase
 
-/// Tries addresses in turn: the next one as soon as one is refused, and after a short wait beside one that
-/// stays silent. The first socket that stands is kept, the others are closed.
+/// Tries addresses in turn: the next one at once after a refusal, or in parallel after a short
+/// silence. The first socket that connects is kept, and the others are closed.
 final class AddressSearch {
     /// How long one address is waited for alone.
     private static let patience = Nanoseconds.milliseconds(250)
@@ -30,7 +30,7 @@ final class AddressSearch {
         timer = driver.loop.schedule(after: .zero) { [weak self] in self?.tryNext() }
     }
 
-    /// Lets go of everything. Idempotent.
+    /// Cancels the search and releases its sockets. It is idempotent.
     func end() {
         completion = nil
         timer?.cancel()
@@ -76,7 +76,7 @@ final class AddressSearch {
     }
 }
 
-/// One socket on its way to one address.
+/// One socket's attempt to connect to one address.
 private final class ConnectAttempt: LoopHandle {
     private var completion: ((ConnectAttempt, Int32) -> Void)?
 

@@ -9,10 +9,10 @@ import Synchronization
 public enum AddressOrder {
     private static let isIPv4First = Atomic(false)
 
-    /// Others know a daemon by the address from which it comes. One that listens on IPv4 only has to come by that.
+    /// Peers identify a daemon by its source address, so one that listens only on IPv4 must use it.
     public static func putIPv4First() { isIPv4First.store(true, ordering: .relaxed) }
 
-    /// `addresses`: in the order of the system.
+    /// `addresses` is in the order that the system returned.
     static func sorted(_ addresses: [sockaddr_storage]) -> [sockaddr_storage] {
         guard isIPv4First.load(ordering: .relaxed) else { return addresses }
         return addresses.filter { $0.ss_family == AF_INET }

@@ -6,7 +6,7 @@ import KVBase
 
 final class UVLoop: LoopDriver {
     let uv: UnsafeMutablePointer<uv_loop_t>
-    /// Its owner; set once.
+    /// The loop that owns this driver. It is set once.
     unowned var loop: EventLoop!
     private(set) var isClosed = false
     private let prepare: UnsafeMutablePointer<uv_prepare_t>

@@ -4,7 +4,7 @@ import CUV
 import Glibc
 import KVBase
 
-/// Uses `TCP_NODELAY` and keep-alive.
+/// A libuv TCP socket with `TCP_NODELAY` and keep-alive.
 final class UVSocket: LoopHandle, TCPSocket {
     @exclusivity(unchecked) var events: TCPConnection.SocketEvents?
     /// As given to `connect`, for error messages.
@@ -146,7 +146,7 @@ final class UVSocket: LoopHandle, TCPSocket {
     }
 
     func write(_ batch: [ArraySlice<UInt8>]) throws(DatabaseError) {
-        // The pointers outlive the closures: `writing` owns the storage, which nobody mutates.
+        // The pointers outlive the closures: `writing` owns the storage, which is not mutated.
         writing = batch
         let buffers = batch.map { $0.withUnsafeBytes { uv_buf_t($0) } }
         let request = UnsafeMutablePointer<uv_write_t>.allocate(capacity: 1)

@@ -10,7 +10,7 @@ struct HashScan {
     private static let needsParts = DatabaseError(
         .tooLarge, "the hash is too large to scan at once")
 
-    /// More would probably exceed the limit of a reply, after holding the event loop in vain.
+    /// More fields would probably exceed the reply limit, after blocking the event loop in vain.
     private static let atomicFieldsMax = 100_000
 
     private let request: ScanRequest

@@ -6,7 +6,7 @@ import RedisCommands
 import ValueCore
 
 extension LeaderCommand {
-    /// Scans of all keys throw.
+    /// Adapts a router's command for leaders. Scans of all keys throw when they run.
     public init(adapting definition: DataCommand) {
         self.init(definition.spec) { (command, evaluation) throws(DatabaseError) in
             let definition =

@@ -115,7 +115,7 @@ struct RecordOperations {
         try reply(result)
     }
 
-    /// That of argument 2.
+    /// Returns the field that argument 2 names.
     private func namedField() throws(DatabaseError) -> HashField? {
         let value = try store.value(of: key)
         if let value, value.kind == .pagedHash {

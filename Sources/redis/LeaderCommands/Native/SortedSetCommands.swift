@@ -62,7 +62,7 @@ enum SortedSetCommands {
     private struct AddOptions {
         private(set) var increments: Bool
         private(set) var countsChanges = false
-        /// Of the first score.
+        /// The position of the first score among the arguments.
         private(set) var start = 2
         private var ifAbsent = false
         private var ifPresent = false

@@ -16,7 +16,7 @@ struct StreamRead {
             try StreamRead(command).run(command, evaluation)
         })
 
-    /// Their IDs follow them, in the same order.
+    /// The positions of the keys. Their IDs follow them, in the same order.
     private var keys = 0..<0
     private var limit = Int.max
     private var timeout: Nanoseconds?

@@ -4,7 +4,8 @@ import KVBase
 import LeaderCommands
 import ValueCore
 
-/// Waking is only a hint: the router then sends the command again. A lost hint costs time, never an element.
+/// The clients that wait in blocking commands. Waking is only a hint for the router to resend the
+/// command, so a lost one costs time, never an element.
 public struct BlockedClients<Waiter> {
     /// Unique, and lower for a client that has been blocked longer.
     public struct Ticket: Hashable, Comparable {

@@ -44,7 +44,7 @@ public struct Program: Sendable {
     public var rules: [AccessRule]?
     public var watched: [WatchedKey] = []
     public var blocking: Blocking?
-    /// In RESP.
+    /// The commands, encoded in RESP.
     public var commands: Bytes = []
 
     public init(version: RESPVersion) { self.version = version }

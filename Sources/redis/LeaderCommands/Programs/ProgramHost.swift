@@ -30,14 +30,14 @@ public protocol ProgramHost: AnyObject {
     /// Whether the key is still as WATCH found it.
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool
     func nextRandom() -> UInt64
-    /// Below those of the program's effects.
+    /// Returns a sequencer below those of the program's effects.
     func nextSequencer() -> Sequencer
     /// Nil unless the record's last write is applied.
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer?
 }
 
 public protocol ScriptEngine: AnyObject {
-    /// In 20 bytes.
+    /// Returns the SHA-1 digest, in 20 raw bytes.
     func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
     /// The compile error, if any.
     func check(_ source: UnsafeRawBufferPointer) -> String?

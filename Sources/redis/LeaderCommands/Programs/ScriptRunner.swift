@@ -11,7 +11,7 @@ final class ScriptRunner {
     /// What holds for all calls of one script.
     private struct Scope {
         var isReadOnly: Bool
-        /// That of the first declared key.
+        /// The hash slot of the first declared key.
         var slot: UInt16?
     }
 
@@ -27,7 +27,7 @@ final class ScriptRunner {
     private lazy var evaluation = Evaluation(
         store: workspace, version: .two, largeHashes: program.largeHashes)
     private var messages: [ProgramResult.Message] = []
-    /// Of the messages that were not taken yet.
+    /// The size of the published messages that were not taken yet.
     private(set) var messageBytes = 0
 
     init(

@@ -15,7 +15,6 @@ struct ScriptStore {
     let workspace: Workspace
     let engine: any ScriptEngine
 
-    /// Runs a subcommand of SCRIPT.
     func run(_ command: ParsedCommand, into reply: inout RESPWriter) throws(DatabaseError) {
         if command.argument(1, is: "LOAD"), command.count == 3 {
             reply.bulk(try load(command[2]))

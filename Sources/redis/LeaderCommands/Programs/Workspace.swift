@@ -29,7 +29,7 @@ final class Workspace: RecordStore {
     /// What a lookup in the engine costs beside its bytes, and what a repeated one costs.
     private static let lookupBytes = 1_024
     private static let repeatBytes = 96
-    /// Of a record in the log, beside its key and content.
+    /// The size of a record in the log, besides its key and content.
     private static let overheadBytes = 48
 
     private static let readsTooMuch = DatabaseError(
@@ -51,7 +51,7 @@ final class Workspace: RecordStore {
     /// Once set, the whole unit must be discarded, even if a script catches the error.
     private(set) var failure: DatabaseError?
     private(set) var hasUnloggedExpiry = false
-    /// One that has not expired, and that the program has not made itself.
+    /// Whether a paged hash was read that has not expired, and that the program did not create.
     private(set) var hasFoundPagedHash = false
 
     /// The reads that found no page while the host was obstructed, and how many of them were the first of their page.
@@ -67,7 +67,7 @@ final class Workspace: RecordStore {
     private var undo: [(key: HashedBytes, entry: Entry?)] = []
     private var unit = 0
     private var usage = Usage()
-    /// Of the units before this one.
+    /// The bytes changed by the units before this one.
     private var earlierChangedBytes = 0
     private var hidesPagedValues = false
 

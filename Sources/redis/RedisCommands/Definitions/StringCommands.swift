@@ -218,7 +218,7 @@ enum StringCommands {
         /// KEEPTTL or PERSIST.
         var fixed: Lifetime?
         var unit: ExpiryUnit?
-        /// Of the number that `unit` is for.
+        /// The position of the number to which `unit` applies.
         var place = 0
 
         func lifetime(
@@ -263,7 +263,7 @@ enum StringCommands {
     }
 }
 
-/// The part of a value that GETRANGE names: both ends are in it, and count from the end when negative.
+/// The part of a value that GETRANGE names. Both ends are inclusive, and may count from the end.
 struct ByteRange: Equatable {
     var first: Int64
     var last: Int64

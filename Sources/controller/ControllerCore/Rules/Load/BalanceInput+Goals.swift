@@ -88,7 +88,8 @@ extension BalanceInput: GoalSource {
         return division
     }
 
-    /// The cut after which a hot key or an appending writer shares its group with fewer requests.
+    /// Returns the split after which a hot key or an appending writer shares its group with fewer
+    /// requests.
     private func separate(_ pattern: LoadPattern, _ load: ShardLoad, _ cuts: ShardCuts)
         -> ShardDivision.Cut?
     {

@@ -31,7 +31,8 @@ struct BalanceRule: Rule {
     private(set) var balancer = Balancer(firstCheckID: 0)
     private var evaluatedAt: Instant?
     private var hasStepEnded = false
-    /// Since when load has been uneven that only existing groups may take, so that an empty one is worth keeping.
+    /// Since when there has been an imbalance that only existing groups may absorb, which makes an
+    /// empty group worth keeping.
     private var unevenSince: Instant?
     private var scope = CopyScope.everything
     private var schedule = GoalSchedule()
@@ -42,7 +43,7 @@ struct BalanceRule: Rule {
     private var announced: UInt64?
     private var proposed = SortedRecords<GroupID, Proposed>()
 
-    /// Load that a set `split.rate` allows is no overload, and the groups above it are reported as hot.
+    /// Load within an explicit `split.rate` is no overload. Groups above it are reported as hot.
     var overloads: [Overload] {
         balancer.overloads.filter {
             $0.obstacle == .allNodesBusy

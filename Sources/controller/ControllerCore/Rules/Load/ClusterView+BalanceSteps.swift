@@ -80,7 +80,7 @@ extension ClusterView {
             + (step.load.requests > 0 ? ", in \(requests) requests/s" : "")
     }
 
-    /// `node-1 carries 290 % of its share of the load`.
+    /// Returns text such as `node-1 carries 290 % of its share of the load`.
     func describe(_ load: NodeLoad) -> String {
         "\(name(load.id)) carries \(load.imbalance / 10) % of its share of the load"
     }

@@ -7,7 +7,7 @@ import ShardCore
 struct GoalSchedule: Sendable {
     private static let copyInterval = Nanoseconds.seconds(10)
     private static let spaceInterval = Nanoseconds.seconds(5)
-    /// Choosing a shard by its size walks over all of them, so it is done rarely.
+    /// Choosing a shard by size scans all shards, so it is done rarely.
     private static let bytesInterval = Nanoseconds.seconds(600)
 
     // Both for look-up only.
@@ -16,10 +16,10 @@ struct GoalSchedule: Sendable {
     /// When an operator last moved a leader or a replica. More may follow.
     private var arrangedAt = Instant.origin
     private var areLeadersEven = false
-    /// A step for space makes the map of space outdated, so each map gets one search.
+    /// Each step makes the disk space map outdated, so each map gets only one search.
     private var isSpaceSearchDue = false
 
-    /// Whether even an idle cluster must be looked at.
+    /// Whether the goals must be evaluated even if the cluster is idle.
     func hasWork(now: Instant) -> Bool {
         !areLeadersEven || isSpaceSearchDue || now >= dueAt[.replicaCount] ?? .origin
     }
@@ -65,8 +65,8 @@ struct GoalSchedule: Sendable {
         }
     }
 
-    /// Notes how a search ended. Returns whether the operator is to be told that the goal is blocked. Waiting out
-    /// `rebalance.quiet` once is normal.
+    /// Records how a search ended, and returns whether to tell the operator that the goal is
+    /// blocked. Waiting out `rebalance.quiet` once is normal.
     mutating func finishTurn(_ goal: GoalName, isBlocked: Bool, in cluster: any ClusterView) -> Bool
     {
         if goal == .leaderCount {

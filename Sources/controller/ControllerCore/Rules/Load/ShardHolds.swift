@@ -4,11 +4,11 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Valid for one evaluation.
+/// Explains why a shard must not be split or moved yet. It is valid for one evaluation.
 struct ShardHolds {
     private let cluster: any ClusterView
     private var changes: ChangeHistory
-    /// Either rule could repeat what an operator stopped the other from doing.
+    /// The operations that an operator stopped. Neither rule may repeat those of the other.
     let stops: [OperationRecord]
 
     /// `changes` end the cooldowns that follow automatic operations.
@@ -18,7 +18,7 @@ struct ShardHolds {
         stops = [.hotShard, .rebalance].flatMap { cluster.stops(of: $0, now: cluster.now) }
     }
 
-    /// For `split.rate`, whose cooldowns no change of load ends.
+    /// The holds for `split.rate`, whose cooldowns do not end when the load changes.
     var withFullCooldowns: ShardHolds {
         var holds = self
         holds.changes = ChangeHistory()

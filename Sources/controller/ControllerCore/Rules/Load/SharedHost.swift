@@ -4,10 +4,11 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Every further group makes write batches smaller, and on one host brings no further processors. That pays off only
-/// if a node is limited by its request thread. The host's own utilization is no guide: it includes other programs.
+/// Holds shards back when nodes share a host, where another group shrinks write batches and adds no
+/// CPUs. A move then helps only a node that is limited by its request thread. Host utilization is
+/// no guide, since it includes other programs.
 struct SharedHost: Sendable {
-    /// The first step relieves the thread, and the others should still follow.
+    /// How long a limit is remembered, so that further steps follow the one that relieves it.
     private static let memory = Nanoseconds.seconds(60)
 
     private var saturatedUntil = Instant.origin
@@ -15,7 +16,7 @@ struct SharedHost: Sendable {
 
     mutating func observe(_ cluster: any ClusterView) {
         let nodes = cluster.nodes.elements.lazy.filter { !$0.record.isSpare && $0.isLive }
-        // Below level 6 nodes do not report their CPU time.
+        // Below format version 6 nodes do not report their CPU time.
         guard cluster.level >= .loadReports, cluster.runtime.explicit(.splitRate) == nil,
             let host = nodes.first.flatMap(Self.host),
             nodes.allSatisfy({ Self.host(of: $0) == host })

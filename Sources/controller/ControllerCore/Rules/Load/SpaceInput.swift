@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 struct SpaceInput {
-    /// Sums of many groups must not overflow.
+    /// Caps each size, so that sums over many groups cannot overflow.
     private static let bytesMax: UInt64 = 1 << 50
 
     private let cluster: any ClusterView
@@ -106,6 +106,6 @@ extension Placement {
 }
 
 extension ClusterView {
-    /// At most a few seconds old.
+    /// The map of disk space, which is at most a few seconds old.
     var space: SpaceMap { rules.balancing.balancer.space }
 }

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 struct StepAdmission {
-    /// With the copies admitted so far; nil before the first.
+    /// The placement candidates, counting the copies admitted so far. Nil before the first.
     private var places: ReplicaPlacer?
 
     /// Reserves room for the step's copy. Only relief for a busy node may copy while an outage stops repair.

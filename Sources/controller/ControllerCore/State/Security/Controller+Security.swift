@@ -11,7 +11,7 @@ struct PendingSecurityWork: Sendable {
         case certify(CertificateRequest)
         case asked(SecurityRequest)
         case step(Security.Step)
-        /// What daemons go by already.
+        /// Adopts a state that daemons already use.
         case found(SecurityState)
         case shown([CertificateHolder])
         case tidy
@@ -19,7 +19,7 @@ struct PendingSecurityWork: Sendable {
 
     typealias Answer = (request: RequestID, result: Result<CertificateGrant?, DatabaseError>)
 
-    /// Somebody asked for the certificate of a name that another one holds.
+    /// A request for a certificate under a name that belongs to another key.
     struct Rival: Sendable {
         var identity: Identity
         var address: String
@@ -27,33 +27,33 @@ struct PendingSecurityWork: Sendable {
     }
 
     var waiting: [(request: RequestID?, work: Work, since: Instant)] = []
-    /// On their way to the store, in that order, each with what is answered then.
+    /// The states being stored, in order, each with the responses to send once it is durable.
     var storing: [(next: Security, answers: [Answer])] = []
     var members: [SecurityMember] = []
     var rivals: [Rival] = []
-    /// All daemons are ready for the next step since then.
+    /// Since when all daemons have been ready for the next step.
     var readySince: Instant?
-    /// An authority is being exchanged since then, as far as this controller has seen.
+    /// Since when this controller has seen a CA rotation in progress.
     var exchangeSince: Instant?
     var tidyAt: Instant = .origin
-    /// What the cluster was founded with, until it can be stored.
+    /// The state with which the cluster was founded, until it can be stored.
     var founded: SecurityState?
 
-    /// Who waits for an answer.
+    /// The requests that wait for a response.
     var requests: [RequestID] {
         waiting.compactMap(\.request) + storing.flatMap(\.answers).map(\.request)
     }
 }
 
 extension Controller {
-    /// For a new cluster to rise; less than operators' tools wait for an answer.
+    /// How long a request waits for a new cluster's format upgrade. Operator tools wait longer.
     private static let foundingPatience = Nanoseconds.seconds(4)
-    /// A daemon has what it has taken on its disk by then.
+    /// A daemon has written an adopted state to its disk within this time.
     private static let settling = Nanoseconds.seconds(5)
-    /// Daemons come back to a controller that has just taken over.
+    /// Daemons reconnect to a newly active controller within this time.
     private static let securityGrace = Nanoseconds.seconds(10)
     private static let tidyInterval = Nanoseconds.seconds(3_600)
-    /// Who is refused asks again each minute.
+    /// A refused requester retries every minute, so older requests are forgotten.
     private static let rivalMemory = Nanoseconds.seconds(180)
     private static let rivalsMax = 100
 
@@ -61,12 +61,12 @@ extension Controller {
 
     public var securityMembers: [SecurityMember] { desk.members }
 
-    /// What daemons go by. That of a new cluster is stored some seconds later.
+    /// The state that daemons use. In a new cluster it is stored only some seconds later.
     public var securityInForce: SecurityState {
         security.state.number == 0 ? desk.founded ?? security.state : security.state
     }
 
-    /// Daemons renew their certificates within some minutes.
+    /// A CA rotation is overdue after this time, since daemons renew within minutes.
     private static let exchangePatience = Nanoseconds.seconds(600)
 
     /// Whether a CA rotation is overdue.
@@ -74,7 +74,7 @@ extension Controller {
         desk.exchangeSince.map { now - $0 > Self.exchangePatience } ?? false
     }
 
-    /// Names for which a certificate was asked that another one holds, and where from.
+    /// The identities that were requested with a different key, and where the requests came from.
     public func rivals(now: Instant) -> [(identity: Identity, address: String)] {
         desk.rivals.filter { now < $0.at + Self.rivalMemory }.map { ($0.identity, $0.address) }
     }
@@ -98,7 +98,7 @@ extension Controller {
         pumpSecurity(now: now, into: &effects)
     }
 
-    /// Something that nobody waits for.
+    /// Queues work for which no request waits.
     mutating func enqueue(
         _ work: PendingSecurityWork.Work, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -142,8 +142,8 @@ extension Controller {
         return level < .authentication && rise.isFounding && now - since < Self.foundingPatience
     }
 
-    /// What a node's removal is stored with: whoever has its key is out when it is gone, and not a moment later, when another
-    /// controller may act that knows nothing of it. Empty where it has no certificate.
+    /// Returns the revocation to store with a node's removal, or nothing if it has no certificate.
+    /// Storing both together ensures that a failover cannot leave the node's key valid.
     mutating func sendAway(node name: String, now: Instant) -> [MetadataChange] {
         var next = desk.storing.last?.next ?? security
         let identity = Identity(.node, name)
@@ -255,7 +255,7 @@ extension Controller {
         }
     }
 
-    /// It comes again and again: what it was told is noted once.
+    /// Logs a refusal only once, because the requester keeps retrying.
     private mutating func note(
         _ request: CertificateRequest, _ error: DatabaseError, now: Instant,
         into effects: inout ControllerEffects
@@ -278,7 +278,7 @@ extension Controller {
 
     // MARK: By itself
 
-    /// Takes over what is known of the daemons, and takes the next step when all are ready for it.
+    /// Records the daemons' security status, and takes the next step once all are ready.
     mutating func observe(
         _ members: [SecurityMember], now: Instant, into effects: inout ControllerEffects
     ) {
@@ -306,8 +306,8 @@ extension Controller {
 
     // MARK: Founding
 
-    /// Daemons of a new cluster may go by a state that no controller has stored: it is stored with the level from which on
-    /// it can be. One that knows of none has daemons that go by none, unless the metadata lost it.
+    /// Adopts a state that daemons use but the metadata lacks. A new cluster stores it with the
+    /// format upgrade that allows it. State 1 is accepted only while the cluster is being founded.
     mutating func found(
         with state: SecurityState, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -341,7 +341,7 @@ extension Controller {
         }
     }
 
-    /// Nil for what needs no word of its own.
+    /// Describes the request for the decision log. Nil if it needs no entry of its own.
     private static func news(of request: SecurityRequest, _ state: SecurityState) -> String? {
         let byOperator = ": \(OperationRecord.operatorReason)"
         return switch request {
@@ -365,7 +365,7 @@ extension Controller {
 }
 
 extension CertificateRequest {
-    /// How it came by it.
+    /// Describes how the certificate was obtained.
     fileprivate var words: String {
         switch proof {
         case .token(let number, _): "by join token \(hex(number))"

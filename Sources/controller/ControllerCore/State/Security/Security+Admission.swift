@@ -1,12 +1,13 @@
-// Who gets a certificate. A token, and a name, belong to one key: whoever asks again with it gets a certificate again,
-// whatever became of the answers before, and everybody else is told who has it.
+// Decides who gets a certificate. A token and a name belong to one key: a repeated request with
+// that key always succeeds, and any other requester is told who holds the name.
 
 import KVBase
 import SecurityCore
 
 extension Security {
-    /// `isKnown`: a node or controller of this name belongs to the cluster. Throws why there is no certificate, in words for
-    /// whoever asks: `.unauthenticated` when nothing was proven, `.refused` when it is not for him, `.unavailable` when it may be later.
+    /// `isKnown` means that a node or controller of this name is a cluster member. Throws
+    /// `.unauthenticated` without proof of identity, `.refused` if the requester is not entitled,
+    /// and `.unavailable` if a retry may succeed.
     mutating func admit(
         _ request: CertificateRequest, isKnown: Bool, at clock: UInt64
     ) throws(DatabaseError) -> CertificateGrant {
@@ -20,7 +21,8 @@ extension Security {
         guard identity.kind == .user || holder?.isRevoked != true || request.isByToken else {
             throw Self.revoked(identity)
         }
-        // One that was taken out is an admin no more, whoever has its key. By a token one comes before it is added.
+        // A removed controller must not regain admin rights with its key. One that joins by token
+        // is not a member yet.
         guard identity.kind != .controller || isKnown || request.isByToken else {
             throw DatabaseError(
                 .refused,
@@ -41,7 +43,7 @@ extension Security {
         return issue(to: request, holder, signing, at: clock)
     }
 
-    /// Whether `request` comes from somebody else than who has the name: the operator should hear of it.
+    /// Whether `request` claims a name that belongs to another key, which operators should learn.
     func isRival(_ request: CertificateRequest) -> Bool {
         guard request.identity.kind != .user, let holder = certificate(of: request.identity) else {
             return false
@@ -122,13 +124,13 @@ extension Security {
                 )
             }
         }
-        // Not before what is void from now on: who had the name may have been admitted by a clock that is ahead.
+        // Issue above any revocation, as the former holder may have been admitted by a fast clock.
         grant.use = .init(
             identity: identity, key: request.key, at: nextIssue(to: identity, at: clock))
         set(grant)
     }
 
-    /// The metadata may have been restored from before somebody came: then a certificate speaks for itself.
+    /// Restored metadata may predate the holder, in which case the certificate alone is accepted.
     private func checkRenewal(
         _ request: CertificateRequest, _ holder: CertificateHolder?, _ issuedAt: UInt64?
     ) throws(DatabaseError) {
@@ -138,8 +140,8 @@ extension Security {
                 .refused, "user certificates cannot be renewed: \(Self.wayBack(identity))")
         }
         guard let holder else {
-            // A controller with the seal signs for itself: who has another certificate and no key that is known here may
-            // have it by a seal that was stolen.
+            // A controller with the root secret signs for itself, so a controller certificate with
+            // an unknown key may come from a stolen secret.
             guard let issuedAt, identity.kind != .controller else {
                 throw DatabaseError(
                     .unauthenticated,
@@ -194,7 +196,7 @@ extension Security {
             end: clock + life, authority: signing.number)
         next.revokedThrough = revokedThrough(identity)
         if let holder, identity.kind != .user, holder.key != request.key, !holder.isRevoked {
-            // Who had the name is out from now on.
+            // Revoke the name's former holder.
             next.revokedThrough = holder.issuedAt
             revoke(identity, through: holder.issuedAt)
         }
@@ -204,12 +206,12 @@ extension Security {
             validity: Int64(clock - min(clock, Self.clockSlack)) / 1_000...Int64(next.end) / 1_000)
     }
 
-    /// Above all that was issued to that identity or is void, whatever the clocks of controllers showed.
+    /// Returns an issue time above all issued or revoked ones of the identity, despite clock skew.
     private func nextIssue(to identity: Identity, at clock: UInt64) -> UInt64 {
         max(clock, max(certificate(of: identity)?.issuedAt ?? 0, revokedThrough(identity)) + 1)
     }
 
-    /// `12 min ago`.
+    /// Formats an age, as in `12 min ago`.
     static func since(_ time: UInt64, _ clock: UInt64) -> String {
         let minutes = (clock - min(clock, time)) / 60_000
         switch minutes {

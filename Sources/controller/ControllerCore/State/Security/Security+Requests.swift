@@ -4,8 +4,8 @@ import KVBase
 import SecurityCore
 
 extension Security {
-    /// Throws why not, in words for the operator, and changes nothing then. `members`: as the
-    /// active controller knows them.
+    /// Applies the request, or throws a message for the operator and changes nothing. `members`
+    /// lists the daemons that the active controller knows.
     mutating func carryOut(
         _ request: SecurityRequest, _ members: [SecurityMember], at clock: UInt64
     ) throws(DatabaseError) {
@@ -30,7 +30,7 @@ extension Security {
         case .issue(let grant): try issue(grant)
         case .withdraw(let number): try withdraw(number, at: clock)
         case .revoke(let identity):
-            // Whoever else has the name of a controller is nobody that could be taken out.
+            // A non-member that has a controller's name cannot be removed from the cluster.
             let isMember = members.contains { $0.identity == identity }
             guard identity.kind != .controller || !isMember else { throw stillMember(identity) }
             revoke(identity, at: clock)
@@ -47,7 +47,7 @@ extension Security {
 
     // MARK: Connections
 
-    /// Who would be cut off if proof were required now, with the reason.
+    /// Lists the daemons that would be cut off if authentication were required now, and why.
     public func cutOff(
         _ members: [SecurityMember], at clock: UInt64
     ) -> [(identity: Identity, reason: String)] {
@@ -144,7 +144,7 @@ extension Security {
                     + "\(steps), then rotate the secret: kvctl certs rotate --new-root-secret")
     }
 
-    /// All its certificates are void from now on, and nothing is renewed.
+    /// Revokes all certificates of the identity, which also prevents their renewal.
     mutating func revoke(_ identity: Identity, at clock: UInt64) {
         let holder = certificate(of: identity)
         let through = max(clock, holder?.issuedAt ?? 0, revokedThrough(identity))
@@ -152,7 +152,7 @@ extension Security {
             holder.revokedThrough = through
             set(holder)
         }
-        // Also who is not known here: an authority of the operator's own may have signed for it.
+        // Revoke unknown identities too, since an operator's own CA may have signed for them.
         revoke(identity, through: through)
     }
 
@@ -178,7 +178,7 @@ extension Security {
         self = next
     }
 
-    /// A user who is gone or off is out at once, also with a certificate.
+    /// A deleted or disabled user loses access at once, even with a certificate.
     private mutating func revokeUser(_ name: String, at clock: UInt64) {
         let identity = Identity(.user, name)
         guard var holder = certificate(of: identity), holder.isValid(at: clock) else { return }
@@ -187,7 +187,7 @@ extension Security {
         revoke(identity, through: holder.revokedThrough)
     }
 
-    /// Why no other authority can take over now; nil when one can. `lost`: see `SecurityRequest.exchange`.
+    /// Why the CA cannot be rotated now, or nil. For `lost`, see `SecurityRequest.exchange`.
     public func objectionToExchange(lost: Set<UInt32>) -> DatabaseError? {
         guard let signing = state.signing else {
             return DatabaseError(
@@ -217,7 +217,7 @@ extension Security {
             if let place = state.authorities.firstIndex(where: {
                 $0.phase == .signing && lost.contains($0.number)
             }) {
-                // Nobody can give certificates meanwhile: there is nothing to wait for.
+                // No certificates can be issued in the meantime, so there is nothing to wait for.
                 (state.authorities[place].phase, next.phase) = (.leaving, .signing)
             }
             state.authorities.append(next)

@@ -6,16 +6,16 @@ import SecurityCore
 
 extension Security {
     enum Step: Hashable, Sendable {
-        /// All dial by TLS.
+        /// All daemons start to connect with TLS.
         case dialSecurely
-        /// The authority that comes signs from now on.
+        /// The new CA starts to sign.
         case sign
-        /// Nobody has a certificate of the authority that leaves.
+        /// The old CA is dropped, because none of its certificates is in use.
         case drop
     }
 
-    /// Why a daemon that runs keeps the cluster from its next step, or would be cut off if proof were required; nil
-    /// when it does not.
+    /// Why a running daemon blocks the next step, or would be cut off if authentication were
+    /// required. Nil if neither applies.
     public func obstacle(_ member: SecurityMember, at clock: UInt64) -> String? {
         let isProven = !member.isPlain || member.identity.kind == .node && member.takesTLS
         if member.identity.kind == .controller {
@@ -30,15 +30,16 @@ extension Security {
         return state.dialsSecurely && member.isPlain ? "does not connect over TLS yet" : nil
     }
 
-    /// A controller that runs with the seal signs for itself, and never renews the certificate that it joined with.
+    /// A controller with the root secret signs its own certificate, and never renews its first one.
     public func certificates(inUseBy members: [SecurityMember]) -> [CertificateHolder] {
         let signers = members.filter { $0.identity.kind == .controller && $0.isUp && $0.hasSeal }
             .map(\.identity)
         return certificates.filter { $0.isRevoked || !signers.contains($0.identity) }
     }
 
-    /// Whom an exchange of the authority waits for: daemons that are not ready, and then whoever has a certificate of the
-    /// authority that leaves. One that is away for the first part learns of the next authority by the word of the one before.
+    /// Lists what a CA rotation waits for: daemons that are not ready, and later the holders of the
+    /// old CA's certificates. A daemon that misses the first phase trusts the new CA because the
+    /// old one vouches for it.
     public func missing(
         _ members: [SecurityMember], at clock: UInt64
     ) -> [(identity: Identity, reason: String)] {
@@ -62,7 +63,7 @@ extension Security {
             }
     }
 
-    /// The next step, when all are ready for it.
+    /// Returns the next step, if all daemons are ready for it.
     func step(for members: [SecurityMember], at clock: UInt64) -> Step? {
         guard state.signing != nil, !members.isEmpty else { return nil }
         if state.mode == .accept, !state.dialsSecurely {

@@ -1,24 +1,26 @@
-// Who belongs to the cluster and who may do what: what every daemon is told, and what controllers alone keep.
+// The cluster's members and permissions: the state that every daemon gets, and what only
+// controllers keep.
 
 import KVBase
 import SecurityCore
 
-/// As stored. Changes are made to a copy, which takes its place once they are durable. All times are in milliseconds
-/// since 1970.
+/// The stored security state, tokens and certificate holders. Changes are made to a copy, which
+/// replaces this value once they are durable. All times are in milliseconds since 1970.
 public struct Security: Sendable {
-    /// Lives of certificates. They are valid from an hour before they were issued, for the sake of clocks.
+    /// Certificate lifetimes. Validity starts an hour before issue, to allow for clock skew.
     static let daemonLife: UInt64 = 30 * 86_400_000
     static let userLife: UInt64 = 12 * 3_600_000
     static let clockSlack: UInt64 = 3_600_000
-    /// After its end a token is remembered for so long, to say that it ended.
+    /// An expired token is remembered for this long, so that the refusal can say it expired.
     static let tokenMemory: UInt64 = 7 * 86_400_000
-    /// Certificates that ended longer ago are not renewed: a cluster may be off for a year. Revocations stay as long: a clock
-    /// that is weeks ahead for a while lets nobody in again.
+    /// Certificates can be renewed this long after expiry, since a cluster may be off for a year.
+    /// Revocations are kept as long, so that a clock that jumps weeks ahead readmits no one.
     static let holderMemory: UInt64 = 400 * 86_400_000
-    /// Of the state, which is one record, in etcd too: the rest of what fits is for revocations.
+    /// The size limit of the state, which must fit one etcd record with space left for revocations.
     static let bytesMax = Limits.etcdRecordBytesMax - 256 << 10
     static let grantsMax = 1_000
-    /// Numbers of states that daemons may go by though none was stored: 1 as the cluster was founded, 2 when it was not.
+    /// The highest number of a state that is used without being stored: 1 if the cluster was
+    /// founded with it, and otherwise 2.
     private static let unstoredMax: UInt64 = 2
 
     public private(set) var state = SecurityState()
@@ -34,18 +36,18 @@ public struct Security: Sendable {
 
     // MARK: Reading
 
-    /// Those that can still be used, and those that were used or ended lately, in order of their numbers.
+    /// The usable tokens and those recently used or expired, in order of number.
     public var tokens: [JoinGrant] { grants.values.sorted { $0.number < $1.number } }
 
-    /// Everybody who got a certificate by admission, in order.
+    /// All holders that were issued a certificate through admission, in order.
     public var certificates: [CertificateHolder] {
         holders.values.sorted { $0.identity < $1.identity }
     }
 
     public func certificate(of identity: Identity) -> CertificateHolder? { holders[identity] }
 
-    /// Whether a daemon was sent away and has not come back by a token since: it may run, and nobody takes it. Of those that an
-    /// authority of the operator's own has signed for nothing is known here.
+    /// Whether a daemon was revoked and has not rejoined with a token, so that peers refuse it.
+    /// Certificates from an operator's own CA are unknown here.
     public func isShutOut(_ identity: Identity) -> Bool {
         guard state.dialsSecurely, let signing = state.signing, signing.number > 0 else {
             return false
@@ -54,7 +56,7 @@ public struct Security: Sendable {
             ?? state.revocations.contains { $0.identity == identity }
     }
 
-    /// Whether the record of a daemon has to follow the certificate with which it is connected.
+    /// Whether a daemon's record must be updated to the certificate that it connected with.
     public func isNews(_ identity: Identity, key: Bytes, issuedAt: UInt64) -> Bool {
         let known = certificate(of: identity)
         return issuedAt > known?.issuedAt ?? 0
@@ -63,19 +65,18 @@ public struct Security: Sendable {
 
     func grant(_ number: UInt64) -> JoinGrant? { grants[number] }
 
-    /// Also of somebody whose certificates came from elsewhere; 0 for none.
+    /// The identity's revocation time, even if its certificates came from elsewhere. 0 for none.
     func revokedThrough(_ identity: Identity) -> UInt64 {
         let listed = state.revocations.first { $0.identity == identity }?.through ?? 0
         return max(listed, certificate(of: identity)?.revokedThrough ?? 0)
     }
 
-    /// The number of the next authority.
     public var nextAuthority: UInt32 { (state.authorities.map(\.number).max() ?? 0) + 1 }
 
     // MARK: Changing
 
-    /// Throws `.tooLarge`, and changes nothing, when the state would not fit its record. What makes it smaller is never
-    /// refused: revocations may have taken it beyond the bound.
+    /// Throws `.tooLarge`, and changes nothing, if the state would not fit its record. Shrinking is
+    /// always allowed, because revocations may have taken it over the limit.
     mutating func change(
         _ body: (inout SecurityState) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
@@ -101,14 +102,14 @@ public struct Security: Sendable {
         return writer.count
     }
 
-    /// All certificates of the identity that were issued until then are void.
+    /// Revokes all certificates that were issued to the identity up to `through`.
     mutating func revoke(_ identity: Identity, through: UInt64) {
         state.revocations.removeAll { $0.identity == identity }
         state.revocations.append(Revocation(identity: identity, through: through))
         isStateChanged = true
     }
 
-    /// Takes over what daemons go by already.
+    /// Adopts the state that daemons already use.
     mutating func adopt(_ found: SecurityState) {
         state = found
         isStateChanged = true
@@ -124,8 +125,8 @@ public struct Security: Sendable {
         changedHolders.insert(holder.identity)
     }
 
-    /// Takes note of a certificate that an authority of the cluster has signed elsewhere. A node that
-    /// returned to its earlier data directories shows an older one, whose key must be able to renew again.
+    /// Records a certificate that one of the cluster's CAs signed elsewhere. A node that returned
+    /// to its earlier data directories shows an older one, whose key must be able to renew again.
     mutating func note(_ shown: CertificateHolder, isAdmittedNode: Bool) {
         let known = certificate(of: shown.identity)
         guard isNews(shown.identity, key: shown.key, issuedAt: shown.issuedAt),
@@ -138,7 +139,7 @@ public struct Security: Sendable {
         set(holder)
     }
 
-    /// Forgets what is of no use any more.
+    /// Forgets expired entries.
     mutating func tidy(at clock: UInt64) {
         for grant in tokens where grant.end + Self.tokenMemory < clock {
             grants[grant.number] = nil
@@ -151,7 +152,7 @@ public struct Security: Sendable {
         let isOver = { (revocation: Revocation) in
             revocation.through < clock - min(clock, Self.holderMemory)
         }
-        // Nobody here knows when the certificates of an operator's own authority end.
+        // The expiry of certificates from an operator's own CA is unknown.
         guard !state.hasOperatorsAuthority, state.revocations.contains(where: isOver) else {
             return
         }
@@ -161,10 +162,10 @@ public struct Security: Sendable {
 
     // MARK: Records
 
-    /// As the metadata has the state.
+    /// The key of the security state in the metadata store.
     public static var storeKey: Bytes { StoreKey.security }
 
-    /// Nodes are in the metadata: the cluster is not being founded.
+    /// Records under this prefix show that the cluster has nodes, and so is not being founded.
     public static var nodePrefix: Bytes { StoreKey.nodePrefix }
 
     public static func state(in record: Bytes) throws(DatabaseError) -> SecurityState {
@@ -173,7 +174,7 @@ public struct Security: Sendable {
         }
     }
 
-    /// Reads a record; false when it is none of these.
+    /// Reads one record. Returns false if the key is not a security key.
     mutating func take(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
         if key == StoreKey.security {
             state = try Self.state(in: value)
@@ -193,7 +194,7 @@ public struct Security: Sendable {
         return true
     }
 
-    /// The records of what was changed since this was last asked for. A state that was changed has the next number.
+    /// Returns the records changed since the last call. A changed state gets the next number.
     mutating func takeChanges() -> [MetadataChange] {
         var transaction = MetadataTransaction()
         if isStateChanged {

@@ -8,10 +8,10 @@ public struct CertificateRequest: Hashable, Sendable {
     public enum Credential: Hashable, Sendable {
         /// SHA-256 of the token's secret.
         case token(number: UInt64, secretHash: Bytes)
-        /// The password fits this one of the user's verifiers.
+        /// The password matches this one of the user's verifiers.
         case password(verifier: Bytes)
-        /// `issuedAt`: of a certificate for the same key that an authority of this cluster has signed and that has not
-        /// ended; nil when none was shown.
+        /// `issuedAt` is from a valid certificate of this cluster for the same key, if one was
+        /// shown.
         case renewal(issuedAt: UInt64?)
         case membership
     }
@@ -22,7 +22,7 @@ public struct CertificateRequest: Hashable, Sendable {
     public var proof: Credential
     /// A daemon of this name is connected from the same machine.
     public var isPresent: Bool
-    /// Where it comes from.
+    /// The address from which the request came.
     public var address: String
 
     public init(
@@ -36,7 +36,7 @@ public struct CertificateRequest: Hashable, Sendable {
     }
 }
 
-/// A certificate that may be signed: what is stored of it is durable.
+/// Permission to sign a certificate, whose records are already durable.
 public struct CertificateGrant: Hashable, Sendable {
     public var identity: Identity
     /// The number of the signing CA.
@@ -47,24 +47,24 @@ public struct CertificateGrant: Hashable, Sendable {
     public var validity: ClosedRange<Int64>
 }
 
-/// What an operator asks for.
+/// A security change that an operator requests.
 public enum SecurityRequest: Hashable, Sendable {
     /// Accepts both plaintext and mTLS. Carries the new CA if the cluster has no signing CA yet.
     case accept(CertificateAuthority?)
-    /// No connection without proof. Daemons of these names are not waited for.
+    /// Requires authentication on all connections, without waiting for the named daemons.
     case require(without: [String])
-    /// No proof on any connection.
+    /// Turns authentication off on all connections.
     case open
     case issue(JoinGrant)
-    /// The join token of this number admits nobody.
+    /// Withdraws the join token with this number.
     case withdraw(UInt64)
-    /// All certificates of the identity are void from now on.
+    /// Revokes all certificates of the identity.
     case revoke(Identity)
     /// The revocations of a lost cluster, whose CA this one may share.
     case inherit([Revocation])
     /// Rotates to this CA. `lost`: the numbers of CAs whose keys are lost.
     case exchange(CertificateAuthority, lost: Set<UInt32> = [])
-    /// What the authority that leaves has signed counts no more.
+    /// Ends a CA rotation, so that the old CA's certificates are no longer trusted.
     case endExchange
     case change(user: String, UserChange)
     case removeUser(String)
@@ -73,18 +73,18 @@ public enum SecurityRequest: Hashable, Sendable {
 public struct UserChange: Hashable, Sendable {
     public enum Password: Hashable, Sendable {
         case kept
-        /// A verifier, or none.
+        /// Replaces all password verifiers with this one, or with none.
         case only(Bytes?)
-        /// The newest one stays good as well.
+        /// Adds a verifier, and keeps the newest existing one valid too.
         case beside(Bytes)
-        /// Only the newest stays good.
+        /// Keeps only the newest verifier.
         case newest
     }
 
-    /// There must be none of this name yet; else there must be one.
+    /// If true, the user must not exist yet. Otherwise the user must exist.
     public var isNew: Bool
     public var isEnabled: Bool?
-    /// Nil: as it is. `.some(nil)`: none.
+    /// Nil keeps the role, and `.some(nil)` removes it.
     public var role: OperatorRole??
     /// Each replaces the rule with the same pattern. One without permissions deletes it.
     public var rules: [AccessRule]
@@ -102,11 +102,11 @@ public struct UserChange: Hashable, Sendable {
     }
 }
 
-/// A daemon as the active controller sees it: what a change of the cluster's security waits for.
+/// A daemon's security status, from which the controller decides when a change may proceed.
 public struct SecurityMember: Hashable, Sendable {
     public var identity: Identity
     public var isUp: Bool
-    /// The number of the newest `SecurityState` that it has taken for sure; 0 for none.
+    /// The number of the newest `SecurityState` that it has definitely adopted, or 0.
     public var taken: UInt64
     /// Accepts TLS from other daemons. Trivially true of routers, which no daemon dials.
     public var takesTLS: Bool
@@ -133,7 +133,7 @@ public struct SecurityMember: Hashable, Sendable {
 }
 
 extension SecurityRequest {
-    /// For the decision log.
+    /// Describes it for the decision log.
     var words: String {
         switch self {
         case .accept: "security accept"
