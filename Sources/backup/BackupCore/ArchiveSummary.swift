@@ -1,4 +1,4 @@
-// What a backup amounts to.
+// Summary figures of a data backup.
 
 import KVBase
 import ShardCore

@@ -97,7 +97,7 @@ public struct ChangeTap: Sendable {
     /// Registers a replica that has applied everything up to `position`.
     public mutating func begin(_ group: GroupID, at position: LogPosition) {
         var held = groups[group] ?? beginning(of: group, from: position)
-        // What the last process left on disk may lead further than its engine.
+        // The changes that the last process spooled may reach further than its engine.
         if position.isBehind(held.end) { held.begin(at: position) }
         groups.set(held, for: group)
     }
@@ -308,7 +308,7 @@ public struct ChangeTap: Sendable {
             chosen.append(held)
         }
         guard let first = chosen.first else { return nil }
-        // What others store as a rule is not in one object with what this node has to.
+        // Changes that other nodes normally upload do not share an object with this node's own.
         return load(chosen.filter { ($0.duty == nil) == (first.duty == nil) }.map(\.group))
     }
 

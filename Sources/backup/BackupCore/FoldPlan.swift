@@ -42,7 +42,7 @@ extension Archive {
     public var superseded: Set<String> {
         var names: Set<String> = []
         for set in sets where !set.replaced.isEmpty && !unusable.contains(set.name) {
-            // What was missing before is named by both.
+            // A part that was already missing is named by both sets.
             let missing = set.parts.map(\.name).filter { unusable.contains($0) }
             let known = missing.isEmpty ? [] : sets.filter { set.replaced.contains($0.name) }
             let isWhole = missing.allSatisfy { name in

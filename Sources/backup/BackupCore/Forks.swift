@@ -1,4 +1,4 @@
-// Where a group went on without its majority, and the backup has entries that the group lost by it.
+// Detects where a quorum recovery discarded entries that the backup still has.
 
 import KVBase
 import ReplicationCore

@@ -55,7 +55,7 @@ public struct GroupRun: Hashable, Sendable {
         guard group == next.group, !isSpan, !next.isSpan, before.index <= next.before.index else {
             return nil
         }
-        // What the other one has besides is in this one too.
+        // This run already contains all of the other one.
         if next.through <= through, term(at: next.through) == next.end.term { return self }
         guard next.goesOn(from: end) else { return nil }
         var whole = self

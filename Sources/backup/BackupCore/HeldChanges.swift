@@ -1,4 +1,4 @@
-// What a node has of the changes of one group.
+// The changes of one group that a node holds until they are uploaded.
 
 import KVBase
 import ReplicationCore

@@ -1,4 +1,4 @@
-// What applying a log did to one record: of these a backup consists, besides pages.
+// One change to one record. A backup consists of these changes and of pages.
 
 import KVBase
 

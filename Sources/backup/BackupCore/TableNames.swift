@@ -15,7 +15,7 @@ extension Archive {
     /// Records the tables that exist at `moment`, and ends the lifetime of dropped or renamed ones.
     /// An entry has the latest transaction options that the table had under that name. Returns false if nothing changed.
     public mutating func recordTables(_ present: [Table], at moment: Sequencer) -> Bool {
-        // What was there when the backup began was there before.
+        // Tables that existed when the backup began count as having existed from the start.
         let since = tables.isEmpty ? .zero : moment
         var isNew = false
         var known: Set<TableID> = []

@@ -114,7 +114,7 @@ extension DataArchive {
         in listed: [ObjectID]
     ) throws(DatabaseError) -> (Archive, damaged: Set<String>) {
         var damaged: Set<String> = []
-        // What cannot be read now may be whole.
+        // A catalogue that cannot be read now may still be intact.
         var isPassing = false
         let newest = listed.last { $0.kind == .catalogue }?.name ?? ""
         for id in listed.reversed() where id.kind == .catalogue {

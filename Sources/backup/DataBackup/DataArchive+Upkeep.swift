@@ -100,7 +100,7 @@ extension DataArchive {
         // Nodes that were killed leave half-written files behind.
         try? store.sweep()
         var surplus = Coverage(archive).surplus(before: horizon)
-        // What cannot be read goes when it would not be needed either if it could.
+        // An unreadable object is deleted if it would not be needed even if it were readable.
         if !archive.unusable.isEmpty {
             var whole = archive
             whole.unusable = []

@@ -38,7 +38,7 @@ public struct BackupCatalog: Hashable, Sendable {
 
     /// The revisions that can be restored: from each snapshot as far as unbroken logs lead.
     public var spans: [ClosedRange<Revision>] {
-        // What logs cover without a gap.
+        // The revisions that logs cover without a gap.
         var covered: [ClosedRange<Revision>] = []
         for log in logsByStart {
             if let last = covered.last, log.from <= last.upperBound.next() {
@@ -83,7 +83,7 @@ public struct BackupCatalog: Hashable, Sendable {
     /// The objects that lead to `revision`: a snapshot at or below it, the nearest, then logs without
     /// a gap. Nil when there are none.
     public func path(to revision: Revision) -> [BackupName]? {
-        // What the nearest one does not lead to no older one does.
+        // If the nearest snapshot does not lead there, no older one does.
         guard let snapshot = snapshots.last(where: { $0.to <= revision }) else { return nil }
         var path = [snapshot]
         if snapshot.to == revision { return path }

@@ -57,7 +57,7 @@ extension BackupArchive {
         for _ in 1..<Self.attemptsMax {
             let result = try verify(catalog, progress)
             let now = try self.catalog()
-            // What went meanwhile was not damaged, and what took its place was not seen.
+            // An object deleted meanwhile was not damaged, and its replacement has not been seen.
             if result.findings.isEmpty || catalog.objects.allSatisfy(Set(now.objects).contains) {
                 return result
             }

@@ -1,4 +1,4 @@
-// Where files are that came with the programs.
+// Locates the files that are installed with the programs.
 
 import Glibc
 

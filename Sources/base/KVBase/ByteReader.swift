@@ -102,7 +102,7 @@ public struct ByteReader {
         return T(littleEndian: buffer.loadUnaligned(fromByteOffset: position, as: T.self))
     }
 
-    // What fails is not worth a place in every caller.
+    // The failure path stays out of line, so that it does not enlarge every caller.
 
     @usableFromInline
     func lack(of count: Int) -> DatabaseError {

@@ -1,6 +1,6 @@
 // Writing JSON strings by hand, for the programs that do without Foundation.
 
-/// RFC 8259 strings.
+/// Writes JSON strings as specified by RFC 8259.
 public enum JSONText {
     /// Appends `text` in quotes, with everything escaped that JSON wants escaped.
     public static func append(_ text: String, to bytes: inout Bytes) {

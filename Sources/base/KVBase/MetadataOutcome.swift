@@ -1,4 +1,4 @@
-// What a metadata store answers and what its watches deliver.
+// The errors of a metadata store, and the events that its watches deliver.
 
 /// Why the store did not do what was asked.
 public enum MetadataError: Error, Hashable, Sendable, CustomStringConvertible {

@@ -1,6 +1,6 @@
 // Wall-clock timestamps, used for record expiry times.
 
-/// Whole milliseconds since 1970.
+/// A wall-clock time, in whole milliseconds since 1970.
 public struct Timestamp: Hashable, Comparable, Sendable {
     public var milliseconds: UInt64
     public init(milliseconds: UInt64) { self.milliseconds = milliseconds }

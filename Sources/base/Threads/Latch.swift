@@ -1,4 +1,4 @@
-// What one thread leaves for another.
+// A value that one thread sets and others wait for.
 
 import KVBase
 

@@ -2,9 +2,8 @@
 // decisions depend on, and each node's last report. FleetCore continues from it with simulated
 // nodes.
 //
-// What leaves the controller is listed here by key. No password, key, certificate or token is below
-// any of them. Quorum tables stay out of it, with their groups and shards: FleetCore simulates
-// groups that are led.
+// The records that leave the controller are listed here by key, and include no password, key,
+// certificate or token. Quorum tables are left out, because FleetCore simulates only Raft groups.
 
 import KVBase
 import ShardCore

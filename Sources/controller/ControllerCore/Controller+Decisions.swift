@@ -71,7 +71,7 @@ extension Controller {
     /// Returns the name of the table that a decision concerns, or an empty string.
     private func tableName(_ shard: ShardID, _ operation: OperationID) -> String {
         let record = operations[operation]?.record
-        // What is restored is hidden at first, and a drill's copy for ever.
+        // A restored table is hidden at first, and a drill's copy stays hidden.
         if let restore = record?.restore { return restore.source }
         if let swap = record?.swap { return swap.first.name }
         let table = shards[shard]?.table ?? record?.work?.table

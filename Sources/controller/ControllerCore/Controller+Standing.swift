@@ -1,4 +1,4 @@
-// How a controller comes to act, and how it resigns.
+// How a controller becomes active, and how it resigns.
 
 import KVBase
 import ShardCore

@@ -1,4 +1,4 @@
-// What the controller wants done: the one door out.
+// The effects that the controller asks its runtime to carry out, which are its only output.
 
 import KVBase
 import SecurityCore

@@ -1,4 +1,4 @@
-// What can happen to the controller: the one door in.
+// The events that the runtime feeds to the controller, which are its only input.
 
 import KVBase
 import SecurityCore

@@ -1,4 +1,4 @@
-// What the operator and the engineers may tune in the controller.
+// The controller's tunable timeouts and limits.
 
 import KVBase
 

@@ -1,4 +1,4 @@
-// What leaves with a step, and which answers are awaited: those of the store and of nodes.
+// The output of a controller step, and the responses awaited from the store and from nodes.
 //
 // Map changes, commands and responses are collected during a step and sent at its end, in this
 // order, so that a client always gets the map before its response.

@@ -1,4 +1,4 @@
-// A fleet that goes on with a real cluster.
+// Starts a simulated fleet from a copy of a real cluster.
 
 import ControllerCore
 import KVBase

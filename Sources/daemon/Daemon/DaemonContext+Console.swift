@@ -1,4 +1,4 @@
-// What nodes and controllers have in common when they cannot send a browser to the console.
+// The fallback page of nodes and controllers that cannot send a browser to the console.
 
 import AdminHTTP
 import KVBase

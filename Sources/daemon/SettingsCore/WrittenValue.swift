@@ -30,7 +30,7 @@ public struct WrittenValue {
                 break
             }
             rest.removeFirst()
-            // That of an array, which may have begun lines above.
+            // This bracket closes an array, which may have begun on an earlier line.
             if setting.isList, character == "]", Self.isEnd(rest), !hasOpenBracket { continue }
             if setting.isList, !beginsElement || character == "\\",
                 Self.parts(character, rest, setting)

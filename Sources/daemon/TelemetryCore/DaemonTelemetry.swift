@@ -39,8 +39,8 @@ public struct DaemonSample: Hashable, Sendable {
     public var uptimeMillis: UInt64 { UInt64(report.uptime.millis + age.millis) }
 }
 
-/// Several processes can report under one name: one after the other across restarts, or side by side if routers
-/// keep the default name.
+/// One daemon's reports. Several processes can share its name: one after the other across restarts,
+/// or side by side if routers keep the default name.
 struct DaemonTelemetry: Sendable {
     private static let streamsMax = 64
 

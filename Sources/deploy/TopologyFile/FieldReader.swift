@@ -5,7 +5,7 @@ import SettingsCore
 /// A key with its value.
 typealias Field = YAMLNode.Entry
 
-/// Each accessor returns nil or nothing for a field that is absent, or that it has reported.
+/// Reads typed fields. Accessors return nil or nothing for an absent or invalid field.
 final class FieldReader {
     private static let problemsMax = 50
     /// Other keys may not be empty: that would silently turn off encryption or select the root

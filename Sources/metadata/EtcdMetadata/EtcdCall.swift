@@ -1,4 +1,4 @@
-// What the requests' thread does, and what it answers.
+// The requests that the worker thread sends to etcd, and their results.
 
 import KVBase
 

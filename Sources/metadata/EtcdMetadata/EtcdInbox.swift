@@ -1,4 +1,4 @@
-// What threads that wait for etcd have to say to the owner of a store, which never does.
+// Carries results from the threads that wait for etcd to a store's owner, which never waits.
 
 import Synchronization
 

@@ -189,7 +189,7 @@ struct EtcdMirror {
     private mutating func takePart(
         _ writer: UInt64, _ sequence: UInt64, _ index: Int, _ event: EtcdEvent
     ) {
-        // Those of mutations that are in their places already.
+        // Ignore the parts of mutations that have been applied already.
         guard !event.isDeletion, sequence >= head.sequence else { return }
         if let at = parts.firstIndex(where: { $0.writer == writer && $0.sequence == sequence }) {
             parts[at].parts[index] = event.record.value

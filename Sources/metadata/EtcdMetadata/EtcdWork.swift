@@ -59,7 +59,7 @@ extension EtcdMetadataStore {
                 guard let plan = work.plan else { return }
                 return call(.write(plan.transaction))
             }
-            // Another store's came first.
+            // Another store's mutation came first.
             self.work?.sent = nil
             self.work?.plan = nil
         }
@@ -327,7 +327,7 @@ extension EtcdMetadataStore {
             if case .some(let record) = answer.records.first?.first,
                 let head = try? EtcdHead(record.value), head.sequence >= plan.head.sequence
             {
-                // Whose it is shows when the copy has come to it.
+                // Which store made it shows once the copy has reached it.
                 return see(record)
             }
             work?.sent = nil

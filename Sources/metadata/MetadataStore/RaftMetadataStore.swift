@@ -119,7 +119,7 @@ public final class RaftMetadataStore: MetadataStore {
     public func flush() {
         submit()
         deliver()
-        // What the answers led to.
+        // Submit the requests that the completions have made.
         while !submitted.isEmpty, !isDelivering {
             submit()
             deliver()

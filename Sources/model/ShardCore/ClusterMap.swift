@@ -252,7 +252,7 @@ public struct ClusterMap: Sendable {
             loose.set(LooseShards(activeTables.remove(at: place).index), for: id)
         }
         var shards = loose[id] ?? LooseShards()
-        // Else the copy that is kept would have to be copied before it can change.
+        // Remove it first, or the change would trigger a copy-on-write.
         loose.remove(id)
         for change in changes { shards.take(change) }
         guard let table else {

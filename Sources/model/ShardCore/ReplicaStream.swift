@@ -1,5 +1,5 @@
-// How a backup of the data names what replicas without a leader store. Each has a log of its own, and an order of its own in which
-// a key changed: so each is a group and a table of its own there, its *stream*.
+// How the data backup names the data of quorum replicas. Each has its own log and order of changes,
+// so each appears as its own group and table, called its *stream*.
 
 import KVBase
 

@@ -22,7 +22,8 @@ extension ShardIndex {
             guard let run = nextRun(&rest, ids, &replaced) else { return false }
             runs.append(run)
         }
-        // What was named and not replaced must not be there: it would overlap, or leave a hole.
+        // An id that was named but not replaced must not exist, or it would overlap or leave a
+        // hole.
         replaced.sort()
         let others = Self.difference(ids, replaced).filter { $0 <= highestID }
         guard !contains(anyOf: others) else { return false }
@@ -34,7 +35,7 @@ extension ShardIndex {
 
     /// One change per id, in order of id.
     private static func lastWords(_ changes: [ShardChange]) -> [ShardChange] {
-        // A stable sort, so that the last one of an id is the last word.
+        // The sort is stable, so that the last change of each id wins.
         var words: [ShardChange] = []
         words.reserveCapacity(changes.count)
         for change in changes.sorted(by: { $0.id < $1.id }) {

@@ -1,4 +1,4 @@
-// What became of writes that the former leader of a group does not answer.
+// Asks a new leader for the outcome of writes to which the former leader never responded.
 
 import KVBase
 

@@ -1,4 +1,4 @@
-// What one operation does to the record of a name, whatever kind of value it has.
+// The updates of a Redis key's record, whatever kind of value it has.
 
 import KVBase
 

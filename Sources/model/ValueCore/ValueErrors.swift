@@ -1,4 +1,4 @@
-// What commands are answered that a value does not fit, in the words of Redis, which programs look for.
+// The errors for commands that do not fit a value, in Redis's words, which clients match on.
 
 import KVBase
 

@@ -1,4 +1,4 @@
-// What an update did, and what is answered.
+// The effect of an update, and its response.
 
 import KVBase
 

@@ -72,7 +72,7 @@ final class HandshakeTurns {
             for layer in next { layer.takeTurn() }
             guard next.isEmpty else { return }
         }
-        // Nothing else need begin a turn: those that are half done may be silent.
+        // No other event need start a turn, since the unfinished handshakes may be silent.
         let pause = rest == .zero ? Self.patience : rest
         let due = EventLoop.runningNow() + pause
         guard due < wakesAt else { return }

@@ -3,7 +3,7 @@
 import Glibc
 import KVBase
 
-/// `10.0.0.0/8`, `fd00::/8`, or a single address.
+/// An IP network, such as `10.0.0.0/8` or `fd00::/8`, or a single address.
 public struct HostNetwork: Hashable, Sendable {
     /// The address as IPv6. An IPv4 address is stored in its IPv4-mapped form.
     private let address: Bytes

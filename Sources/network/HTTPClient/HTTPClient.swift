@@ -4,7 +4,7 @@ import CCurl
 import KVBase
 import Synchronization
 
-/// May be used by several threads at once. Connections are kept for later requests.
+/// An HTTP client that several threads may use at once. It keeps connections for reuse.
 public final class HTTPClient: Sendable {
     private let security: HTTPSecurity
     /// Handles that no request uses, each with its open connections.

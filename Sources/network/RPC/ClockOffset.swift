@@ -102,7 +102,7 @@ public final class ClockOffset: Sendable {
             let estimate =
                 state.isFresh(at: now)
                 ? best.origin &+ now.nanoseconds : wallClock &- UInt64(bitPattern: best.offset)
-            // What the round trip explains is no offset: a right clock is not made wrong by a slow answer.
+            // A difference that the round trip explains is no offset, so slow responses do no harm.
             let distance = Int64(bitPattern: estimate &- wallClock).magnitude
             return distance <= min(best.duration, Self.step).count ? wallClock : estimate
         }

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Answered at once with a `Pong`, by the connection itself.
+/// A round-trip probe, to which the connection itself responds at once with a `Pong`.
 public struct Ping: Hashable, Sendable {
     /// The sender's monotonic clock.
     public var sentAt: Instant

@@ -153,7 +153,8 @@ public struct QuorumReplica: Hashable, Sendable {
         for mark in (held?.marks ?? []) + context + [sealed] { clock.observe(mark) }
         let sequencer = clock.issue(1, wallClock: wallClock)
         let record = QuorumRecord(putting: value, sequencer, context: context, over: held)
-        // Two sides of a partition may have come to more: then it may not grow.
+        // Merging two sides of a partition may have exceeded the limit. The record then may not
+        // grow.
         guard record.values.count <= max(QuorumRecord.valuesMax, held?.values.count ?? 0),
             record.values.count == 1
                 || record.byteCount <= max(QuorumRecord.bytesMax, held?.byteCount ?? 0)

@@ -181,7 +181,8 @@ final class BatchAppender {
                     file, $0.baseAddress! + first, Int32($0.count - first), position)
             }
             guard written > 0 else {
-                // Nothing of the batch counts before its sync, so it goes on where it stopped.
+                // Nothing of the batch counts before its sync, so the write can resume where it
+                // stopped.
                 let error = storageError(
                     "write", directory.path(of: segment),
                     errno: written < 0 ? Int32(-written) : EIO)

@@ -52,7 +52,7 @@ public struct LogScrub: Sendable {
             throw storageError("open", path, errno: errno)
         }
         defer { Glibc.close(file) }
-        // What lies in memory is not what is on the disk.
+        // Drop the page cache, so that the check reads the disk itself.
         posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED)
         var status = stat()
         guard fstat(file, &status) == 0 else { throw storageError("stat", path, errno: errno) }

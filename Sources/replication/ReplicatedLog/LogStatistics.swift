@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Counters of the writer; they only rise, except the last two.
+/// The counters of the log's writer. All but the last two only increase.
 public struct LogStatistics: Hashable, Sendable {
     /// Batches written; each is one write and one fdatasync.
     public var batches: UInt64 = 0

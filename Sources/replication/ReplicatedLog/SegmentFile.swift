@@ -58,7 +58,7 @@ struct SegmentDirectory: Sendable {
                 guard StorageFault(errno: code) == .full, reserved > Self.reservedBytesMin else {
                     throw storageError("allocate", temporary, errno: code)
                 }
-                // What the attempt has taken all the same.
+                // Free what the failed attempt has allocated.
                 try check(operations.truncate(file, 0), "truncate", temporary)
                 reserved /= 4
             }

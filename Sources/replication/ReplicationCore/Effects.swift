@@ -1,5 +1,5 @@
-// What a replica wants done: the one door out. The shell carries effects out in the order of the
-// fields below and then calls `removeAll`.
+// The effects of a replica's step, which are its only output. The runtime carries them out in the
+// order of the fields below, and then calls `removeAll`.
 
 import KVBase
 

@@ -1,4 +1,4 @@
-// What can happen to a replica: the one door in.
+// The events that the runtime feeds to a replica, which are its only input.
 
 import KVBase
 

@@ -152,7 +152,7 @@ extension Replica {
         updateRetention(now: now, into: &effects)
         retention.willCompact(log, upTo: limit, tuning: tuning, into: &effects)
         guard limit > log.compacted.index else { return }
-        // What every member holds can go at once; of the rest as much as the bound allows stays.
+        // Entries that every member holds can go at once. Others stay as far as the bound allows.
         var floor = log.compacted.index
         if let followers = leadership?.followers {
             let slowest = followers.reduce(limit) { min($0, $1.match) }

@@ -77,7 +77,7 @@ extension Replica {
     mutating func sendHeartbeats(now: Instant, into effects: inout Effects) {
         let commit = answerable
         let isUnrivalled = isUnrivalled(at: now)
-        // What this leader may have acknowledged by now, it has applied.
+        // This leader has applied every write that it may have acknowledged so far.
         if isUnrivalled { stateAge.learn(now, upTo: applied, applied: applied) }
         leadership?.sendHeartbeats(
             commit: commit, returnsStamps: isUnrivalled, tuning: tuning, now: now, into: &effects)

@@ -1,4 +1,4 @@
-// What connections of a daemon go by: its own certificate, and what the cluster takes.
+// The certificates and security policy that a daemon's connections use.
 
 import Cryptography
 import EventLoop

@@ -1,4 +1,4 @@
-// What can be set of the B+ tree engine.
+// The options of the B+ tree engine.
 
 import StorageAPI
 

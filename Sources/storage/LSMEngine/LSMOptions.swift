@@ -1,4 +1,4 @@
-// What can be set of the LSM engine.
+// The options of the LSM engine.
 
 import CRocksDB
 import CRocksDBExtras
@@ -53,8 +53,7 @@ public struct LSMPacers: Sendable {
     }
 }
 
-/// The options of an LSM engine. The defaults keep an engine's own memory near 100 MiB, plus the
-/// caches.
+/// The defaults keep an engine's own memory near 100 MiB, plus the caches.
 public struct LSMOptions: Sendable {
     /// Refuse to start without the files of an earlier run.
     public var expectExisting = false

@@ -1,4 +1,4 @@
-// What reads of one thread came across, by RocksDB's own counters.
+// The block reads of one thread, from RocksDB's own counters.
 
 import CRocksDB
 

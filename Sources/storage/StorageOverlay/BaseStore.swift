@@ -1,4 +1,5 @@
-// What an engine's overlay lies above: a sorted store on disk that is written to seldom, and much at once.
+// The interface of the sorted on-disk store below an engine's overlay. It is written rarely, in
+// large batches.
 
 import KVBase
 import StorageAPI

@@ -26,9 +26,10 @@ public struct OverlayBounds: Sendable {
     }
 }
 
-/// Threads: `apply`, `get`, `scan`, `readAhead` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache`,
-/// `ahead` and `view`, but for `QuickReader`s; `checkpoint` may run on another thread beside them, `reclaim` and `discard` on a third,
-/// `ingest` on a fourth.
+/// An engine with recent writes in memory above a store on disk. `apply`, `get`, `scan`,
+/// `readAhead` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache`, `ahead`
+/// and `view`, but for `QuickReader`s; `checkpoint` may run on another thread beside them,
+/// `reclaim` and `discard` on a third, `ingest` on a fourth.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct Layers {
         var recent = RecentLayers()
@@ -312,7 +313,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     public final func quickReader() -> (any QuickReader)? {
         let recent = layers.withLock { $0.recent }
-        // Where there is a cache the owner is to meet what that lacks, and keep it.
+        // With a cache, misses go to the owner, which then caches them.
         let store = cache == nil && !wantsReadAhead ? try? base.state() : nil
         return OverlaidQuickReader(recent, cache, store)
     }

@@ -1,4 +1,5 @@
-// What an overlaid engine has at hand: recent writes, cached records, and a store for as long as it is quick.
+// Reads what an overlaid engine can find quickly: recent writes, cached records, and the store
+// while its look-ups are fast.
 
 import KVBase
 import StorageAPI

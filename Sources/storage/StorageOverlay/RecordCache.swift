@@ -1,4 +1,4 @@
-// Records that were read from a store lately, for stores in which a look-up is dear.
+// Caches recently read records, for stores in which a look-up is expensive.
 
 import CPrefetch
 import Glibc

@@ -155,7 +155,7 @@ struct Layout: Sendable {
             .sorted { (level($1), $0) < (level($0), $1) }
     }
 
-    /// The groups with which these nodes lead a large part of the target.
+    /// The groups that these nodes lead, and whose load is a large part of the target level.
     func busyGroups(ledBy leaders: [Int]) -> [GroupID] {
         leaders.flatMap { node in nodes[node].groups.filter { groups[$0].leader == node } }
             .filter { groups[$0].load.leader > target / 4 }.map { groups[$0].id }

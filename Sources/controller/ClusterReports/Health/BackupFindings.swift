@@ -115,7 +115,8 @@ extension ClusterViews {
                     + "objects are not deleted, and names of new tables are not stored",
                 advice: "give every controller the backup settings of the nodes, and restart it")
         }
-        // A new cluster comes to its level by itself, and until then there is nothing to be done.
+        // A new cluster upgrades its format version by itself, so there is nothing to do until
+        // then.
         if controller.level >= .dataBackup, let obstacle = controller.dataBackupObstacle,
             controller.nodes.elements.contains(where: \.isLive)
         {

@@ -125,7 +125,7 @@ extension ClusterViews {
 
     /// `holes` is the result of the latest inspection of the backup.
     func dataBackupGap(_ holes: [BackupHole]) -> DataBackupStatusView.GapLine? {
-        // What one replica lacks others have.
+        // Holes in streams do not count, because other replicas have what one lacks.
         let holes = holes.filter { !$0.table.isStream }
         let tables = Set(holes.map(\.table)).compactMap { controller.tables[$0]?.name }.sorted()
         guard !tables.isEmpty else { return nil }

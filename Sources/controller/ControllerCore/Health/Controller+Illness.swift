@@ -74,7 +74,7 @@ extension Controller {
         } else if isIll == nil, let wasIll {
             nodes.update(id) { $0.unsettledAt = now }
             nodes.update(id) { $0.recoveredAt = now }
-            // Those nominated in place of a leader here that stayed.
+            // Cancel nominations that were meant to replace a leader here, which has stayed.
             for group in node.groups where groups[group]?.leader.node == id { endAttempt(group) }
             decide(
                 "\(node.record.name) is healthy again: good reports for "

@@ -1,7 +1,7 @@
 // The history of load: minutes for a day, quarters of an hour for a month, by keys.
 //
-// Every controller has a copy. Copies exchange what has changed in them, in any order and more than once: of two columns
-// of the same time the fuller one counts, so all come to the same.
+// Every controller has a copy. Copies exchange their changes in any order, possibly repeatedly. Of
+// two columns for the same time the fuller one wins, so all copies converge.
 
 import KVBase
 import ShardCore

@@ -58,7 +58,7 @@ struct HeatSheet {
     /// The load between each position and the next, over all columns. A cell's load is divided
     /// evenly, because its distribution within the cell is unknown.
     private var amounts: [UInt64] {
-        // What comes to the sum at a place, and what goes.
+        // Record the change of the running sum at each position.
         var amounts = [UInt64](repeating: 0, count: order.count)
         for piece in pieces {
             let (part, rest) = piece.shares

@@ -1,4 +1,4 @@
-// What each node served in one minute, or each client asked for, in the form in which it is kept, stored and passed on.
+// One minute's load by node or by client, in the encoding that is kept, stored and exchanged.
 
 import KVBase
 import ShardCore

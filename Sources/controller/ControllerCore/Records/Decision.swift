@@ -1,4 +1,4 @@
-// What the log of decisions holds: what was decided, and what was noticed.
+// The entries of the decision log: what the controller decided, and what it noticed.
 
 import BalanceCore
 import KVBase

@@ -1,5 +1,5 @@
-// What a shard has been through: the memory that keeps rules from undoing each other. Stored with the
-// end of each operation on a shard, so that it survives a change of controller.
+// A shard's history, which keeps rules from undoing each other. It is stored at the end of each
+// shard operation, so that it survives a failover.
 
 import KVBase
 import ShardCore
@@ -48,7 +48,7 @@ extension Controller {
     mutating func keepHistory(
         of record: OperationRecord, now: Instant, in transaction: inout MetadataTransaction
     ) {
-        // What was only proposed did nothing.
+        // A mere proposal changed nothing.
         guard record.isFinished, let work = record.work,
             operations[record.id]?.record.step != .proposed
         else { return }

@@ -22,7 +22,7 @@ public struct TableSwap: Hashable, Sendable {
             table.name = other.name
             // It grants a permission, and permissions belong to names.
             table.isConvertedHash = other.isConvertedHash
-            // They serve the application, which goes on using the name.
+            // These options belong to the application, which keeps using the name.
             (table.colocation, table.transactionScope) = (other.colocation, other.transactionScope)
             if table.colocation?.isDeclared == true { table.colocation?.awaitsReunion = true }
             if isWithPartners(other.id) {

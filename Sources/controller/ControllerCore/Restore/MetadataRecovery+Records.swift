@@ -130,7 +130,7 @@ extension MetadataRecovery {
     private func nextIDs() -> IDAllocators {
         var next = ids
         next.node = jump(Self.idJump, from: max(next.node, (nodes.last?.id.rawValue ?? 0) + 1))
-        // What is left out has its numbers too.
+        // The ids of what is left out must not be reused either.
         let held = holdings.flatMap(\.replicas)
         let lastGroup = (known.elements.map(\.id) + held.map(\.group)).max()
         let lastTable = (tables.elements.map(\.id) + held.flatMap(\.shards).map(\.shard.table))

@@ -194,7 +194,7 @@ extension MetadataRecovery {
                 claims.add(claim, to: holding.shard.id)
             }
         }
-        // Where the group's own word is missing or may be old, the older state has one too.
+        // If the group's own report is missing or may be old, the older state's claim counts too.
         for shard in base.shards where known[shard.group]?.isConfirmed == false {
             guard let table = olderTables[shard.table], table.state == .active else { continue }
             let claim = Claim(
@@ -220,7 +220,7 @@ extension MetadataRecovery {
         }
         let best = serving.max { Self.isWorse($0, $1) }
         guard let owner = best else { return claims.max { Self.isWorse($0, $1) } }
-        // What is not sure and older than what another group has given up is not believed.
+        // Distrust an unconfirmed claim that is older than what another group has given up.
         let newest = claims.max { $0.holding.shard.epoch < $1.holding.shard.epoch }
         if let newest, !owner.isConfirmed, newest.isConfirmed,
             newest.holding.shard.epoch > owner.holding.shard.epoch
@@ -293,7 +293,7 @@ extension MetadataRecovery {
                 // The names were exchanged, so `_keys` has to follow.
                 record.step = .naming
             } else if !record.isFinished {
-                // A backup that holds the record of its own making did keep what it was to keep.
+                // A backup that contains the record of its own operation has evidently succeeded.
                 let isKept = record.kind == .backup
                 record.step = isKept ? .done : .failed
                 record.endedAt = clock

@@ -1,4 +1,4 @@
-// What a node had and has no more, as after one of its disks was exchanged or put back from a copy.
+// Detects replicas that a node has lost, as after a disk was replaced or restored from a copy.
 
 import KVBase
 import ShardCore

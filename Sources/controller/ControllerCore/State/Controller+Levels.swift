@@ -1,4 +1,4 @@
-// Which forms the cluster writes, and how it comes to write newer ones.
+// Which format version the cluster writes, and how it upgrades to newer ones.
 
 import KVBase
 import ShardCore
@@ -123,7 +123,7 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         isRiseOnItsWay = false
-        // Nothing else of it can be stored below its level.
+        // Nothing else of the security state can be stored below its format version.
         let isFounded = level < .authentication && !desk.storing.isEmpty
         rise = next
         effects.append(.levels)

@@ -37,7 +37,7 @@ extension Controller {
                     isAway = true
                 }
             }
-            // Routers hear of a placement when its replicas do, and these all together.
+            // Routers learn of a placement when its replicas do, and those all at once.
             let isNew = !status.isShown && !status.isDropped
             if isNew, there.contains(where: { underWay[$0.node, default: 0] >= Self.commandsMax }) {
                 continue
@@ -81,7 +81,7 @@ extension Controller {
         _ shard: ShardID, _ replica: ReplicaID, _ outcome: CommandOutcome, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        // What was asked before a newer placement says nothing about that one.
+        // An outcome from before a newer placement says nothing about that one.
         let member = owners[shard]?.members.first {
             $0.replica == replica && $0.command == outcome.id
         }

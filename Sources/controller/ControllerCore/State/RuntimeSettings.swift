@@ -512,7 +512,7 @@ struct RuntimeSettings: Sendable {
             try setting.parse(text)
         }
         if case .name = setting.form { next.names[setting] = text }
-        // What was just split must be far from being joined again.
+        // A shard that was just split must be far from being merged again.
         guard next[.mergeBytes] <= next[.splitBytes] / 2 else {
             let (merge, split) = (RuntimeSetting.mergeBytes, RuntimeSetting.splitBytes)
             throw DatabaseError(

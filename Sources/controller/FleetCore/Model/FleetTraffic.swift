@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Forecasts replay what a real cluster reported. The scoreboard generates workloads.
+/// Supplies simulated load. Forecasts replay a real cluster's, and the scoreboard generates it.
 public protocol FleetTraffic {
     /// The controller has published these changes.
     mutating func follow(_ changes: [MapChange])

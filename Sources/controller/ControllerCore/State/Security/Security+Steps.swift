@@ -1,5 +1,5 @@
-// What the cluster's security does by itself, each step once all daemons are ready for it: they change over to TLS, and
-// from one authority to the next.
+// The automatic steps of a security change, each taken once all daemons are ready: the switch to
+// TLS, and the rotation from one CA to the next.
 
 import KVBase
 import SecurityCore
