@@ -1,6 +1,6 @@
 // Writing JSON strings by hand, for the programs that do without Foundation.
 
-/// RFC 8259 strings.
+/// Writes JSON strings as specified by RFC 8259.
 public enum JSONText {
     /// Appends `text` in quotes, with everything escaped that JSON wants escaped.
     public static func append(_ text: String, to bytes: inout Bytes) {
@@ -24,7 +24,6 @@ public enum JSONText {
         bytes.append(UInt8(ascii: "\""))
     }
 
-    /// `text` in quotes, escaped.
     public static func quoted(_ text: String) -> String {
         var bytes: Bytes = []
         append(text, to: &bytes)

@@ -1,8 +1,8 @@
-// What a metadata store answers and what its watches deliver.
+// The errors of a metadata store, and the events that its watches deliver.
 
 /// Why the store did not do what was asked.
 public enum MetadataError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// A comparison did not hold; nothing was changed. The revision the comparison was made at.
+    /// A comparison failed at this revision, and nothing was changed.
     case conditionFailed(at: Revision)
     /// The history asked for is gone; `oldest` is the first revision that can still be watched from.
     case compacted(oldest: Revision)

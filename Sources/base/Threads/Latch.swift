@@ -1,4 +1,4 @@
-// What one thread leaves for another.
+// A value that one thread sets and others wait for.
 
 import KVBase
 
@@ -19,7 +19,6 @@ public final class Latch<Value: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Waits for the value.
     public func wait() -> Value {
         monitor.locked {
             while true {

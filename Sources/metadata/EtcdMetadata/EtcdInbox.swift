@@ -1,8 +1,8 @@
-// What threads that wait for etcd have to say to the owner of a store, which never does.
+// Carries results from the threads that wait for etcd to a store's owner, which never waits.
 
 import Synchronization
 
-/// In order.
+/// An ordered queue of events from other threads.
 final class EtcdInbox<Event: Sendable>: Sendable {
     private let events = Mutex<[Event]>([])
     private let wake: @Sendable () -> Void

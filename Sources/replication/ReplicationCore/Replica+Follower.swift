@@ -59,7 +59,7 @@ extension Replica {
         return true
     }
 
-    /// Bytes from a peer: consecutive indexes, terms that rise and stay within the leader's.
+    /// Validates a peer's entries: indexes are consecutive, and terms never fall or exceed `term`.
     private func isWellFormed(
         _ entries: [LogEntry], after previous: LogPosition, term: Term
     ) -> Bool {
@@ -146,13 +146,13 @@ extension Replica {
         }
     }
 
-    /// Drops what the engine holds durably and no follower is likely to ask for.
+    /// Drops entries that are durable in the engine and that no follower is likely to need.
     mutating func compact(upTo index: LogIndex, now: Instant, into effects: inout Effects) {
         let limit = min(index, min(applied, durability.index))
         updateRetention(now: now, into: &effects)
         retention.willCompact(log, upTo: limit, tuning: tuning, into: &effects)
         guard limit > log.compacted.index else { return }
-        // What every member holds can go at once; of the rest as much as the bound allows stays.
+        // Entries that every member holds can go at once. Others stay as far as the bound allows.
         var floor = log.compacted.index
         if let followers = leadership?.followers {
             let slowest = followers.reduce(limit) { min($0, $1.match) }

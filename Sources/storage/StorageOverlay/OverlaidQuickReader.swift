@@ -1,12 +1,13 @@
-// What an overlaid engine has at hand: recent writes, cached records, and a store for as long as it is quick.
+// Reads what an overlaid engine can find quickly: recent writes, cached records, and the store
+// while its look-ups are fast.
 
 import KVBase
 import StorageAPI
 import Threads
 
 final class OverlaidQuickReader: QuickReader {
-    /// The store is asked while its look-ups have taken no more than this each, and `slack` beside. Slower ones go to the
-    /// owner, who thereby learns to read ahead.
+    /// The store is used while look-ups average at most this, plus `slack`. Slower ones go to the
+    /// owner, which thereby learns to read ahead.
     static let lookUpMax = Nanoseconds.microseconds(5)
     static let slack = Nanoseconds.microseconds(50)
 
