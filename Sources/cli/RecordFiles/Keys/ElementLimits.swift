@@ -10,7 +10,7 @@ public enum ElementLimits {
     /// Of a hash field with its value. Before format version 7, `elementBytesMax` applies instead.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
 
-    /// Whether `entry` is a hash that does not fit one record as stored; see docs/internals/values.md.
+    /// Whether `entry` is a hash that does not fit one record as stored.
     public static func exceedsRecord(_ entry: KeyEntry) -> Bool {
         guard case .hash(let fields) = entry.content else { return false }
         var total = 0
