@@ -150,11 +150,11 @@ released: deps-build ## build the packages of earlier releases from git history,
 	@scripts/install-packages $(DEB_PACKAGES) git libinih-dev libgcrypt20-dev
 	scripts/build-releases "$(RELEASED)"
 
-# Tests that draw what users do, and what happens to them.
-DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.py damaged_files.py \
-    drawn_loads.py passing_troubles.py))
+# Tests that choose the users' commands and the faults at random.
+RANDOMIZED := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.py damaged_files.py \
+    random_loads.py transient_faults.py))
 
-# How long the rounds of `make chaos` take, and what it and `make sessions` draw.
+# How long the rounds of `make chaos` take, and the seed for it and `make test-random`.
 MINUTES ?= 10
 SEED ?= $(shell echo $$RANDOM)
 .PHONY: chaos
@@ -162,9 +162,9 @@ chaos: deps build .build/venv ## two faults at once, again and again, while clie
 	CHAOS_MINUTES=$(MINUTES) RANGEKEEPER_SEED=$(SEED) $(PYTEST) -s -x -m "" --timeout 0 \
 	    $(if $(filter-out 0,$(MINUTES)),Tests/integration/test_upgrade_chaos.py) Tests/integration/test_chaos.py
 
-.PHONY: sessions
-sessions: deps build .build/venv ## drawn sessions, troubles and disasters, the long ones too; SEED=7
-	RANGEKEEPER_SEED=$(SEED) $(PYTEST) -m "" $(DRAWN)
+.PHONY: test-random
+test-random: deps build .build/venv ## randomized sessions, faults and disasters, including the long ones; SEED=7
+	RANGEKEEPER_SEED=$(SEED) $(PYTEST) -m "" $(RANDOMIZED)
 
 .PHONY: lint
 lint: .build/venv ## check the format of all Swift sources, newer Python, and the console's JavaScript
@@ -199,11 +199,11 @@ sim: kvsim ## the simulators; ARGS="cluster --seeds 100" goes to kvsim
 	.build/release/kvsim $(ARGS)
 
 .PHONY: sanitize
-sanitize: deps .build/venv ## Swift tests, hostile bytes and drawn sessions under the address and the thread sanitizer; hours; ARGS="thread --filter ShellTests"
+sanitize: deps .build/venv ## Swift tests, malformed input and randomized sessions under the address and the thread sanitizer; hours; ARGS="thread --filter ShellTests"
 	scripts/sanitize $(ARGS)
 
-.PHONY: mutations
-mutations: deps .build/venv ## put known faults back, one at a time: which of them do the machines find? ARGS="--seconds 60"
+.PHONY: test-mutations
+test-mutations: deps .build/venv ## reintroduce known bugs, one at a time, and report which the randomized tests find; ARGS="--seconds 60"
 	scripts/mutations.py $(ARGS)
 
 .PHONY: scale
@@ -264,8 +264,11 @@ benchmarks: deps build .build/venv .build/valkey/bin/valkey-server ## measure an
 	@scripts/install-packages golang-etcd-server-dev
 	PATH="$$PATH:$(CURDIR)/.build/valkey/bin" .build/venv/bin/python scripts/benchmarks.py $(ARGS)
 
-.PHONY: figures
+# Former names of targets.
+.PHONY: figures sessions mutations
 figures: benchmarks
+sessions: test-random
+mutations: test-mutations
 
 CONFIGURATION ?= release
 .PHONY: deb

@@ -45,7 +45,7 @@ from test_metadata_chaos import (
     wait_for_doctor,
     wait_for_ends,
 )
-from test_newer_forms import Log
+from test_newer_formats import Log
 from test_older_disks import empty, older_disk
 from test_partition_chaos import ChaosNetwork
 from test_partitions import PORT

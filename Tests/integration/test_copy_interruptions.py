@@ -3,7 +3,7 @@
 import pytest
 from conftest import _running, wait_for
 from test_disturbed_moves import MIB, SLOW, differences, read, start_move, write
-from test_revival import succeed
+from test_quorum_recovery import succeed
 from test_slices import NODES, logged, moved, restart, total
 from test_split import shards, shown, wait_for_end
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from conftest import BINARIES, _running, run, wait_for
 from test_metrics import value
-from test_newer_forms import Log
+from test_newer_formats import Log
 from test_storage import fill
 
 pytestmark = pytest.mark.real_syncs

@@ -8,8 +8,8 @@ from conftest import BINARIES, _running, wait_for
 from harness.releases import COMMITS
 from mixed_cluster import MixedCluster
 from test_catch_up import MIB, SMALL_LOGS, Absence
+from test_quorum_recovery import reconciliation, succeed
 from test_resumed_snapshots import logged
-from test_revival import reconciliation, succeed
 from test_slices import reach, total
 from test_split import Traffic, shards, shown, wait_for_end
 

@@ -16,7 +16,7 @@ from fake_cluster import GET, GOODBYE, HELLO, HIGHEST, QUORUM, REQUESTS, RESPONS
 from harness.skips import ExpectedSkip
 from test_metrics import value
 from test_node_commands import do
-from test_passing_troubles import frozen
+from test_transient_faults import frozen
 
 RECORDS = 400
 ROUTER_ROLE = 2

@@ -9,7 +9,7 @@ import redis
 from conftest import _running, wait_for
 from test_disk_faults import flip_byte
 from test_exhaustion import log_of
-from test_newer_forms import Log
+from test_newer_formats import Log
 
 pytestmark = [pytest.mark.fault, pytest.mark.rules("repair")]
 

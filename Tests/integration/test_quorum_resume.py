@@ -3,7 +3,7 @@
 import pytest
 from conftest import _running, wait_for
 from test_disturbed_moves import MIB, SLOW, differences, read, write
-from test_revival import succeed
+from test_quorum_recovery import succeed
 from test_slices import NODES, restart, total
 from test_split import wait_for_end
 
