@@ -1,4 +1,4 @@
-// The body of a `telemetry` frame. docs/internals/telemetry.md has the layout.
+// The body of a `telemetry` frame. See docs/internals/telemetry.md.
 
 import KVBase
 

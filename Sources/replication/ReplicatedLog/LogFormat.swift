@@ -1,4 +1,4 @@
-// The bytes of a log segment; docs/internals/log.md describes them one by one.
+// The bytes of a log segment. docs/internals/log.md gives the reasons for the layout.
 
 import Checksum
 import Glibc

@@ -1,4 +1,4 @@
-// The files of spilled log entries in one data directory. docs/internals/catch-up.md describes the format.
+// The files of spilled log entries in one data directory. docs/internals/catch-up.md describes their names.
 
 import Glibc
 import KVBase
