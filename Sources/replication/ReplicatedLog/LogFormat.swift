@@ -1,4 +1,4 @@
-// The bytes of a log segment.
+// The bytes of a log segment. docs/internals/log.md gives the reasons for the layout.
 
 import Checksum
 import Glibc
