@@ -78,32 +78,45 @@ import Testing
         #expect(Base.steps(simulation) == [.moving, .catchingUp, .catchingUp, .done, .done])
     }
 
-    @Test(arguments: [false, true])
-    func noReplicaMovesForBalanceUntilARepairEnds(isPaused: Bool) throws {
+    enum RepairEnd: CaseIterable { case completed, paused, completedAfterFailover }
+
+    @Test(arguments: RepairEnd.allCases)
+    func onlyTheNodeThatARepairWaitsForGetsNoReplicasForBalance(end: RepairEnd) throws {
         var options = Base.options(nodes: 6, spares: 1)
-        options.settings.groupsInitial = 4
+        options.settings.groupsInitial = 8
         let simulation = ClusterSimulation(seed: 4, options)
         simulation.run(for: .seconds(4))
         simulation.operate(1, .configure(name: "rebalance.quiet", value: "1s"))
-        func mayMoveAReplica() throws -> Bool {
-            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot.groups
-                .contains(where: \.mayMoveReplica)
+        simulation.operate(2, .configure(name: "replacements.max", value: "8"))
+        func snapshot() throws -> LoadSnapshot {
+            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot
+        }
+        // These are healthy, and would be chosen if no repair needed them.
+        func reserved() throws -> [String] {
+            let nodes = try #require(simulation.controller).nodes
+            return try snapshot().nodes.filter { $0.mayLead && !$0.mayReceive }
+                .compactMap { nodes[$0.id]?.record.name }
         }
         simulation.run(for: .seconds(15))
-        #expect(try mayMoveAReplica())
+        #expect(try reserved() == [])
         simulation.nodes[6].isDeaf = true
         simulation.crash(node: 0)
         simulation.run(for: .seconds(18))
-        #expect(try !mayMoveAReplica(), "\(Base.steps(simulation))")
-        if isPaused {
+        if end == .completedAfterFailover {
+            simulation.crashController()
+            simulation.run(for: .seconds(15))
+        }
+        #expect(try reserved() == ["node-7"], "\(Base.steps(simulation))")
+        #expect(try snapshot().groups.contains(where: \.mayMoveReplica))
+        if end == .paused {
             for (index, repair) in simulation.store.durable.operations.enumerated() {
-                simulation.operate(UInt64(2 + index), .pause(repair.id))
+                simulation.operate(UInt64(3 + index), .pause(repair.id))
             }
         } else {
             simulation.nodes[6].isDeaf = false
         }
         simulation.run(for: .seconds(30))
-        #expect(try mayMoveAReplica(), "\(Base.steps(simulation))")
+        #expect(try reserved() == [], "\(Base.steps(simulation))")
     }
 
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.
@@ -168,6 +181,29 @@ import Testing
         let tail = Base.shards(simulation).first { $0.range.start == Bytes("k00020".utf8) }
         #expect(tail?.group == GroupID(2))
         #expect(simulation.bytes(of: GroupID(1)) == 20 << 30)
+    }
+
+    @Test func twoTailsInQuickSuccessionGoToDifferentGroups() {
+        var options = Base.options()
+        options.settings.groupsInitial = 4
+        let simulation = Base.cluster(seed: 2, options)
+        simulation.controller?.rise = FormatUpgrade(level: .seventh)
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
+        simulation.run(for: .seconds(1))
+        // The appended records are empty, so that the size of the first target does not show its tail.
+        func log(_ prefix: String, appended: Int) -> [SimulatedTraffic.Key] {
+            var keys = SimulatedTraffic.even(20 + appended, rate: 10, prefix: prefix).keys
+            for index in 0..<20 { keys[index].bytes = 1 << 30 }
+            return keys
+        }
+        for (first, second) in [(0, 0), (1, 0), (1, 1)] {
+            simulation.traffic = SimulatedTraffic(
+                keys: log("k", appended: first) + log("n", appended: second), isWriting: true,
+                isInOrder: true)
+            simulation.run(for: .seconds(8))
+        }
+        let targets = simulation.store.durable.operations.compactMap(\.work?.target)
+        #expect(targets == [GroupID(3), GroupID(4)], "\(simulation.log.suffix(10))")
     }
 
     @Test func updatesInKeyOrderAreNotALog() {

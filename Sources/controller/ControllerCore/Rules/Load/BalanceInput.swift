@@ -80,6 +80,8 @@ struct BalanceInput {
             cluster.serving($0.target)
                 ?? cluster.formations.firstLeader(of: $0.target, among: cluster.operations)
         }
+        // A disk receives one replica at a time, so a replica that moves for load could delay a repair.
+        let awaited = requested == nil ? cluster.rules.repair.awaitedDisks.map(\.node) : []
         return cluster.nodes.elements.compactMap { status in
             guard !status.record.isSpare else { return nil }
             let id = status.record.id
@@ -99,7 +101,7 @@ struct BalanceInput {
                 && status.isSettled(for: quiet, now: cluster.now)
             node.mayReceive =
                 node.mayLead && status.isEligible && scope == .everything
-                && (room != nil || status.disks.isEmpty)
+                && (room != nil || status.disks.isEmpty) && !awaited.contains(id)
             node.room = room ?? .max
             node.cpu = status.vitals.map { Int($0.utilization) }
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
@@ -126,9 +128,6 @@ struct BalanceInput {
         // Moving the leader's replica would move the leader too.
         let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
         let quiet = quiet
-        // A disk receives one replica at a time, so a replica that moves for load could delay a repair.
-        let yieldsToRepair =
-            requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork
         var kinds: [GroupKind] = []
         let allowsHandovers = cluster.settings.allowsHandovers && cluster.level >= .handovers
         // For look-up only.
@@ -156,7 +155,7 @@ struct BalanceInput {
                 if !cluster.canTakeOver(index, in: status) { group.unready.append(node) }
             }
             group.mayMoveReplica =
-                isHealthy && !yieldsToRepair && !fixedReplicas.contains(id)
+                isHealthy && !fixedReplicas.contains(id)
                 && cluster.unrest(in: status, within: quiet) == nil
             group.room = isHealthy && status.lacking == 0 ? cluster.roomForShards(in: status) : nil
             if allowsHandovers, isHealthy, status.record.isLed, status.lacking == 0 {
