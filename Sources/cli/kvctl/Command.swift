@@ -70,6 +70,8 @@ struct Command: Sendable {
     var examples: [String]
     /// A stray argument may be part of a password, so errors must not quote it.
     var mayContainPassword = false
+    /// Advice for a usage error of a command that takes no arguments but was given one.
+    var strayArgumentHint: String?
     /// Its other current names. This and the next three properties are set by `Spellings`.
     var aliases: [String] = []
     var isShortForm = false

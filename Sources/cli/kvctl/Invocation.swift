@@ -101,7 +101,8 @@ struct Invocation {
     func requestTimeout() throws(Failure) -> Double { try seconds("request-timeout") ?? 5 }
 
     func usage(_ message: String) -> Failure {
-        Failure(.usage, "\(message)\nsee: kvctl \(command.currentName) --help")
+        let hint = positionals.isEmpty ? "" : command.strayArgumentHint.map { "\n" + $0 } ?? ""
+        return Failure(.usage, "\(message)\(hint)\nsee: kvctl \(command.currentName) --help")
     }
 
     private mutating func take(_ word: String, _ rest: inout ArraySlice<String>) throws(Failure) {

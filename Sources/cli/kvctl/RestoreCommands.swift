@@ -81,6 +81,10 @@ extension Command {
     static func addClusterRestore(to command: inout Command) {
         let data = Flag.toggle("data", "restore a lost cluster, like kvctl backup restore")
         command.flags += [data] + siteFlags
+        command.strayArgumentHint = """
+            to restore a table: kvctl table restore TABLE --at TIME --as NEW
+            to restore the metadata of lost controllers: kvctl metadata restore --from LOCATION
+            """
         command.run = { (invocation) throws(Failure) in
             guard !invocation.has("data") else { return try restoreCluster(invocation) }
             if let flag = siteFlags.first(where: { invocation.has($0.name) }) {

@@ -45,6 +45,14 @@ import Testing
         }
     }
 
+    @Test(arguments: ["restore stocks", "restore stocks --at 10m --as old"])
+    func restoreWithATableNamesBothCommands(guess: String) throws {
+        let run = try CommandRun("kvctl", guess.components(separatedBy: " "))
+        #expect(run.exitCode == 2 && run.output.isEmpty)
+        #expect(run.errors.contains("kvctl table restore TABLE"), "\(run.errors)")
+        #expect(run.errors.contains("kvctl metadata restore --from"), "\(run.errors)")
+    }
+
     @Test func aTopologyFileIsNotAPlan() throws {
         let directory = TemporaryDirectory()
         directory.write("cluster.yaml", Array("name: shop\n".utf8))
