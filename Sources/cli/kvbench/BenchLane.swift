@@ -2,15 +2,22 @@
 
 import EventLoop
 import KVBase
+import RESP
 
 final class BenchLane: TCPConnectionDelegate {
     private static let reusedBytesMax = 16 << 10
+    /// Lets `kvctl load who` and CLIENT LIST attribute the load.
+    private static let setName = CommandEncoder.encode("CLIENT", "SETNAME", "kvbench")
 
     private unowned let run: BenchRun
     private var connection: TCPConnection?
     private var isOpen = false
     private var scanner = ReplyScanner()
-    private var isGreeting = false
+    private var awaitsGreeting = false
+    /// Whether the reply to CLIENT SETNAME is outstanding. It follows that to the greeting.
+    private var awaitsName = false
+    /// False once the server has closed the connection instead of replying to CLIENT SETNAME.
+    private var sendsName = true
     /// Its first connection was ready for requests, or has failed.
     private var isSettled = false
     /// The requests in flight; a ring of `pipeline` places.
@@ -41,12 +48,14 @@ final class BenchLane: TCPConnectionDelegate {
 
     func connectionDidConnect(_ connection: TCPConnection) {
         isOpen = true
-        isGreeting = !run.greeting.isEmpty
-        if isGreeting { connection.write(run.greeting) }
+        (awaitsGreeting, awaitsName) = (!run.greeting.isEmpty, sendsName)
+        if isGreeting { connection.write(run.greeting + (sendsName ? Self.setName : [])) }
         run.laneDidConnect()
         if !isGreeting { settle() }
         fill()
     }
+
+    private var isGreeting: Bool { awaitsGreeting || awaitsName }
 
     private func settle() {
         guard !isSettled else { return }
@@ -58,9 +67,14 @@ final class BenchLane: TCPConnectionDelegate {
         let now = run.loop.now
         var isUnasked = false
         let isSound = scanner.scan(bytes) { reply in
-            if isGreeting {
-                isGreeting = false
+            if awaitsGreeting {
+                awaitsGreeting = false
                 return run.didGreet(reply)
+            }
+            if awaitsName {
+                // The name is optional, so an error such as NOPERM is ignored.
+                awaitsName = false
+                return
             }
             guard inFlight > 0 else {
                 isUnasked = true
@@ -81,6 +95,8 @@ final class BenchLane: TCPConnectionDelegate {
 
     func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?) {
         let lost = waiting
+        // Proxies such as twemproxy close the connection after a command that they do not know.
+        let refusedName = isOpen && !isSettled && awaitsName && !awaitsGreeting && lost.isEmpty
         inFlight = 0
         oldest = 0
         scanner = ReplyScanner()
@@ -89,6 +105,11 @@ final class BenchLane: TCPConnectionDelegate {
         isOpen = false
         self.connection = nil
         guard !run.isOver else { return }
+        if refusedName {
+            sendsName = false
+            run.loop.schedule(after: .milliseconds(1)) { [weak self] in self?.connect() }
+            return
+        }
         run.laneDidClose(inFlight: lost, reason: reason)
         settle()
         run.endIfDone()
