@@ -19,7 +19,7 @@ let settings: [SwiftSetting] = [
 
 /// Large targets that mostly format text. Their loops over records and shards are in other targets.
 let optimizationOfColdCode = [
-    "kvctl": "-Onone", "AdminAPI": "-Onone", "ControllerRuntime": "-Osize",
+    "OperatorCommands": "-Onone", "AdminAPI": "-Onone", "ControllerRuntime": "-Osize",
     "ClusterReports": "-Osize",
     "DeployCore": "-Onone", "TopologyFile": "-Onone", "Deployment": "-Onone",
 ]
@@ -375,8 +375,8 @@ package.targets += [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
             "WireProtocol", "RESP", "HTTPClient", "AdminAPI",
         ]),
-    program(
-        "cli/kvctl",
+    shell(
+        "cli/OperatorCommands",
         [
             "KVBase", "BuildInfo", "Threads", "Checksum", "ReplicationCore", "ShardCore",
             "ControllerCore", "FleetCore", "MetadataCore", "WireProtocol", "RESP", "MetadataStore",
@@ -385,6 +385,7 @@ package.targets += [
             "AdminAPI", "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile",
             "Deployment",
         ]),
+    program("cli/kvctl", ["OperatorCommands"]),
     program(
         "cli/kvbench",
         [

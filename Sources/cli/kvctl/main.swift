@@ -1,5 +1,6 @@
-// `kvctl`: the operator's tool of a Rangekeeper cluster.
+// `kvctl`: the operator's tool. Its commands are in OperatorCommands.
 
 import Glibc
+import OperatorCommands
 
-exit(Program(arguments: Array(CommandLine.arguments.dropFirst())).run().rawValue)
+exit(Program.main(arguments: Array(CommandLine.arguments.dropFirst())))

@@ -169,7 +169,7 @@ enum Repository {
         ("// uses Double and Date()", "NodeCore"), ("let s = \"Date Double\"", "NodeCore"),
         ("/* async /* await */ actor */ let x = 1", "NodeCore"),
         ("let s = \"\"\"\n  Task {\n  \"\"\"", "NodeCore"), ("let updatedDates = 1", "NodeCore"),
-        ("import Foundation", "kvctl"), ("import Foundation", "RPCTests"),
+        ("import Foundation", "OperatorCommands"), ("import Foundation", "RPCTests"),
     ])
     func harmlessSourcesPass(text: String, target: String) throws {
         #expect(try complaints(text, target: target) == [])

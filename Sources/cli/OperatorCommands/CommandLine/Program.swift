@@ -2,13 +2,16 @@
 
 import Glibc
 
-struct Program {
-    let arguments: [String]
+public struct Program {
+    private let arguments: [String]
     private let commands = Command.all
 
-    init(arguments: [String]) { self.arguments = arguments }
+    /// Runs the command that `arguments` name, and returns the exit code of the process.
+    public static func main(arguments: [String]) -> Int32 {
+        Program(arguments: arguments).run().rawValue
+    }
 
-    func run() -> ExitCode {
+    private func run() -> ExitCode {
         signal(SIGPIPE, SIG_IGN)
         // As in the daemons: an unresponsive name server must not use up the request timeout.
         setenv("RES_OPTIONS", "timeout:1", 0)
