@@ -58,6 +58,7 @@ struct Positional {
     var isRepeated = false
 }
 
+/// Describes one command for the parser, the help and completion. `CommandCatalog` lists them all.
 struct Command: Sendable {
     /// `["table", "create"]`.
     var path: [String]

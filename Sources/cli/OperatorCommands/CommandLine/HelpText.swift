@@ -36,10 +36,12 @@ enum HelpText {
     /// The help of a noun or a command. A former name gets the help of its successor.
     static func page(_ words: [String]) -> String {
         let noun = Spellings.currentNoun(words[0])
-        let verbs = Command.all.filter { $0.isListed && $0.path.count > 1 && $0.path[0] == noun }
-        let name = Command.all.first { $0.path == words }?.currentName
+        let verbs = CommandCatalog.all.filter {
+            $0.isListed && $0.path.count > 1 && $0.path[0] == noun
+        }
+        let name = CommandCatalog.all.first { $0.path == words }?.currentName
         guard words.count > 1 || verbs.isEmpty,
-            let command = Command.all.first(where: { $0.name == name })
+            let command = CommandCatalog.all.first(where: { $0.name == name })
         else { return family(noun, verbs) }
         return of(command)
     }

@@ -68,6 +68,23 @@ struct Invocation {
         return value
     }
 
+    /// The value of a flag whose choices are the cases of `Value`.
+    func choice<Value: RawRepresentable>(
+        _ flag: String, _: Value.Type = Value.self
+    ) -> Value? where Value.RawValue == String {
+        string(flag).flatMap { Value(rawValue: $0) }
+    }
+
+    /// Parses the ID of a group, shard or operation. `what` names the argument in the error.
+    func id(_ text: String, _ what: String) throws(Failure) -> UInt32 {
+        guard let number = UInt32(text), number > 0 else {
+            throw usage(
+                "\(what) must be a number\(UInt32(text) == 0 ? " greater than 0" : ""), not '\(text)'"
+            )
+        }
+        return number
+    }
+
     /// The value of `flag`, such as `500ms` or `1h30m`. A bare number counts seconds, with a warning.
     func duration(_ flag: String, allowsZero: Bool = false) throws(Failure) -> Nanoseconds? {
         guard let text = string(flag) else { return nil }

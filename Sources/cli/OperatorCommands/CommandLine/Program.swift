@@ -4,7 +4,7 @@ import Glibc
 
 public struct Program {
     private let arguments: [String]
-    private let commands = Command.all
+    private let commands = CommandCatalog.all
 
     /// Runs the command that `arguments` name, and returns the exit code of the process.
     public static func main(arguments: [String]) -> Int32 {

@@ -28,7 +28,7 @@ struct NodeCensus {
             let (done, all) = (asked.count - 1 - waiting.count, asked.count - 1)
             let answers = inParallel(
                 waiting, atOnce: Self.askedAtOnce,
-                progress: { RestoreProgress.show("nodes asked: \(done + $0) of \(all)") },
+                progress: { ProgressLine.show("nodes asked: \(done + $0) of \(all)") },
                 { address in Self.ask(address, identity, timeout: timeout) })
             var known: [String] = []
             for (address, answer) in zip(waiting, answers) {
@@ -45,7 +45,7 @@ struct NodeCensus {
             }
             waiting = known
         }
-        RestoreProgress.end()
+        ProgressLine.clear()
         holdings.sort { ($0.cluster, $0.node.id) < ($1.cluster, $1.node.id) }
         fingerprint = essence
     }
@@ -110,13 +110,4 @@ extension NodeHoldings {
     }
 
     fileprivate var speaker: RemotePeer { RemotePeer(cluster: cluster, node: node.id) }
-}
-
-/// Where a restore has come to, for the person at the terminal.
-enum RestoreProgress {
-    static func show(_ text: String) {
-        if Terminal.errorIsTTY { Terminal.redrawMessage(text) }
-    }
-
-    static func end() { show("") }
 }

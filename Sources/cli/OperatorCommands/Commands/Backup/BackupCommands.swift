@@ -5,8 +5,9 @@ import DataBackup
 import MetadataBackup
 import OperatorClient
 
-extension Command {
-    static let backupCommands: [Command] = [
+/// Shows, starts and verifies the backups of metadata and data.
+enum BackupCommands {
+    static let commands: [Command] = [
         Command(
             path: ["backup", "status"], summary: "show the recovery point and errors of the backup",
             details: """
@@ -87,11 +88,11 @@ extension Command {
         let cluster = try Cluster(invocation)
         guard BackupScope.requested(invocation) != .data else {
             let status = try cluster.call(API.DataBackupStatus())
-            print(status, invocation, DataBackupReport.status)
+            invocation.output.print(status, DataBackupReport.status)
             return status.body.isHealthy ? .ok : .unhealthy
         }
         let overview = try BackupOverview(BackupScope(invocation, cluster), cluster)
-        print(overview.json, invocation) { _, palette in overview.status(palette) }
+        invocation.output.print(overview.json) { palette in overview.status(palette) }
         return overview.isHealthy ? .ok : .unhealthy
     }
 
@@ -100,7 +101,7 @@ extension Command {
         let isDataOnly = BackupScope.requested(invocation) == .data
         let data = isDataOnly ? try cluster.call(API.DataBackupStatus()) : nil
         let overview = try BackupOverview(BackupScope(.all, cluster), cluster)
-        print(data?.json ?? overview.json, invocation) { _, palette in overview.kit(palette) }
+        invocation.output.print(data?.json ?? overview.json) { palette in overview.kit(palette) }
         return .ok
     }
 
@@ -124,10 +125,10 @@ extension Command {
 
     private static func listBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         if let source = try BackupSource(invocation) {
-            print(local: try source.list(), invocation, BackupReport.list)
+            invocation.output.print(local: try source.list(), BackupReport.list)
         } else {
             let list = try BackupJob.onMetadata(API.ListBackup(), Cluster(invocation))
-            print(list, invocation, BackupReport.list)
+            invocation.output.print(list, BackupReport.list)
         }
         return .ok
     }
@@ -136,12 +137,12 @@ extension Command {
         let moment = try invocation.moment()
         if let source = try BackupSource(invocation) {
             let contents = try source.show(moment, BackupJob.showProgress)
-            RestoreProgress.end()
-            print(local: contents, invocation, BackupReport.contents)
+            ProgressLine.clear()
+            invocation.output.print(local: contents, BackupReport.contents)
         } else {
             let contents = try BackupJob.onMetadata(
                 API.ShowBackup(at: moment.text), Cluster(invocation))
-            print(contents, invocation, BackupReport.contents)
+            invocation.output.print(contents, BackupReport.contents)
         }
         return .ok
     }
@@ -182,13 +183,14 @@ extension Command {
                 )
             }
             let result = try source.verify(BackupJob.showProgress)
-            RestoreProgress.end()
+            ProgressLine.clear()
             return BackupScope.Part(
                 json: JSONValue(encoding: result),
                 lines: BackupReport.verification(result, palette),
                 code: result.exitCode)
         } data: { () throws(Failure) in
-            let result = try verifyData(source, cluster: invocation.string("cluster"))
+            let result = try OfflineDataVerification.run(
+                source, cluster: invocation.string("cluster"))
             return BackupScope.Part(
                 json: JSONValue(encoding: result),
                 lines: DataBackupReport.verification(result, palette),
@@ -227,25 +229,6 @@ extension Command {
             json: operation?.json ?? .null,
             lines: operation.map { OperationReport.details($0.body, Palette(invocation)) } ?? [],
             code: code)
-    }
-
-    /// Prints a document that kvctl has produced itself.
-    static func print<Document: Encodable>(
-        local document: Document, _ invocation: Invocation,
-        _ render: (Document, Palette) -> [String]
-    ) {
-        print(JSONValue(encoding: document), invocation) { _, palette in render(document, palette) }
-    }
-
-    static func print(
-        _ document: JSONValue, _ invocation: Invocation,
-        _ render: (JSONValue, Palette) -> [String]
-    ) {
-        if invocation.wantsJSON {
-            Terminal.data(document.encoded(pretty: true))
-        } else {
-            for line in render(document, Palette(invocation)) { Terminal.data(line) }
-        }
     }
 }
 

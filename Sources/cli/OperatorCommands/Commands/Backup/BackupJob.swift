@@ -27,7 +27,7 @@ enum BackupJob {
     }
 
     static func showProgress(_ done: Int, _ total: Int) {
-        if total > 0 { RestoreProgress.show("\(done) of \(total) objects") }
+        if total > 0 { ProgressLine.show("\(done) of \(total) objects") }
     }
 
     private static let unexplained = "the backup job failed"
@@ -45,7 +45,7 @@ enum BackupJob {
             job = try cluster.call(poll(job.job)).body
             showProgress(job.done, job.total)
         }
-        RestoreProgress.end()
+        ProgressLine.clear()
         return job
     }
 

@@ -19,7 +19,7 @@ struct BackupScope {
         var code: ExitCode
 
         func print(_ invocation: Invocation) -> ExitCode {
-            Command.print(json, invocation) { _, _ in lines }
+            invocation.output.print(json) { _ in lines }
             return code
         }
     }

@@ -9,9 +9,10 @@ import MetadataBackup
 import ObjectStore
 import OperatorClient
 
-extension Command {
+/// Checks a data backup without a cluster, for `backup verify --from`.
+enum OfflineDataVerification {
     /// `cluster`: by default that of the metadata backup, or the only one.
-    static func verifyData(_ source: BackupSource, cluster: String?) throws(Failure)
+    static func run(_ source: BackupSource, cluster: String?) throws(Failure)
         -> DataVerificationView
     {
         guard let location = source.dataLocation else {
@@ -30,7 +31,7 @@ extension Command {
         let tables = metadata.flatMap { state in
             state.cluster == id ? try? InheritedMetadata(state.records).tables(asOf: state.at) : nil
         }
-        defer { RestoreProgress.end() }
+        defer { ProgressLine.clear() }
         return try failing { () throws(DatabaseError) in
             let result = try backup.archive(of: id).verifyOffline(
                 tables, now: Clock.now, BackupJob.showProgress)

@@ -7,8 +7,9 @@ import KVBase
 import MetadataBackup
 import OperatorClient
 
-extension Command {
-    static let dataBackupCommands: [Command] = [
+/// Lists, pins, tests and restores the recovery points of tables.
+enum RecoveryPointCommands {
+    static let commands: [Command] = [
         Command(
             path: ["backup", "points"],
             summary: "list the recovery window of each table, and the flushes and drops",
@@ -22,12 +23,13 @@ extension Command {
                 To run a drill every night: kvctl config set data-backup.drill on
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
-            flags: waitFlags,
+            flags: OperationLauncher.waitFlags,
             examples: [
                 "backup drill --dir /tmp/rk", "backup drill stocks --dir /tmp/rk",
             ],
             run: { invocation throws(Failure) in
-                try start(API.StartDrill(table: invocation.positionals.first), invocation)
+                try OperationLauncher(invocation).start(
+                    API.StartDrill(table: invocation.positionals.first))
             }),
         Command(
             path: ["backup", "keep"],
@@ -56,7 +58,7 @@ extension Command {
                 .option("from", "KEY", "first key to restore (inclusive)"),
                 .option("to", "KEY", "end of the key range (exclusive)"),
                 .toggle("dry-run", "show the plan without restoring"),
-            ] + deletionFlags + waitFlags,
+            ] + Flag.beforeDeletion + OperationLauncher.waitFlags,
             examples: [
                 "table restore stocks --at 10m --as stocks-before --dir /tmp/rk",
                 "table restore stocks --before-drop --as stocks --dir /tmp/rk",
@@ -70,15 +72,11 @@ extension Command {
         "a time with its zone (2026-03-01T12:00:00Z), how long ago (10m, 1h30m, 7d), or the sequencer of a record"
     )
 
-    static let deletionFlags: [Flag] = Deletion.Kind.allCases.map {
-        .toggle($0.pointName, "just before the last \($0.rawValue), or the last one up to --at")
-    }
-
     // MARK: Recovery points
 
     private static func listDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let list = try BackupJob.onData(API.ListDataBackup(), Cluster(invocation)).result
-        print(list, invocation, DataBackupReport.list)
+        invocation.output.print(list, DataBackupReport.list)
         return .ok
     }
 
@@ -112,7 +110,7 @@ extension Command {
             EarlierFlush.warn(of: plan.table, before: plan.moment, cluster)
         }
         guard !invocation.has("dry-run") else {
-            print(plan, invocation, DataBackupReport.plan)
+            invocation.output.print(plan, DataBackupReport.plan)
             return .ok
         }
         if Deletion.Kind.allCases.contains(where: { invocation.has($0.pointName) }) {
@@ -121,58 +119,7 @@ extension Command {
         if let lack = plan.mayLack.value {
             Terminal.say("kvctl: '\(name)' may lack \(lack)")
         }
-        return try start(API.RestoreTable(job: job), invocation)
-    }
-
-}
-
-extension Invocation {
-    var hasRecoveryPoint: Bool {
-        has("at") || Deletion.Kind.allCases.contains { has($0.pointName) }
-    }
-
-    /// The recovery point is the one before a flush or drop.
-    func selectsDeletion() throws(Failure) -> Bool {
-        guard hasRecoveryPoint else { return false }
-        let point = try recoveryPoint()
-        return Deletion.Kind.allCases.contains { point.hasPrefix($0.pointName) }
-    }
-
-    /// What `--at`, `--before-flush` and `--before-drop` name, as controllers read it.
-    func recoveryPoint() throws(Failure) -> String {
-        let names = Deletion.Kind.allCases.map(\.pointName)
-        let given = names.filter { has($0) }
-        guard given.count < 2 else {
-            throw usage("--before-flush cannot be used with --before-drop")
-        }
-        if let name = given.first { return has("at") ? "\(name):\(try dataMoment())" : name }
-        // As kvctl backup points shows it.
-        if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {
-            return text
-        }
-        return try dataMoment()
-    }
-
-    /// What `--at` names, as controllers read it.
-    func dataMoment() throws(Failure) -> String {
-        guard let text = string("at") else {
-            throw usage("--at is required: a time, how long ago, or a sequencer")
-        }
-        if let sequencer = Sequencer(text) { return "\(sequencer)" }
-        // By the cluster's clock: the one here may be wrong.
-        if let ago = Quantity.distance(text) {
-            return "ago:\(UInt64(ago * 1_000))"
-        }
-        // As the controllers write times.
-        if text.contains("."), let date = Clock.date(text) {
-            return "time:\(UInt64(date.timeIntervalSince1970 * 1_000 + 0.5))"
-        }
-        guard case .time(let time) = try? moment() else {
-            throw usage(
-                "--at takes a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), how long ago "
-                    + "(10m), or a sequencer, not '\(text)'")
-        }
-        return "time:\(time)"
+        return try OperationLauncher(invocation).start(API.RestoreTable(job: job))
     }
 }
 
@@ -315,5 +262,4 @@ enum DataBackupReport {
             "  takes    " + (time ?? "unknown: no copy has been timed yet"),
         ] + (plan.mayLack.value.map { ["  may lack " + palette.warning($0)] } ?? [])
     }
-
 }

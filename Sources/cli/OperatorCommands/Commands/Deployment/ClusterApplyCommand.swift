@@ -8,8 +8,9 @@ import KVBase
 import OperatorClient
 import SecurityCore
 
-extension Command {
-    static let clusterApply = Command(
+/// Declares `cluster apply`, which `ApplyCommand` carries out.
+enum ClusterApplyCommand {
+    static let command = Command(
         path: ["cluster", "apply"],
         summary: "create or change a cluster over SSH to match a topology file",
         details: """
@@ -118,10 +119,10 @@ private final class ApplyCommand {
         }
         guard !invocation.has("dry-run"), !plan.steps.isEmpty else { return apply }
         var hasPrompted = false
-        if !invocation.has("yes"), plan.changesAnything {
+        if !invocation.confirmation.isGiven, plan.changesAnything {
             hasPrompted = true
             let removed = plan.removals.joined(separator: ", ")
-            try Command.confirm(
+            try invocation.confirmation.require(
                 removed.isEmpty
                     ? "the plan will be applied to \(topology.name)"
                     : "\(removed) will be removed from \(topology.name)",
@@ -176,7 +177,7 @@ private final class ApplyCommand {
                 Shell.kvctl("user login", isKnown ? admin : "USER")
                 + " --controllers \(addresses.joined(separator: ",")) --fingerprint \(fingerprint)"
             guard isKnown, let password else { return nil }
-            _ = try Command.logIn(admin, at: addresses, context: label, invocation) { _ in
+            _ = try Login.run(admin, at: addresses, context: label, invocation) { _ in
                 (.fingerprint(digest), password)
             }
             report.loginCommand = nil

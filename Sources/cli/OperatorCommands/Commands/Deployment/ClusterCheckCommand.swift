@@ -5,8 +5,9 @@ import DeployCore
 import Deployment
 import KVBase
 
-extension Command {
-    static let clusterCheck = Command(
+/// Checks the hosts of a topology file, and prints the findings.
+enum ClusterCheckCommand {
+    static let command = Command(
         path: ["cluster", "check"],
         summary: "check over SSH that the hosts of a topology file are ready",
         details: """
@@ -28,7 +29,7 @@ extension Command {
                 "passed": .bool(passed), "hosts": .array(hosts.map(\.json)),
                 "findings": CheckOutput.json(report),
             ])
-            print(document, invocation) { _, palette in
+            invocation.output.print(document) { palette in
                 let failures = report.findings.count { $0.severity == .failure }
                 let verdict = passed ? palette.good("ready") : palette.bad("not ready")
                 let counts = [

@@ -7,8 +7,9 @@ import Glibc
 import KVBase
 import TopologyFile
 
-extension Command {
-    static let clusterInit = Command(
+/// Declares `cluster init`, which `ClusterInit` carries out.
+enum ClusterInitCommand {
+    static let command = Command(
         path: ["cluster", "init"],
         summary: "write a topology file: a template, or that of a running cluster",
         details: """
@@ -52,7 +53,7 @@ private struct ClusterInit {
             "file": .string(path), "text": .string(text),
             "warnings": .array(warnings.map(JSONValue.string)),
         ])
-        Command.print(document, invocation) { _, _ in
+        invocation.output.print(document) { _ in
             guard path != "-" else {
                 return text.dropLast().split(separator: "\n", omittingEmptySubsequences: false).map(
                     String.init)

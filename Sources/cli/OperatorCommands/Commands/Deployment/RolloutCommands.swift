@@ -4,46 +4,48 @@ import DeployCore
 import Deployment
 import KVBase
 
-extension Command {
-    static let clusterUpgrade = Command(
-        path: ["cluster", "upgrade"],
-        summary: "upgrade a cluster over SSH, one failure domain at a time",
-        details: """
-            Installs the packages that FILE (default: cluster.yaml) names. Leaders are moved before each
-            restart, and the next one waits for catch-up. If health, errors or p99 get worse after the
-            first host, it stops and offers the rollback. Run it again to continue after an interruption.
-            """,
-        positionals: [DeploymentFlags.file], flags: packageFlags + watchFlags + rolloutFlags,
-        examples: [
-            "cluster upgrade", "cluster upgrade shop.yaml --packages ./new --watch 5m --yes",
-        ],
-        run: { (invocation) throws(Failure) in try RolloutCommand(.upgrade, invocation).run() })
-
-    static let clusterRestart = Command(
-        path: ["cluster", "restart"],
-        summary: "restart daemons over SSH, one failure domain at a time",
-        details: """
-            Takes the same precautions as cluster upgrade, and starts stopped daemons first. After an
-            interruption, the same command skips the daemons that are done. FILE defaults to cluster.yaml.
-            """,
-        positionals: [DeploymentFlags.file],
-        flags: [
-            .option("host", "NAME,...", "only on these hosts"),
-            .option("role", "ROLE,...", "only these of controller, node and router"),
-        ] + watchFlags + rolloutFlags,
-        examples: ["cluster restart", "cluster restart --role node --host db1,db2 --watch 0"],
-        run: { (invocation) throws(Failure) in try RolloutCommand(.restart, invocation).run() })
-
-    static let clusterRollback = Command(
-        path: ["cluster", "rollback"],
-        summary: "return to the packages before the last cluster upgrade",
-        details: """
-            Uses the packages that the hosts have kept. It also works on a partly upgraded or unhealthy
-            cluster, but not once the upgrade is finalized. FILE defaults to cluster.yaml.
-            """,
-        positionals: [DeploymentFlags.file], flags: packageFlags + rolloutFlags,
-        examples: ["cluster rollback", "cluster rollback shop.yaml --packages ./old --yes"],
-        run: { (invocation) throws(Failure) in try RolloutCommand(.rollback, invocation).run() })
+/// Declares the rolling upgrade, restart and rollback, which `RolloutCommand` carries out.
+enum RolloutCommands {
+    static let commands: [Command] = [
+        Command(
+            path: ["cluster", "upgrade"],
+            summary: "upgrade a cluster over SSH, one failure domain at a time",
+            details: """
+                Installs the packages that FILE (default: cluster.yaml) names. Leaders are moved before each
+                restart, and the next one waits for catch-up. If health, errors or p99 get worse after the
+                first host, it stops and offers the rollback. Run it again to continue after an interruption.
+                """,
+            positionals: [DeploymentFlags.file], flags: packageFlags + watchFlags + rolloutFlags,
+            examples: [
+                "cluster upgrade", "cluster upgrade shop.yaml --packages ./new --watch 5m --yes",
+            ],
+            run: { (invocation) throws(Failure) in try RolloutCommand(.upgrade, invocation).run() }),
+        Command(
+            path: ["cluster", "restart"],
+            summary: "restart daemons over SSH, one failure domain at a time",
+            details: """
+                Takes the same precautions as cluster upgrade, and starts stopped daemons first. After an
+                interruption, the same command skips the daemons that are done. FILE defaults to cluster.yaml.
+                """,
+            positionals: [DeploymentFlags.file],
+            flags: [
+                .option("host", "NAME,...", "only on these hosts"),
+                .option("role", "ROLE,...", "only these of controller, node and router"),
+            ] + watchFlags + rolloutFlags,
+            examples: ["cluster restart", "cluster restart --role node --host db1,db2 --watch 0"],
+            run: { (invocation) throws(Failure) in try RolloutCommand(.restart, invocation).run() }),
+        Command(
+            path: ["cluster", "rollback"],
+            summary: "return to the packages before the last cluster upgrade",
+            details: """
+                Uses the packages that the hosts have kept. It also works on a partly upgraded or unhealthy
+                cluster, but not once the upgrade is finalized. FILE defaults to cluster.yaml.
+                """,
+            positionals: [DeploymentFlags.file], flags: packageFlags + rolloutFlags,
+            examples: ["cluster rollback", "cluster rollback shop.yaml --packages ./old --yes"],
+            run: { (invocation) throws(Failure) in try RolloutCommand(.rollback, invocation).run() }
+        ),
+    ]
 
     private static let packageFlags: [Flag] = [
         .option("packages", "DIR", "install the .deb files in DIR instead"),
@@ -142,10 +144,8 @@ struct RolloutCommand {
         }
         if !plan.stages.isEmpty {
             report.announce()
-            if !isConfirmed {
-                try Command.confirm(
-                    "daemons of \(topology.name) will restart", word: verb.rawValue)
-            }
+            try Confirmation(isGiven: isConfirmed).require(
+                "daemons of \(topology.name) will restart", word: verb.rawValue)
         }
         try deploying { () throws(DeployError) in try change?.prepare(plan, topology, fleet, calls)
         }

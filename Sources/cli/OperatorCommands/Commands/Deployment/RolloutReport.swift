@@ -13,8 +13,8 @@ struct RolloutReport {
     let hosts: [String: HostFacts]
 
     func printPlan() {
-        Command.print(document(plan.stages.isEmpty ? "unchanged" : "planned"), invocation) {
-            _, palette in
+        invocation.output.print(document(plan.stages.isEmpty ? "unchanged" : "planned")) {
+            palette in
             plan.stages.isEmpty ? warnings + [unchanged] : planLines(palette)
         }
     }
@@ -38,8 +38,8 @@ struct RolloutReport {
                 "\(invocation.topologyPath) names other packages; update it before the next kvctl cluster apply"
             )
         }
-        Command.print(document(hasChanges ? "completed" : "unchanged"), invocation) {
-            _, _ in lines
+        invocation.output.print(document(hasChanges ? "completed" : "unchanged")) {
+            _ in lines
         }
     }
 

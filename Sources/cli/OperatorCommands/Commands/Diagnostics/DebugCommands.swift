@@ -6,8 +6,9 @@ import FoundationEssentials
 import Glibc
 import OperatorClient
 
-extension Command {
-    static let debugCommands: [Command] = [
+/// Fetches diagnostics from the daemons.
+enum DebugCommands {
+    static let commands: [Command] = [
         Command(
             path: ["debug", "bundle"], summary: "collect diagnostics into a support bundle",
             details: """
@@ -94,7 +95,7 @@ extension Command {
                 .refused, "cannot write to \(folder): \(String(cString: strerror(errno)))")
         }
         let progress = { @Sendable (words: String) in
-            if Terminal.errorIsTTY { Terminal.redrawMessage(words) }
+            ProgressLine.show(words)
         }
         var bundle = try DebugBundle(invocation, progress: progress)
         guard !bundle.files.isEmpty else {

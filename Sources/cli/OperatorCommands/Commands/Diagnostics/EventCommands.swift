@@ -4,16 +4,9 @@ import AdminAPI
 import KVBase
 import OperatorClient
 
-extension Command {
-    static let sinceFlag = Flag.option(
-        "since", "TIME", "start time: yesterday, 18:30, 2026-03-01, '2026-03-01 18:30', 2h (ago)")
-
-    static let subjects = [
-        Positional(name: "table|node|group|shard|op", isRequired: false),
-        Positional(name: "NAME|ID", isRequired: false),
-    ]
-
-    static let storyCommands: [Command] = [
+/// Shows the event log and the controller's decisions.
+enum EventCommands {
+    static let commands: [Command] = [
         Command(
             path: ["cluster", "events"],
             summary: "event log: decisions, commands, leader changes, findings and alerts",
@@ -22,9 +15,9 @@ extension Command {
                 joined or left, findings and alerts. Times are local. An operation is one entry; --steps
                 shows each step. --compare shows the net change, without changes that were undone.
                 """,
-            positionals: subjects,
+            positionals: QuerySubject.positionals,
             flags: [
-                sinceFlag, .option("until", "TIME", "end time, exclusive"),
+                QueryWindow.sinceFlag, .option("until", "TIME", "end time, exclusive"),
                 .option("limit", "N", "show the last N entries; default: 50, or all with --since"),
                 .option(
                     "kind", "KIND",
@@ -48,10 +41,10 @@ extension Command {
         Command(
             path: ["cluster", "why"],
             summary: "show the controller's decisions and refusals, with reasons",
-            positionals: subjects,
+            positionals: QuerySubject.positionals,
             flags: [
                 .option("limit", "N", "show the last N entries; default: 50, or all with --since"),
-                sinceFlag,
+                QueryWindow.sinceFlag,
             ],
             examples: [
                 "cluster why --dir /tmp/rk", "cluster why node node-2 --dir /tmp/rk",
@@ -61,11 +54,10 @@ extension Command {
                 "cluster why op 7 --dir /tmp/rk -o json",
             ],
             run: why),
-        runbook,
     ]
 
     private static func story(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let span = try span(invocation, limitMax: 5_000)
+        let span = try QueryWindow(invocation, limitMax: 5_000)
         if let time = try invocation.pastTime("compare") {
             return try compare(API.CompareState(since: time, limit: span.limit), invocation)
         }
@@ -73,7 +65,9 @@ extension Command {
             since: span.since, until: span.until, limit: span.limit,
             kind: invocation.string("kind"), words: invocation.string("search"),
             steps: invocation.has("steps") ? true : nil)
-        return try show(withSubject(request, invocation), invocation) { story, palette in
+        return try invocation.output.show(
+            QuerySubject.restrict(request, invocation), from: Cluster(invocation)
+        ) { story, palette in
             if request.words != nil, story.words == nil {
                 Terminal.say("the controller is too old for --search: showing all entries")
             }
@@ -104,7 +98,9 @@ extension Command {
         if let other = ["since", "until", "kind", "steps", "search"].first(where: invocation.has) {
             throw invocation.usage("--\(other) cannot be combined with --compare")
         }
-        return try show(withSubject(request, invocation), invocation) { comparison, palette in
+        return try invocation.output.show(
+            QuerySubject.restrict(request, invocation), from: Cluster(invocation)
+        ) { comparison, palette in
             if comparison.omitted > 0 {
                 Terminal.say(
                     "\(Quantity.grouped(comparison.omitted)) more differences omitted: see --limit")
@@ -114,40 +110,13 @@ extension Command {
     }
 
     private static func why(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let span = try span(invocation, limitMax: 1_000)
+        let span = try QueryWindow(invocation, limitMax: 1_000)
         let request = API.ListDecisions(since: span.since, until: span.until, limit: span.limit)
-        return try show(withSubject(request, invocation), invocation) {
+        return try invocation.output.show(
+            QuerySubject.restrict(request, invocation), from: Cluster(invocation)
+        ) {
             OperationReport.decisions($0.decisions, $1)
         }
-    }
-
-    /// The flags `--since`, `--until` and `--limit`.
-    static func span(
-        _ invocation: Invocation, limitMax: Int
-    ) throws(Failure) -> (since: UInt64?, until: UInt64?, limit: Int?) {
-        let (since, until) = (try invocation.pastTime("since"), try invocation.pastTime("until"))
-        if let since, let until, until < since {
-            throw invocation.usage("--until must not be earlier than --since")
-        }
-        return (since, until, try invocation.int("limit", in: 1...limitMax))
-    }
-
-    /// Restricts a request to the object that the positional arguments name, starting at `place`.
-    static func withSubject<Request: SubjectRequest>(
-        _ request: Request, _ invocation: Invocation, from place: Int = 0
-    ) throws(Failure) -> Request {
-        var request = request
-        switch (invocation.argument(place), invocation.argument(place + 1)) {
-        case (nil, _): break
-        case ("table", let name?): request.table = name
-        case ("node", let name?): request.node = name
-        case ("group", let id?): request.group = try number(id, "group", invocation)
-        case ("shard", let id?): request.shard = try number(id, "shard", invocation)
-        case ("op", let id?): request.operation = try number(id, "operation", invocation)
-        default:
-            throw invocation.usage("expected table NAME, node NAME, group ID, shard ID or op ID")
-        }
-        return request
     }
 }
 

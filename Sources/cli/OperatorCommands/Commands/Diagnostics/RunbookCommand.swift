@@ -5,8 +5,9 @@ import BuildInfo
 import FoundationEssentials
 import OperatorClient
 
-extension Command {
-    static let runbook = Command(
+/// Prints a runbook, and runs its read-only commands.
+enum RunbookCommand {
+    static let command = Command(
         path: ["debug", "runbook"],
         summary: "show the runbook for a finding or alert, and how urgent it is",
         details: """
@@ -15,7 +16,7 @@ extension Command {
             -o json); nothing is changed. Completed steps are ticked, and the last line names
             the next step.
             """,
-        positionals: [Positional(name: "CODE")] + subjects,
+        positionals: [Positional(name: "CODE")] + QuerySubject.positionals,
         examples: [
             "debug runbook RK020 --dir /tmp/rk",
             "debug runbook KVNodeDown node node-2 --dir /tmp/rk",
@@ -33,7 +34,7 @@ extension Command {
     ]
 
     private static func openRunbook(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let request = try withSubject(
+        let request = try QuerySubject.restrict(
             API.ShowRunbook(name: invocation.positionals[0]), invocation, from: 1)
         let page: APIReply<RunbookView>
         do throws(Failure) {
@@ -121,13 +122,13 @@ extension Command {
         let comment = block.comment.map { "  # \($0)" } ?? ""
         let words = block.words ?? []
         // The pages of an older controller have the former names.
-        guard let command = named(words, in: all),
+        guard let command = Command.named(words, in: CommandCatalog.all),
             onlyLooks(command.currentWords + words.dropFirst(command.path.count))
         else {
             return Terminal.data("(not run) \(line)\(comment)")
         }
         Terminal.data(palette.strong("$ \(line)") + comment)
-        let flags = globalFlags.flatMap { flag in
+        let flags = Command.globalFlags.flatMap { flag in
             invocation.strings(flag.name).map {
                 "--\(flag.name)" + (flag.value == nil ? "" : "=\($0)")
             }

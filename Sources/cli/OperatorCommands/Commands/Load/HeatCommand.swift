@@ -4,43 +4,43 @@ import AdminAPI
 import Glibc
 import OperatorClient
 
-extension Command {
-    static let heatCommands: [Command] = [
-        Command(
-            path: ["load", "heat"],
-            summary: "find hot shards: a heat map of load by key range over time",
-            details: """
-                Rows are key ranges and columns are time steps; the default period is the last hour.
-                Each character of the scale means twice the load of the previous one. Letters mark
-                controller decisions and leader changes, listed with commands to inspect or undo them.
-                """,
-            positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
-            flags: [
-                .option(
-                    "by", "WHAT",
-                    choices: ["requests", "reads", "writes", "bytes", "time", "slow"],
-                    "requests (default), reads, writes, bytes, time (spent by nodes), or slow (requests)"
-                ),
-                .option("node", "NODE", "only load on this node, within the last day"),
-                .option(
-                    "client", "NAME",
-                    "only load from this client (or user, if unnamed), within the last day"
-                ),
-                sinceFlag, .option("until", "TIME", "only load before this time"),
-                .option("limit", "N", "maximum number of rows; default: 30"),
-            ],
-            examples: [
-                "load heat --dir /tmp/rk",
-                "load heat orders --since yesterday --by time --dir /tmp/rk",
-                "load heat orders --since 18:00 --until 19:00 --dir /tmp/rk -o json",
-                "load heat --node node-1 --dir /tmp/rk",
-                "load heat --client cart --by bytes --dir /tmp/rk",
-            ],
-            run: heat)
-    ]
+/// Shows the history of load by key range.
+enum HeatCommand {
+    static let command = Command(
+        path: ["load", "heat"],
+        summary: "find hot shards: a heat map of load by key range over time",
+        details: """
+            Rows are key ranges and columns are time steps; the default period is the last hour.
+            Each character of the scale means twice the load of the previous one. Letters mark
+            controller decisions and leader changes, listed with commands to inspect or undo them.
+            """,
+        positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
+        flags: [
+            .option(
+                "by", "WHAT",
+                choices: ["requests", "reads", "writes", "bytes", "time", "slow"],
+                "requests (default), reads, writes, bytes, time (spent by nodes), or slow (requests)"
+            ),
+            .option("node", "NODE", "only load on this node, within the last day"),
+            .option(
+                "client", "NAME",
+                "only load from this client (or user, if unnamed), within the last day"
+            ),
+            QueryWindow.sinceFlag, .option("until", "TIME", "only load before this time"),
+            .option("limit", "N", "maximum number of rows; default: 30"),
+        ],
+        examples: [
+            "load heat --dir /tmp/rk",
+            "load heat orders --since yesterday --by time --dir /tmp/rk",
+            "load heat orders --since 18:00 --until 19:00 --dir /tmp/rk -o json",
+            "load heat --node node-1 --dir /tmp/rk",
+            "load heat --client cart --by bytes --dir /tmp/rk",
+        ],
+        run: heat)
 
     private static func heat(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try report(on: invocation.argument(0), invocation) { (name) throws(Failure) in
+        try PagedHashFallback.report(on: invocation.argument(0), invocation) {
+            (name) throws(Failure) in
             try showHeat(of: name, invocation)
         }
     }
@@ -48,7 +48,7 @@ extension Command {
     private static func showHeat(of table: String?, _ invocation: Invocation) throws(Failure)
         -> ExitCode
     {
-        let span = try span(invocation, limitMax: 1_000)
+        let span = try QueryWindow(invocation, limitMax: 1_000)
         var request = API.Heat(since: span.since, until: span.until, limit: span.limit)
         (request.table, request.by) = (table, invocation.string("by"))
         (request.node, request.name) = (invocation.string("node"), invocation.string("client"))
@@ -61,7 +61,7 @@ extension Command {
         where invocation.has(flag) && applied == nil {
             throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
         }
-        print(answer, invocation) { HeatReport($0, table: request.table).lines($1) }
+        invocation.output.print(answer) { HeatReport($0, table: request.table).lines($1) }
         return .ok
     }
 }

@@ -3,33 +3,34 @@
 import Glibc
 import OperatorClient
 
-extension Command {
-    static let loadCommands: [Command] = [
-        Command(
-            path: ["load", "top"],
-            summary: "show the busiest tables, groups and shards (hot shards)",
-            details: """
-                Shows requests per second, as counted by group leaders over the last few seconds.
-                The rows are ranked by COST, their share of the CPU time of all requests.
-                On a terminal it refreshes until Ctrl-C, unless --once or -o json is given.
-                """,
-            flags: [
-                .toggle("once", "print once and exit"),
-                .option("limit", "N", "groups and shards shown; default: 10 of each"),
-                .option("interval", "TIME", "refresh interval; default: 1s"),
-            ],
-            examples: [
-                "load top --dir /tmp/rk", "load top --once --limit 3 --dir /tmp/rk -o json",
-            ],
-            run: top)
-    ]
+/// Shows the busiest tables, groups and shards.
+enum TopCommand {
+    static let command = Command(
+        path: ["load", "top"],
+        summary: "show the busiest tables, groups and shards (hot shards)",
+        details: """
+            Shows requests per second, as counted by group leaders over the last few seconds.
+            The rows are ranked by COST, their share of the CPU time of all requests.
+            On a terminal it refreshes until Ctrl-C, unless --once or -o json is given.
+            """,
+        flags: [
+            .toggle("once", "print once and exit"),
+            .option("limit", "N", "groups and shards shown; default: 10 of each"),
+            .option("interval", "TIME", "refresh interval; default: 1s"),
+        ],
+        examples: [
+            "load top --dir /tmp/rk", "load top --once --limit 3 --dir /tmp/rk -o json",
+        ],
+        run: top)
 
     private static func top(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let limit = try invocation.int("limit", in: 1...1_000) ?? 10
         let interval = try invocation.seconds("interval") ?? 1
         let request = API.Top(limit: limit)
         guard Terminal.outputIsTTY, !invocation.has("once"), !invocation.wantsJSON else {
-            return try show(request, invocation) { LoadReport.lines($0, $1) }
+            return try invocation.output.show(request, from: Cluster(invocation)) {
+                LoadReport.lines($0, $1)
+            }
         }
         let cluster = try Cluster(invocation)
         let palette = Palette(invocation)

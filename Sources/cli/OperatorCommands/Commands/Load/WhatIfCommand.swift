@@ -10,47 +10,46 @@ import Glibc
 import KVBase
 import OperatorClient
 
-extension Command {
-    static let whatIfCommands: [Command] = [
-        Command(
-            path: ["cluster", "whatif"],
-            summary: "simulate a node failure, more load or another change",
-            details: """
-                Runs the controller's rules on a simulated copy of the cluster; nothing is changed.
-                Shows outages, the time until data is fully replicated, remaining risks, each node
-                before and after, and the controller's decisions. All changes apply at once; with
-                --until, --load and --data change linearly until then. Save the forecast with -o json
-                to check it against the real outcome later with --compare FILE.
-                """,
-            flags: [
-                .option(
-                    "lose", "NAME,...", "simulate the failure of these nodes, zones or controllers"),
-                .option("for", "TIME", "with --lose: recover after this time, with data intact"),
-                .option("fill", "NAME,...", "simulate full disks on these nodes or zones"),
-                .option("add", "N", "simulate adding this many empty nodes"),
-                .option(
-                    "load", "[TABLE=]TIMES",
-                    "scale the request rate of one table or all: 2x, 0.5x, +30%"),
-                .option("data", "[TABLE=]TIMES", "scale the data size, in the same form as --load"),
-                .option("set", "NAME=VALUE", "simulate a changed setting (see kvctl config set)"),
-                .option(
-                    "until", "TIME", "simulate until this time: march, 2027-03-01, tomorrow, 90d"),
-                .option(
-                    "plan", "FILE",
-                    "save the recommended actions as a plan for: kvctl ops apply FILE"),
-                .option("compare", "FILE", "compare a saved forecast with what has happened since"),
-            ],
-            examples: [
-                "cluster whatif --lose node-3 --dir /tmp/rk",
-                "cluster whatif --lose zone:a --for 10m --dir /tmp/rk",
-                "cluster whatif --load 2x --data orders=3x --until march --dir /tmp/rk",
-                "cluster whatif --add 2 --dir /tmp/rk",
-                "cluster whatif --set split.rate=4000 --dir /tmp/rk",
-                "cluster whatif --lose node-3 --dir /tmp/rk -o json > forecast.json",
-                "cluster whatif --compare forecast.json --dir /tmp/rk",
-            ],
-            run: whatIf)
-    ]
+/// Simulates a scenario on a copy of the cluster's state.
+enum WhatIfCommand {
+    static let command = Command(
+        path: ["cluster", "whatif"],
+        summary: "simulate a node failure, more load or another change",
+        details: """
+            Runs the controller's rules on a simulated copy of the cluster; nothing is changed.
+            Shows outages, the time until data is fully replicated, remaining risks, each node
+            before and after, and the controller's decisions. All changes apply at once; with
+            --until, --load and --data change linearly until then. Save the forecast with -o json
+            to check it against the real outcome later with --compare FILE.
+            """,
+        flags: [
+            .option(
+                "lose", "NAME,...", "simulate the failure of these nodes, zones or controllers"),
+            .option("for", "TIME", "with --lose: recover after this time, with data intact"),
+            .option("fill", "NAME,...", "simulate full disks on these nodes or zones"),
+            .option("add", "N", "simulate adding this many empty nodes"),
+            .option(
+                "load", "[TABLE=]TIMES",
+                "scale the request rate of one table or all: 2x, 0.5x, +30%"),
+            .option("data", "[TABLE=]TIMES", "scale the data size, in the same form as --load"),
+            .option("set", "NAME=VALUE", "simulate a changed setting (see kvctl config set)"),
+            .option(
+                "until", "TIME", "simulate until this time: march, 2027-03-01, tomorrow, 90d"),
+            .option(
+                "plan", "FILE",
+                "save the recommended actions as a plan for: kvctl ops apply FILE"),
+            .option("compare", "FILE", "compare a saved forecast with what has happened since"),
+        ],
+        examples: [
+            "cluster whatif --lose node-3 --dir /tmp/rk",
+            "cluster whatif --lose zone:a --for 10m --dir /tmp/rk",
+            "cluster whatif --load 2x --data orders=3x --until march --dir /tmp/rk",
+            "cluster whatif --add 2 --dir /tmp/rk",
+            "cluster whatif --set split.rate=4000 --dir /tmp/rk",
+            "cluster whatif --lose node-3 --dir /tmp/rk -o json > forecast.json",
+            "cluster whatif --compare forecast.json --dir /tmp/rk",
+        ],
+        run: whatIf)
 
     private static func whatIf(_ invocation: Invocation) throws(Failure) -> ExitCode {
         if let file = invocation.string("compare") {
@@ -72,10 +71,8 @@ extension Command {
             for name in list("fill", invocation) { try names.fill(name, in: &question) }
             return try Forecaster.answer(question, about: copy, controllers)
         }
-        if invocation.wantsJSON {
-            Terminal.data(JSONValue(encoding: forecast).encoded(pretty: true))
-        } else {
-            for line in ForecastReport(forecast).lines(Palette(invocation)) { Terminal.data(line) }
+        invocation.output.print(JSONValue(encoding: forecast)) { palette in
+            ForecastReport(forecast).lines(palette)
         }
         if let file = invocation.string("plan") {
             try writePlan(file, forecast.advice, cluster)
@@ -244,10 +241,8 @@ extension Command {
                 copy, losing: forecast.question.nodes, since: forecast.madeAt)
         }
         let comparison = ForecastComparison(forecast, course, nodes)
-        if invocation.wantsJSON {
-            Terminal.data(JSONValue(encoding: comparison).encoded(pretty: true))
-        } else {
-            for line in comparison.lines(Palette(invocation)) { Terminal.data(line) }
+        invocation.output.print(JSONValue(encoding: comparison)) { palette in
+            comparison.lines(palette)
         }
         return .ok
     }

@@ -4,8 +4,9 @@ import AdminAPI
 import KVBase
 import OperatorClient
 
-extension Command {
-    static let whoCommands: [Command] = [
+/// Shows the load of each client, and slow requests.
+enum WhoCommands {
+    static let commands: [Command] = [
         Command(
             path: ["load", "who"],
             summary: "show the busiest tables, clients and commands, and large keys",
@@ -31,7 +32,8 @@ extension Command {
                 A request that executed for long is expensive; one that only waited is a victim.
                 """,
             flags: [
-                .option("limit", "N", "maximum number of requests; default: 20"), sinceFlag,
+                .option("limit", "N", "maximum number of requests; default: 20"),
+                QueryWindow.sinceFlag,
                 .option("table", "NAME", "only requests to this table"),
             ],
             examples: [
@@ -50,10 +52,7 @@ extension Command {
         let nodes = try pages(
             "/debug/who", "nodes", status.nodes.map { ($0.name, $0.admin) }, cluster)
         let report = WhoReport(routers: routers, nodes: nodes, tables: tables, limit: limit)
-        if invocation.wantsJSON {
-            Terminal.data(JSONValue(encoding: report.view).encoded(pretty: true))
-        } else {
-            for line in report.lines(Palette(invocation)) { Terminal.data(line) }
+        invocation.output.print(JSONValue(encoding: report.view)) { palette in report.lines(palette)
         }
         return .ok
     }
@@ -73,12 +72,8 @@ extension Command {
                 throw Failure(.refused, "there is no table named \(table)")
             }
         }
-        if invocation.wantsJSON {
-            let json = JSONValue(encoding: SlowRequestsView(requests: requests))
-            Terminal.data(json.encoded(pretty: true))
-        } else {
-            for line in SlowReport.lines(requests) { Terminal.data(line) }
-        }
+        let json = JSONValue(encoding: SlowRequestsView(requests: requests))
+        invocation.output.print(json) { _ in SlowReport.lines(requests) }
         return .ok
     }
 

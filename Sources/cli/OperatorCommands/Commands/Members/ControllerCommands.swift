@@ -4,12 +4,13 @@ import AdminAPI
 import KVBase
 import OperatorClient
 
-extension Command {
+/// Lists the controllers and changes their membership.
+enum ControllerCommands {
     private static let membershipFlags: [Flag] = [
         .toggle("no-wait", "return once the change is accepted, without waiting for it to complete")
     ]
 
-    static let controllerCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["controller", "list"],
             summary: "list the controllers, their roles and reachability",
@@ -137,13 +138,9 @@ extension Command {
                 controllers = answer.elements(\.controllers, "controllers")
             }
         }
-        if invocation.wantsJSON {
-            let document: JSONValue = ["controllers": .array(controllers.map(\.json))]
-            Terminal.data(document.encoded(pretty: true))
-        } else {
-            for line in StatusReport.controllers(controllers.map(\.body), Palette(invocation)) {
-                Terminal.data(line)
-            }
+        let document: JSONValue = ["controllers": .array(controllers.map(\.json))]
+        invocation.output.print(document) { palette in
+            StatusReport.controllers(controllers.map(\.body), palette)
         }
         return .ok
     }

@@ -5,8 +5,9 @@ import Glibc
 import KVBase
 import OperatorClient
 
-extension Command {
-    static let nodeDecommission = Command(
+/// Moves all replicas off nodes that are to leave the cluster.
+enum DecommissionCommand {
+    static let command = Command(
         path: ["node", "decommission"],
         summary: "move all replicas off one or more nodes, so that they can be removed",
         details: """
@@ -50,7 +51,7 @@ private final class Decommission {
         let plan = try cluster.callOutlastingElection(
             API.CheckDecommission(nodes: invocation.positionals))
         guard !invocation.has("dry-run") else {
-            Command.print(plan, invocation) { view, palette in
+            invocation.output.print(plan) { view, palette in
                 Self.lines(view, palette) + [
                     "\(view.nodes.joined(separator: ", ")) can be decommissioned; nothing was changed"
                 ]
@@ -59,11 +60,9 @@ private final class Decommission {
         }
         for line in Self.lines(plan.body, Palette(invocation)) { Terminal.say(line) }
         let names = plan.nodes
-        if !invocation.has("yes") {
-            try Command.confirm(
-                "all replicas will be moved off \(names.joined(separator: ", "))",
-                word: "decommission")
-        }
+        try invocation.confirmation.require(
+            "all replicas will be moved off \(names.joined(separator: ", "))",
+            word: "decommission")
         do throws(Failure) {
             try excludeFromPlacement(names)
             // Another operator may have taken the targets since the first check.
@@ -176,7 +175,7 @@ private final class Decommission {
                 .failure, "\(occupied.name) still holds replicas; run the same command to continue")
         }
         let json: JSONValue = ["nodes": .array(nodes.map(\.json))]
-        Command.print(json, invocation) { _, palette in
+        invocation.output.print(json) { palette in
             StatusReport.nodes(nodes.map(\.body), palette)
         }
         for node in nodes {

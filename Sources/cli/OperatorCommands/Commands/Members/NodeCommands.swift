@@ -3,10 +3,11 @@
 import KVBase
 import OperatorClient
 
-extension Command {
+/// Changes the weight, state and membership of a node.
+enum NodeCommands {
     private static let node = Positional(name: "NODE", kind: .node)
 
-    static let nodeCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["node", "weight"],
             summary: "set a node's share of load and replicas",
@@ -40,8 +41,8 @@ extension Command {
             positionals: [node],
             flags: [.toggle("end", "end the probation; use once the cause is fixed")],
             examples: ["node probation node-2 --end --dir /tmp/rk"], run: endProbation),
-        nodeLinks,
-        nodeScrub,
+        NodeLinksCommand.command,
+        NodeScrubCommand.command,
         Command(
             path: ["node", "remove"], summary: "remove an empty, stopped node from the cluster",
             details: "Asks for confirmation. Without a terminal, --yes is required.",
@@ -71,17 +72,8 @@ extension Command {
             try cluster.call(API.MakeSpare(node: name))
         }
         let state = invocation.has("end") ? "no longer a spare" : "a spare"
-        Terminal.say("\(name) is \(state)" + weightCaveat(for: name, in: cluster))
-        if invocation.wantsJSON { Terminal.data("{}") }
-        return .ok
-    }
-
-    /// Empty unless the node is known to have weight 0, as it does after `node decommission`.
-    static func weightCaveat(for name: String, in cluster: Cluster) -> String {
-        let nodes = (try? cluster.call(API.ListNodes()))?.nodes ?? []
-        guard nodes.contains(where: { $0.name == name && $0.weight == 0 }) else { return "" }
-        return ", but it receives no replicas while its weight is 0; run: "
-            + Shell.kvctl("node weight", name, "10")
+        return invocation.output.acknowledge(
+            "\(name) is \(state)" + NodeAdvice.weightCaveat(for: name, in: cluster))
     }
 
     private static func maintainNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -114,9 +106,8 @@ extension Command {
 
     private static func removeNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        if !invocation.has("yes") {
-            try confirm("node '\(name)' will be removed from the cluster", word: name)
-        }
+        try invocation.confirmation.require(
+            "node '\(name)' will be removed from the cluster", word: name)
         let code = try change(
             API.RemoveNode(node: name), "\(name) was removed", invocation)
         let certificates =
@@ -134,8 +125,6 @@ extension Command {
         _ request: some APIRequest, _ done: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         try Cluster(invocation).call(request)
-        Terminal.say(done)
-        if invocation.wantsJSON { Terminal.data("{}") }
-        return .ok
+        return invocation.output.acknowledge(done)
     }
 }

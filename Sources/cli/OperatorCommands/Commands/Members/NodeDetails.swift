@@ -1,6 +1,7 @@
 // One node with the groups and operations that involve it.
 
 import AdminAPI
+import KVBase
 import OperatorClient
 import SettingsCore
 
@@ -73,5 +74,16 @@ extension NodeView {
     var displayedState: String {
         let isExcluded = state == "draining" || (state == "up" && weight == 0)
         return isExcluded && replicas == 0 ? "drained" : state
+    }
+}
+
+/// Advice that several commands on nodes append to their message.
+enum NodeAdvice {
+    /// Empty unless the node is known to have weight 0, as it does after `node decommission`.
+    static func weightCaveat(for name: String, in cluster: Cluster) -> String {
+        let nodes = (try? cluster.call(API.ListNodes()))?.nodes ?? []
+        guard nodes.contains(where: { $0.name == name && $0.weight == 0 }) else { return "" }
+        return ", but it receives no replicas while its weight is 0; run: "
+            + Shell.kvctl("node weight", name, "10")
     }
 }

@@ -3,8 +3,9 @@
 import KVBase
 import OperatorClient
 
-extension Command {
-    static let nodeLinks = Command(
+/// Shows the measured network links between nodes.
+enum NodeLinksCommand {
+    static let command = Command(
         path: ["node", "links"],
         summary: "show round-trip times, packet loss and interruptions between nodes",
         details: """
@@ -17,7 +18,8 @@ extension Command {
 
     private static func showLinks(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let node = invocation.argument(0)
-        return try show(API.ListLinks(node: node), invocation) { view, palette in
+        return try invocation.output.show(API.ListLinks(node: node), from: Cluster(invocation)) {
+            view, palette in
             LinkTables(view: view, palette: palette).lines(asMatrix: node == nil)
         }
     }

@@ -4,8 +4,9 @@ import Glibc
 import OperatorClient
 import WireProtocol
 
-extension Command {
-    static let nodeScrub = Command(
+/// Starts and follows the scrub of one node.
+enum NodeScrubCommand {
+    static let command = Command(
         path: ["node", "scrub"],
         summary: "verify the checksums of all data on a node's disks",
         details: """
@@ -44,15 +45,13 @@ extension Command {
         while !invocation.has("status"), !invocation.has("no-wait"),
             disks.contains(where: { $0.state == .running })
         {
-            if Terminal.errorIsTTY { Terminal.redrawMessage(ScrubReport.progress(name, disks)) }
+            ProgressLine.show(ScrubReport.progress(name, disks))
             usleep(200_000)
             disks = try ask(starts: false)
         }
-        if Terminal.errorIsTTY { Terminal.redrawMessage("") }
-        if invocation.wantsJSON {
-            Terminal.data(ScrubReport.json(name, disks).encoded(pretty: true))
-        } else {
-            for line in ScrubReport.lines(disks, Palette(invocation)) { Terminal.data(line) }
+        ProgressLine.clear()
+        invocation.output.print(ScrubReport.json(name, disks)) { palette in
+            ScrubReport.lines(disks, palette)
         }
         let isWell = disks.allSatisfy { $0.state != .damaged && $0.state != .incomplete }
         return isWell ? .ok : .failure

@@ -3,8 +3,9 @@
 import AdminAPI
 import OperatorClient
 
-extension Command {
-    static let routerCommands: [Command] = [
+/// Lists and removes routers.
+enum RouterCommands {
+    static let commands: [Command] = [
         Command(
             path: ["router", "list"], summary: "list routers with their addresses and state",
             details: """
@@ -26,7 +27,7 @@ extension Command {
         let status = try Cluster(invocation).call(API.Status())
         let keys = ["routers", "routerMembers"]
         let json = JSONValue.object(status.json.fields.filter { keys.contains($0.key) })
-        print(json, invocation) { _, palette in StatusReport(status.body).routers(palette) }
+        invocation.output.print(json) { palette in StatusReport(status.body).routers(palette) }
         return .ok
     }
 
@@ -34,7 +35,7 @@ extension Command {
         let name = invocation.positionals[0]
         try Cluster(invocation).call(API.RemoveRouter(name: name))
         let result: JSONValue = ["name": .string(name), "removed": .bool(true)]
-        print(result, invocation) { _, _ in ["removed router \(name)"] }
+        invocation.output.print(result, line: "removed router \(name)")
         return .ok
     }
 }

@@ -4,8 +4,9 @@ import AdminAPI
 import Glibc
 import OperatorClient
 
-extension Command {
-    static let metadataCommands: [Command] = [
+/// Shows and migrates the metadata backend.
+enum MetadataCommands {
+    static let commands: [Command] = [
         Command(
             path: ["metadata", "show"], summary: "show the metadata backend of each controller",
             details: """
@@ -115,14 +116,12 @@ extension Command {
                     + absent.joined(separator: ", "))
         }
         if invocation.has("dry-run") {
-            if invocation.wantsJSON {
-                Terminal.data(plan.json.encoded(pretty: true))
-            } else {
-                Terminal.data(
+            invocation.output.print(
+                plan.json,
+                line:
                     "would move \(plan.records) records at revision \(plan.revision) from "
-                        + "\(plan.from) to \(to); these controllers can use it and would follow: "
-                        + plan.controllers.joined(separator: ", "))
-            }
+                    + "\(plan.from) to \(to); these controllers can use it and would follow: "
+                    + plan.controllers.joined(separator: ", "))
             return .ok
         }
         let everybody = ControllerClient(

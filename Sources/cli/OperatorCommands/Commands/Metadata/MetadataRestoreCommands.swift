@@ -17,7 +17,8 @@ import ReplicationCore
 import SecurityCore
 import SecurityFiles
 
-extension Command {
+/// Rebuilds the metadata of lost controllers from a backup and the nodes.
+enum MetadataRestoreCommands {
     private static let targetFlags: [Flag] =
         [
             .option(
@@ -50,8 +51,7 @@ extension Command {
         If the nodes are lost too, use kvctl backup restore. For one table, use kvctl table restore.
         """
 
-    static let restoreCommands: [Command] = [
-        siteRestore,
+    static let commands: [Command] = [
         Command(
             path: ["metadata", "restore"],
             summary: "restore the metadata of lost controllers from a backup",
@@ -80,14 +80,14 @@ extension Command {
     /// The bare `restore` also restores a whole cluster, if it is given `--data`.
     static func addClusterRestore(to command: inout Command) {
         let data = Flag.toggle("data", "restore a lost cluster, like kvctl backup restore")
-        command.flags += [data] + siteFlags
+        command.flags += [data] + ClusterRestore.flags
         command.strayArgumentHint = """
             to restore a table: kvctl table restore TABLE --at TIME --as NEW
             to restore the metadata of lost controllers: kvctl metadata restore --from LOCATION
             """
         command.run = { (invocation) throws(Failure) in
-            guard !invocation.has("data") else { return try restoreCluster(invocation) }
-            if let flag = siteFlags.first(where: { invocation.has($0.name) }) {
+            guard !invocation.has("data") else { return try ClusterRestore(invocation).run() }
+            if let flag = ClusterRestore.flags.first(where: { invocation.has($0.name) }) {
                 throw invocation.usage("--\(flag.name) requires --data")
             }
             return try restore(invocation)
@@ -101,10 +101,10 @@ extension Command {
         }
         let moment = try invocation.moment()
         let target = try RestoreTarget(invocation)
-        RestoreProgress.show("reading \(source.place)")
+        ProgressLine.show("reading \(source.place)")
         let (state, newest) = try failing { () throws(DatabaseError) in
             let state = try source.archive.state(at: moment, now: Clock.now) {
-                RestoreProgress.show("reading \(source.place): \($0) of \($1) objects")
+                ProgressLine.show("reading \(source.place): \($0) of \($1) objects")
             }
             return (state, try source.archive.catalog().objects.last?.to ?? state.revision)
         }
@@ -124,6 +124,22 @@ extension Command {
         return try rebuild(
             older: [], newest: newest, addresses: [], damaged: [], doubt: nil, target, invocation,
             origin: "the nodes' records alone")
+    }
+
+    /// For the audit log of what is restored: the command line as far as it decides about it.
+    private static func request(
+        _ invocation: Invocation, _ target: RestoreTarget
+    ) -> MetadataRecovery.Request {
+        var arguments: [String: JSONValue] = ["into": .string(target.directory)]
+        for flag in ["from", "at", "nodes"] {
+            if let value = invocation.string(flag) { arguments[flag] = .string(value) }
+        }
+        if invocation.has("incomplete") { arguments["incomplete"] = .bool(true) }
+        // The audit log's verbs are `restore` and `recover`, with or without the noun.
+        return MetadataRecovery.Request(
+            caller: ClientHandshake.caller, verb: invocation.command.verb,
+            arguments: JSONValue.object(arguments).encoded(pretty: false),
+            version: BuildInfo.version, hash: SHA256.digest)
     }
 
     private static let lackOfProof =
@@ -148,7 +164,7 @@ extension Command {
             throw Failure(.refused, "nothing is restored: \(lackOfProof)")
         }
         let clock = Clock.now
-        RestoreProgress.show("rebuilding the metadata")
+        ProgressLine.show("rebuilding the metadata")
         var recovered = try failing { () throws(DatabaseError) in
             try MetadataRecovery.recover(
                 older: older, revision: newest, holdings: census.holdings, clock: clock,
@@ -174,11 +190,11 @@ extension Command {
         let mayWrite = !isRefused && (!isIncomplete || invocation.has("incomplete"))
         let writes = mayWrite && !isDry
         if writes {
-            RestoreProgress.show(
+            ProgressLine.show(
                 "writing \(recovered.records.count) records to \(target.directory)")
             try target.write(recovered, clock: clock)
         }
-        RestoreProgress.end()
+        ProgressLine.clear()
         let document: JSONValue = [
             "origin": .string(origin), "nodes": census.json,
             "findings": .array(recovered.findings.map { JSONValue(encoding: $0) }),
@@ -193,7 +209,7 @@ extension Command {
             "moves": .integer(Int64(recovered.moves)), "written": .bool(writes),
             "into": .string(target.directory),
         ]
-        print(document, invocation) { _, palette in
+        invocation.output.print(document) { palette in
             RestoreReport.lines(
                 recovered, census, origin: origin, into: target.directory, isWritten: writes,
                 palette)
@@ -211,228 +227,6 @@ extension Command {
             }
         Terminal.say("kvctl: nothing is restored: \(reason)")
         return .refused
-    }
-}
-
-extension Command {
-    /// For the audit log of what is restored: the command line as far as it decides about it.
-    fileprivate static func request(
-        _ invocation: Invocation, _ target: RestoreTarget
-    ) -> MetadataRecovery.Request {
-        var arguments: [String: JSONValue] = ["into": .string(target.directory)]
-        for flag in ["from", "at", "nodes"] {
-            if let value = invocation.string(flag) { arguments[flag] = .string(value) }
-        }
-        if invocation.has("incomplete") { arguments["incomplete"] = .bool(true) }
-        // The audit log's verbs are `restore` and `recover`, with or without the noun.
-        return MetadataRecovery.Request(
-            caller: ClientHandshake.caller, verb: invocation.command.verb,
-            arguments: JSONValue.object(arguments).encoded(pretty: false),
-            version: BuildInfo.version, hash: SHA256.digest)
-    }
-}
-
-/// Where the metadata is written: the directory of a controller that gets it, or etcd.
-struct RestoreTarget {
-    /// Nil: into the directory.
-    private let etcd: (transfer: EtcdTransfer, prefix: String)?
-    private(set) var directory: String
-    private(set) var name: String
-    private(set) var peers: [(name: String, address: String)]
-    /// To be asked.
-    private(set) var nodes: [String]
-    /// The data directories of the playground's other controllers, which must not act on what they have.
-    private var others: [(name: String, data: String)] = []
-    private var playgroundIdentity: String?
-    /// The playground's copy of the seal, from which its next start gives the controllers theirs.
-    private var sealCopy: String?
-
-    init(_ invocation: Invocation) throws(Failure) {
-        nodes = (invocation.string("nodes") ?? "").split(separator: ",").map(String.init)
-        (directory, name, peers) = ("", "", [])
-        if invocation.string("metadata") == "etcd" {
-            let settings = try EtcdFlags.settings(invocation)
-            let transfer = try failing { () throws(DatabaseError) in try EtcdTransfer(settings) }
-            etcd = (transfer, settings.prefix)
-        } else {
-            etcd = nil
-        }
-        if let playground = invocation.string("dir") {
-            let place = try PlaygroundDirectory(playground)
-            guard let state = try place.state() else {
-                throw Failure(.refused, "there is no playground in \(playground)")
-            }
-            let daemons = place.daemons(state)
-            peers = daemons.filter { $0.kind == .controller }.map { ($0.name, $0.address) }
-            nodes += daemons.filter { $0.kind == .node }.map(\.address)
-            guard let first = daemons.first(where: { $0.kind == .controller }) else {
-                throw Failure(.refused, "the playground in \(playground) has no controller")
-            }
-            playgroundIdentity = place.publicFile(state).identity
-            sealCopy = place.authority
-            directory = first.data[0]
-            name = first.name
-            others = daemons.filter { $0.kind == .controller }.map { ($0.name, $0.data[0]) }
-            if let etcd {
-                directory = "\(etcd.prefix) in etcd"
-            } else {
-                others.removeFirst()
-            }
-            return
-        }
-        if let etcd {
-            directory = "\(etcd.prefix) in etcd"
-            return
-        }
-        guard let directory = invocation.string("into"), let name = invocation.string("name"),
-            let list = invocation.string("peers")
-        else { throw invocation.usage("--into, --name and --peers are needed, or --dir") }
-        self.directory = directory
-        self.name = name
-        peers = []
-        for text in list.split(separator: ",") {
-            let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
-            guard parts.count == 2, parts[1].contains(":") else {
-                throw invocation.usage("--peers must be a list of NAME=HOST:PORT, not '\(text)'")
-            }
-            peers.append((parts[0], parts[1]))
-        }
-        guard peers.contains(where: { $0.name == name }) else {
-            throw invocation.usage("--peers does not include \(name)")
-        }
-    }
-
-    private var quorum: String { directory + "/quorum" }
-
-    /// Who asks the nodes: as told, or else the controller whose directory this is.
-    func identity(_ invocation: Invocation) throws(Failure) -> ClientIdentity? {
-        if let directory = ClusterAddress.identity(invocation) ?? playgroundIdentity {
-            return try ClusterAddress.clientIdentity(in: directory)
-        }
-        guard etcd == nil else { return nil }
-        do throws(ClientError) { return try ClientIdentity(directory: security) } catch {
-            // A cluster that requires no proof answers all the same.
-            if FileManager.default.fileExists(atPath: security) {
-                Terminal.say("kvctl: querying the nodes without authentication: \(error.message)")
-            }
-            return nil
-        }
-    }
-
-    private var security: String { directory + "/security" }
-
-    /// What the controller lacks that goes on with the restored metadata; nil when it can give certificates.
-    func lack(of state: SecurityState?) -> String? {
-        // An authority of the operator's own has no seal.
-        guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
-        let isKnown = [security, sealCopy].compactMap(\.self).contains { path in
-            let seal = try? SecurityDirectory([path]).read().content.seal
-            return seal.flatMap { RootSecret.signer(for: signing, seal: $0) } != nil
-        }
-        guard !isKnown else { return nil }
-        return
-            "\(security)/seal does not hold this cluster's CA root secret: put it there "
-            + "before the controller starts, or replace the secret afterwards (kvctl certs "
-            + "rotate --new-root-secret)"
-    }
-
-    /// Why nothing may be written there: it is another user's, it holds metadata, or the directory of
-    /// another controller does, which would act on its own.
-    func objection() throws(Failure) -> Failure? {
-        let beside = others.filter { Self.metadata(in: $0.data) != nil }
-        guard beside.isEmpty else {
-            let names = beside.map(\.name).joined(separator: ", ")
-            let places = beside.map(\.data).joined(separator: ", ")
-            return Failure(
-                .refused,
-                "\(names): metadata in \(places) could make a second controller active; stop all "
-                    + "controllers, move these directories away and keep them")
-        }
-        if let etcd {
-            return try failing { () throws(DatabaseError) in
-                switch try etcd.transfer.look() {
-                // The latter of an attempt that was interrupted; looked at again before it is replaced.
-                case .nothing, .incoming: return nil
-                case .metadata, .moved:
-                    return Failure(
-                        .refused,
-                        "there is metadata under the prefix \(etcd.prefix) in etcd already: "
-                            + "choose another --etcd-prefix; delete it only if no cluster uses it "
-                            + "and you have a snapshot of etcd (\(etcd.transfer.deleteCommand))")
-                }
-            }
-        }
-        if let old = Self.metadata(in: directory) {
-            return Failure(
-                .refused,
-                "\(old) exists: \(directory) holds metadata already; move it away first and keep it"
-            )
-        }
-        return DirectoryOwnership(directory).refusal.map { Failure(.refused, $0) }
-    }
-
-    /// The file or directory that makes a data directory one with metadata; nil when there is none.
-    private static func metadata(in directory: String) -> String? {
-        [directory + "/quorum/identity", directory + "/metadata"].first {
-            FileManager.default.fileExists(atPath: $0)
-        }
-    }
-
-    /// Makes the directory that of the first controller of a new group with these records. The identity
-    /// comes last: a crash before leaves a directory that does not count.
-    func write(_ recovered: RecoveredMetadata, clock: UInt64) throws(Failure) {
-        if let objection = try objection() { throw objection }
-        if let etcd {
-            return try failing { () throws(DatabaseError) in
-                let state = RevisionedState(
-                    revision: recovered.revision, records: recovered.records, leases: [],
-                    leaseHighest: .none, now: .origin)
-                try etcd.transfer.bring(state, id: clock, cluster: recovered.cluster) {
-                    RestoreProgress.show(
-                        "writing to \(directory): \($0) of \(state.records.count) records")
-                }
-                try etcd.transfer.complete(id: clock)
-            }
-        }
-        do {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true)
-        } catch {
-            throw Failure(.failure, "cannot create \(directory): \(error)")
-        }
-        // Ids of their own: what is left of the lost group is never taken for a member of this one.
-        let replica = ReplicaID(UInt32(truncatingIfNeeded: clock / 1_000))
-        try failing { () throws(DatabaseError) in
-            let state = RevisionedState(
-                revision: recovered.revision, records: recovered.records, leases: [],
-                leaseHighest: .none, now: .origin)
-            guard let own = peers.first(where: { $0.name == name }) else { return }
-            var image = MetadataImage(
-                founder: name, address: own.address, state: state, replica: replica)
-            for peer in peers where peer.name != name {
-                _ = try image.admit(name: peer.name, address: peer.address)
-            }
-            // What it says of a move is of metadata that is lost.
-            try MoveFiles(data: directory).forget()
-            let files = try MetadataRaftFiles(directory: quorum)
-            guard try files.identity() == nil else {
-                throw DatabaseError(.refused, "\(quorum) belongs to a controller already")
-            }
-            try files.create(
-                MetadataRaftIdentity(cluster: recovered.cluster, replica: replica, name: name),
-                image: image)
-        }
-        if owner(of: quorum) != owner(of: directory) {
-            Terminal.say(
-                "kvctl: \(quorum) belongs to another user than \(directory), so the controller may be "
-                    + "unable to read it: chown -R --reference \(Shell.quote(directory)) -- \(Shell.quote(quorum))"
-            )
-        }
-    }
-
-    private func owner(of path: String) -> uid_t? {
-        var status = stat()
-        return stat(path, &status) == 0 ? status.st_uid : nil
     }
 }
 

@@ -39,7 +39,7 @@ struct OperationWatch {
                 absentSince = nil
                 let words = OperationReport.words(operation)
                 if operation.finished {
-                    if Terminal.errorIsTTY { Terminal.redrawMessage("") }
+                    ProgressLine.clear()
                     return reply
                 }
                 // Only there does it pause by itself.
@@ -62,13 +62,11 @@ struct OperationWatch {
                 let since = absentSince ?? now
                 absentSince = since
                 guard Double(now - since) / 1e9 < Self.absenceSecondsMax else { throw error }
-                if Terminal.errorIsTTY {
-                    Terminal.redrawMessage("operation \(id): waiting for a controller")
-                }
+                ProgressLine.show("operation \(id): waiting for a controller")
             }
             interval = min(interval + 1, Self.intervalMilliseconds.upperBound)
             if signals.waitForStop(milliseconds: interval) {
-                if Terminal.errorIsTTY { Terminal.redrawMessage("") }
+                ProgressLine.clear()
                 throw Failure(
                     .interrupted,
                     "operation \(id) is still running; to follow it: kvctl ops watch \(id)")
@@ -77,7 +75,7 @@ struct OperationWatch {
     }
 
     private func tellOfStop(_ cause: String) {
-        if Terminal.errorIsTTY { Terminal.redrawMessage("") }
+        ProgressLine.clear()
         Terminal.say("operation \(id) is paused: \(cause)")
         Terminal.say("it needs operator action: see kvctl doctor")
     }

@@ -1,13 +1,15 @@
-// `shard split|move|merge`, `ops apply`: where shards begin and end, and which group has them.
+// `shard split|move|merge`: where shards begin and end, and which group has them.
 
 import KVBase
 import OperatorClient
+import ShardCore
 
-extension Command {
+/// Splits, moves and merges shards.
+enum ShardCommands {
     private static let copyFlag = Flag.toggle(
         "copy", "copy the records even if the groups share their disks")
 
-    static let shardCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["shard", "split"], summary: "split a shard and move one half",
             details: """
@@ -26,7 +28,7 @@ extension Command {
                     "to", "GROUP|new|none",
                     "target group for one half; new: create a group; none: move nothing"),
                 copyFlag,
-            ] + planFlags,
+            ] + OperationLauncher.planFlags,
             examples: [
                 "shard split stocks --dir /tmp/rk",
                 "shard split stocks --at M --to new --dir /tmp/rk",
@@ -44,7 +46,7 @@ extension Command {
             positionals: [Positional(name: "SHARD", kind: .shard)],
             flags: [
                 .option("to", "GROUP|new", "target group; new: create a group"), copyFlag,
-            ] + planFlags,
+            ] + OperationLauncher.planFlags,
             examples: [
                 "shard move 3 --dir /tmp/rk", "shard move 3 --to 2 --wait --dir /tmp/rk",
                 "shard move 3 --to new --dry-run --dir /tmp/rk",
@@ -53,25 +55,10 @@ extension Command {
         Command(
             path: ["shard", "merge"], summary: "merge a shard with its right neighbour",
             details: "A neighbour in another group moves to the shard's group first.",
-            positionals: [Positional(name: "SHARD", kind: .shard)], flags: [copyFlag] + planFlags,
+            positionals: [Positional(name: "SHARD", kind: .shard)],
+            flags: [copyFlag] + OperationLauncher.planFlags,
             examples: ["shard merge 3 --dir /tmp/rk", "shard merge 3 --dry-run --dir /tmp/rk"],
             run: merge),
-        Command(
-            path: ["ops", "apply"], summary: "carry out a saved plan or a proposed operation",
-            details: """
-                PLAN is a file written by --dry-run -o json, or - for standard input. It is refused
-                if the shards or groups that it involves have changed since.
-                ID is an operation that a rule proposed; see kvctl ops list.
-                """,
-            positionals: [Positional(name: "PLAN|-|ID")],
-            flags: [.toggle("dry-run", "show a proposal's plan without starting it")]
-                + waitFlags,
-            examples: [
-                "ops apply plan.json --dir /tmp/rk",
-                "split stocks --dry-run -o json --dir /tmp/rk | kvctl ops apply - --dir /tmp/rk",
-                "ops apply 12 --dry-run --dir /tmp/rk", "ops apply 12 --wait --dir /tmp/rk",
-            ],
-            run: apply),
     ]
 
     private static func split(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -84,47 +71,42 @@ extension Command {
             }
         }
         if let shard = invocation.string("shard") {
-            request.shard = try number(shard, "--shard", invocation)
+            request.shard = try invocation.id(shard, "--shard")
         }
         request.to = try target(invocation, words: ["new", "none"])
         request.copy = forcesCopy(invocation)
-        return try onTable(invocation.positionals[0], invocation) { () throws(Failure) in
-            try startOrPlan(request, invocation)
+        return try PagedHashFallback.onTable(invocation.positionals[0], invocation) {
+            () throws(Failure) in
+            try OperationLauncher(invocation).startOrPlan(request)
         } orHash: {
             skipSplit(ofHash: invocation.positionals[0], invocation)
         }
     }
 
+    /// A split changes only where data is stored, so a script can go on without it.
+    private static func skipSplit(ofHash name: String, _ invocation: Invocation) -> ExitCode {
+        Terminal.say(
+            "kvctl: nothing was split: '\(name)' is a hash in \(Table.ofNames), which stays in one"
+                + " shard; to shard its data, export it and import it into a table")
+        return OperationLauncher(invocation).report(nil, succeeds: true)
+    }
+
     private static func move(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var request = API.Move(shard: try number(invocation.positionals[0], "SHARD", invocation))
+        var request = API.Move(shard: try invocation.id(invocation.positionals[0], "SHARD"))
         request.to = try target(invocation, words: ["new"])
         request.copy = forcesCopy(invocation)
-        return try startOrPlan(request, invocation)
+        return try OperationLauncher(invocation).startOrPlan(request)
     }
 
     private static func merge(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let shard = try number(invocation.positionals[0], "SHARD", invocation)
-        return try startOrPlan(API.Merge(shard: shard, copy: forcesCopy(invocation)), invocation)
+        let shard = try invocation.id(invocation.positionals[0], "SHARD")
+        return try OperationLauncher(invocation).startOrPlan(
+            API.Merge(shard: shard, copy: forcesCopy(invocation)))
     }
 
     /// Nil without the flag, because controllers of earlier releases do not know the argument.
     private static func forcesCopy(_ invocation: Invocation) -> Bool? {
         invocation.has("copy") ? true : nil
-    }
-
-    private static func apply(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let source = invocation.positionals[0]
-        guard UInt32(source) == nil else {
-            let id = try number(source, "ID", invocation)
-            return try startOrPlan(API.ApplyProposal(operation: id), invocation)
-        }
-        guard !invocation.has("dry-run") else {
-            throw invocation.usage(
-                "--dry-run cannot be used with a plan file, which is already the result of "
-                    + "a dry run; omit the flag to apply the plan")
-        }
-        let plan = try PlanFile.read(source)
-        return try start(API.ApplyPlan(plan: plan), invocation)
     }
 
     /// The value of `--to`; nil when it was not given.

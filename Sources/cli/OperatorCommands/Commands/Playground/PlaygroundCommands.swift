@@ -6,9 +6,9 @@ import ObjectStore
 import OperatorClient
 import SettingsCore
 
-extension Command {
-
-    static let playgroundCommands: [Command] = [
+/// Creates and controls a cluster on this machine.
+enum PlaygroundCommands {
+    static let commands: [Command] = [
         Command(
             path: ["playground", "up"],
             summary: "start a local test cluster in --dir DIR",
@@ -159,10 +159,8 @@ extension Command {
             }
         }
         guard invocation.has("detach") else { return try LiveStatus.run(&playground, invocation) }
-        if invocation.wantsJSON {
-            Terminal.data(directory.publicFile(playground.state).json.encoded(pretty: true))
-        } else {
-            for line in PlaygroundHints.lines(playground, isDetached: true) { Terminal.data(line) }
+        invocation.output.print(directory.publicFile(playground.state).json) { _ in
+            PlaygroundHints.lines(playground, isDetached: true)
         }
         return .ok
     }
@@ -343,8 +341,8 @@ extension Command {
             Terminal.say("there is no playground in \(directory.path): nothing to stop")
             return .ok
         }
-        if wipe, !invocation.has("yes") {
-            try confirm(
+        if wipe {
+            try invocation.confirmation.require(
                 "this removes the cluster in \(directory.path) with all its data",
                 word: String(directory.path.split(separator: "/").last ?? ""))
         }
@@ -452,11 +450,7 @@ extension Command {
         guard let state = try directory.state() else { throw missing(directory) }
         let playground = Playground(directory, state, SignalWatch())
         let report = PlaygroundReport(playground, timeout: try invocation.requestTimeout())
-        if invocation.wantsJSON {
-            Terminal.data(report.json.encoded(pretty: true))
-        } else {
-            for line in report.lines(Palette(invocation)) { Terminal.data(line) }
-        }
+        invocation.output.print(report.json) { palette in report.lines(palette) }
         return report.isHealthy ? .ok : .unhealthy
     }
 

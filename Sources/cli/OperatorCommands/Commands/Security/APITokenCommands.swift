@@ -6,8 +6,9 @@ import KVBase
 import OperatorClient
 import SecurityCore
 
-extension Command {
-    static let apiTokenCommands: [Command] = [
+/// Creates, lists and revokes the bearer tokens of the HTTP API.
+enum APITokenCommands {
+    static let commands: [Command] = [
         Command(
             path: ["api-token", "create"], summary: "create a bearer token for the HTTP API",
             details: "The token is printed once. The cluster stores only its hash.",
@@ -42,12 +43,13 @@ extension Command {
         let result: JSONValue = [
             "name": .string(name), "role": .string(role), "token": .string(token),
         ]
-        print(result, invocation) { _, _ in [token] }
+        invocation.output.print(result, line: token)
         return .ok
     }
 
     private static func listAPITokens(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.ListAPITokens(), invocation) { list, palette in
+        try invocation.output.show(API.ListAPITokens(), from: Cluster(invocation)) {
+            list, palette in
             guard !list.tokens.isEmpty else { return ["no API tokens"] }
             var table = TextTable([
                 .text("NAME"), .text("ROLE"), .text("CREATED"), .text("EXPIRES"),
@@ -67,7 +69,7 @@ extension Command {
         let name = invocation.positionals[0]
         try Cluster(invocation).call(API.RevokeAPIToken(name: name))
         let result: JSONValue = ["name": .string(name), "revoked": true]
-        print(result, invocation) { _, _ in ["revoked API token \(name)"] }
+        invocation.output.print(result, line: "revoked API token \(name)")
         return .ok
     }
 }

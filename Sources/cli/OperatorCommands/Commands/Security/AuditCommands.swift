@@ -3,14 +3,15 @@
 import AdminAPI
 import OperatorClient
 
-extension Command {
-    static let auditCommands: [Command] = [
+/// Lists and verifies the audit log.
+enum AuditCommands {
+    static let commands: [Command] = [
         Command(
             path: ["audit", "list"], summary: "show the audit log of admin requests, newest last",
             flags: [
                 .option(
                     "limit", "COUNT", "maximum number of entries; default: 50, or all with --since"),
-                sinceFlag,
+                QueryWindow.sinceFlag,
             ],
             examples: ["audit list --dir /tmp/rk", "audit list --limit 500 --dir /tmp/rk -o json"],
             run: audit),
@@ -30,9 +31,9 @@ extension Command {
     ]
 
     private static func audit(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let span = try span(invocation, limitMax: 5_000)
+        let span = try QueryWindow(invocation, limitMax: 5_000)
         let request = API.ListAudit(since: span.since, until: span.until, limit: span.limit)
-        return try show(request, invocation) {
+        return try invocation.output.show(request, from: Cluster(invocation)) {
             AuditReport.commands($0.commands, $1)
         }
     }
@@ -40,7 +41,7 @@ extension Command {
     private static func verifyAudit(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let result = try Cluster(invocation).call(
             API.VerifyAudit(value: invocation.string("since")))
-        print(result, invocation, AuditReport.verdict)
+        invocation.output.print(result, AuditReport.verdict)
         return result.isWhole ? .ok : .unhealthy
     }
 }

@@ -7,10 +7,11 @@ import KVBase
 import OperatorClient
 import SecurityCore
 
-extension Command {
+/// Manages join tokens, certificates and the CA.
+enum CertificateCommands {
     private static let roles = [Identity.Kind.node, .router, .controller].map(\.rawValue)
 
-    static let certificateCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["join-token", "create"],
             summary: "create a token that lets one new daemon join the cluster",
@@ -43,7 +44,8 @@ extension Command {
                 "list mTLS certificates, join tokens and CA rotation progress",
             examples: ["certs list --dir /tmp/rk", "certs list --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
-                try show(API.ListCertificates(), invocation, CertificateReport.lines)
+                try invocation.output.show(
+                    API.ListCertificates(), from: Cluster(invocation), CertificateReport.lines)
             }),
         Command(
             path: ["certs", "ca"],
@@ -106,9 +108,8 @@ extension Command {
                 "the number of a token has 16 hexadecimal digits, not '\(text)'")
         }
         try Cluster(invocation).call(API.RevokeJoinToken(number: number))
-        print(["number": .string(text), "ended": true], invocation) { _, _ in
-            ["join token \(text) is revoked"]
-        }
+        invocation.output.print(
+            ["number": .string(text), "ended": true], line: "join token \(text) is revoked")
         return .ok
     }
 
@@ -140,7 +141,7 @@ extension Command {
             "token": .string(text), "number": .string(hex(token.number)), "role": .string(role),
             "name": name.map(JSONValue.string) ?? .null, "seconds": .number(seconds),
         ]
-        print(document, invocation) { _, _ in [text] }
+        invocation.output.print(document, line: text)
         return .ok
     }
 
@@ -160,7 +161,7 @@ extension Command {
             }
             authorities.append(next)
         }
-        print(["authorities": JSONValue(encoding: authorities)], invocation) { _, _ in
+        invocation.output.print(["authorities": JSONValue(encoding: authorities)]) { _ in
             // Each ends its own last line.
             authorities.map { String($0.certificate.dropLast()) }
         }
@@ -187,14 +188,12 @@ extension Command {
         if known.isEmpty, try !memberNames(ofKind: found, cluster).contains(name) {
             Terminal.say("warning: the cluster has no \(found) named \(name); check the spelling")
         }
-        if !invocation.has("yes") {
-            try confirm("\(found) \(name) will be cut off immediately", word: name)
-        }
+        try invocation.confirmation.require(
+            "\(found) \(name) will be cut off immediately", word: name)
         try cluster.call(API.RevokeCertificates(name: name, kind: found))
-        print(["kind": .string(found), "name": .string(name), "revoked": true], invocation) {
-            _, _ in
-            ["the certificates of \(found) \(name) are revoked"]
-        }
+        invocation.output.print(
+            ["kind": .string(found), "name": .string(name), "revoked": true],
+            line: "the certificates of \(found) \(name) are revoked")
         return .ok
     }
 
@@ -217,9 +216,9 @@ extension Command {
                 throw invocation.usage("--finish and --new-root-secret cannot be used together")
             }
             let missing = try cluster.call(API.ListCertificates()).missing
-            if !missing.isEmpty, !invocation.has("yes") {
+            if !missing.isEmpty {
                 let names = missing.map { "\($0.kind) \($0.name)" }
-                try confirm(
+                try invocation.confirmation.require(
                     "these will be cut off: \(names.joined(separator: ", "))", word: "finish")
             }
             try cluster.call(API.FinishCARotation())
@@ -227,7 +226,7 @@ extension Command {
             try cluster.call(
                 API.RotateCA(to: invocation.has("new-root-secret") ? "new-seal" : nil))
         }
-        print(try cluster.call(API.ListCertificates()), invocation, CertificateReport.lines)
+        invocation.output.print(try cluster.call(API.ListCertificates()), CertificateReport.lines)
         return .ok
     }
 }

@@ -10,8 +10,9 @@ import SecurityCore
 import SecurityFiles
 import SettingsCore
 
-extension Command {
-    static let loginCommands: [Command] = [
+/// Logs in, and switches between saved clusters.
+enum LoginCommands {
+    static let commands: [Command] = [
         Command(
             path: ["user", "login"],
             summary: "log in with a password and get a 12-hour mTLS certificate",
@@ -49,7 +50,7 @@ extension Command {
         let addresses = try ClusterAddress.controllers(invocation, contexts)
         // A new name is one to be made.
         let label = invocation.string("context") ?? contexts.name(of: addresses) ?? addresses[0]
-        let (directory, until) = try logIn(name, at: addresses, context: label, invocation) {
+        let (directory, until) = try Login.run(name, at: addresses, context: label, invocation) {
             (directory) throws(Failure) in
             (
                 try trust(invocation, directory, addresses),
@@ -60,73 +61,10 @@ extension Command {
             "user": .string(name), "context": .string(label), "identity": .string(directory),
             "until": .integer(Int64(until)),
         ]
-        print(document, invocation) { _, _ in
-            ["logged in as \(name) until \(OperationReport.time(until)), context \(label)"]
-        }
+        invocation.output.print(
+            document,
+            line: "logged in as \(name) until \(OperationReport.time(until)), context \(label)")
         return .ok
-    }
-
-    /// Gets a certificate and saves it as the current context. Returns its directory, which
-    /// `credentials` receives too, and its expiry in Unix milliseconds.
-    static func logIn(
-        _ name: String, at addresses: [String], context label: String, _ invocation: Invocation,
-        credentials: (String) throws(Failure) -> (ControllerTrust, password: Bytes)
-    ) throws(Failure) -> (directory: String, until: Int) {
-        var contexts = try Contexts.read()
-        guard !label.contains("/"), !label.hasPrefix(".") else {
-            throw invocation.usage(
-                "'\(label)' is not a valid context name: it must not contain / or start with a dot")
-        }
-        let directory =
-            Contexts.directory + "/" + label.map { $0 == ":" ? "-" : "\($0)" }.joined()
-        let (trust, password) = try credentials(directory)
-        let key = PrivateKey()
-        let request = AdmissionRequest(
-            identity: Identity(.user, name), signingRequest: key.signingRequest(),
-            proof: .password(password))
-        let admission = try admit(request, addresses, trust, try invocation.requestTimeout())
-        guard let own = Certificate(der: admission.certificate) else {
-            throw Failure(.failure, "the controller sent no certificate")
-        }
-        var content = SecurityDirectory.Content()
-        content.key = key
-        content.chain =
-            [own]
-            + admission.state.authorities.compactMap {
-                Certificate(der: $0.certificate)
-            }.filter { own.isSigned(by: $0) }
-        content.state = admission.state
-        try Contexts.makeDirectory()
-        try failing { () throws(DatabaseError) in
-            try SecurityDirectory([directory]).write(content, [.key, .certificate, .state])
-        }
-        contexts.contexts[label] = .init(controllers: addresses, identity: directory)
-        contexts.current = label
-        try contexts.write()
-        return (directory, Int(own.validity.upperBound) * 1_000)
-    }
-
-    /// Asks one controller after the other: only the active one issues certificates.
-    private static func admit(
-        _ request: AdmissionRequest, _ addresses: [String], _ trust: ControllerTrust,
-        _ timeout: Double
-    ) throws(Failure) -> Admission {
-        var last = Failure(.unreachable, "no controller answers")
-        // Wrong passwords are answered later and later.
-        let deadline = Deadline(seconds: max(timeout, 15))
-        for address in addresses {
-            do throws(ClientError) {
-                return try ControllerConnection.admit(
-                    request, at: address, trusting: trust, deadline: deadline)
-            } catch {
-                last = Failure(error)
-                guard
-                    [.unreachable, .timeout, .answered(.notLeader), .answered(.unavailable)]
-                        .contains(error.kind)
-                else { throw last }
-            }
-        }
-        throw last
     }
 
     /// How to authenticate the controller before the password is sent.
@@ -180,7 +118,7 @@ extension Command {
                 "identity": context.identity.map { .string($0) } ?? .null,
             ]
         }
-        print(["contexts": .array(list)], invocation) { _, palette in
+        invocation.output.print(["contexts": .array(list)]) { palette in
             guard !list.isEmpty else { return ["no contexts; kvctl user login creates one"] }
             var table = TextTable([.text("CONTEXT"), .text("CONTROLLERS"), .text("IDENTITY")])
             for (name, context) in sorted {

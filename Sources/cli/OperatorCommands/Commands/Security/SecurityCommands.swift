@@ -6,14 +6,16 @@ import KVBase
 import OperatorClient
 import Threads
 
-extension Command {
-    static let securityCommands: [Command] = [
+/// Shows and changes the authentication mode.
+enum SecurityCommands {
+    static let commands: [Command] = [
         Command(
             path: ["security", "status"],
             summary: "show the authentication (mTLS) mode and the next step",
             examples: ["security status --dir /tmp/rk", "security status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
-                try show(API.SecurityStatus(), invocation, SecurityReport.lines)
+                try invocation.output.show(
+                    API.SecurityStatus(), from: Cluster(invocation), SecurityReport.lines)
             }),
         Command(
             path: ["security", "accept"],
@@ -72,18 +74,18 @@ extension Command {
         // Daemons that can get a certificate have it by then.
         var hintAt: Deadline? = Deadline(seconds: 5)
         let signals = SignalWatch()
-        defer { if Terminal.errorIsTTY { Terminal.redrawMessage("") } }
+        defer { ProgressLine.clear() }
         while !status.dialsSecurely, !invocation.has("no-wait") {
             let waiting = status.obstacles
                 .map { "\($0.name) \($0.reason)" }.joined(separator: ", ")
             if hintAt?.hasPassed == true,
                 let hint = SecurityReport.lackOfDirectory(status.body).first
             {
-                if Terminal.errorIsTTY { Terminal.redrawMessage("") }
+                ProgressLine.clear()
                 Terminal.say(hint)
                 hintAt = nil
             }
-            if Terminal.errorIsTTY { Terminal.redrawMessage("waiting: \(waiting)") }
+            ProgressLine.show("waiting: \(waiting)")
             let isInterrupted = signals.waitForStop(milliseconds: 500)
             guard !isInterrupted, !patience.hasPassed else {
                 throw Failure(
@@ -96,7 +98,7 @@ extension Command {
         if !invocation.has("no-wait") {
             status = try settledStatus(cluster)
         }
-        print(status, invocation, SecurityReport.lines)
+        invocation.output.print(status, SecurityReport.lines)
         return .ok
     }
 
@@ -113,13 +115,13 @@ extension Command {
             var fields = plan.json.fields
             fields["clients"] = JSONValue(encoding: clients)
             fields["silentRouters"] = JSONValue(encoding: silent)
-            print(JSONValue.object(fields), invocation) { _, _ in cutOff }
+            invocation.output.print(JSONValue.object(fields)) { _ in cutOff }
             return .ok
         }
         let count = plan.strangers.count + clients.count + names.count
-        if count > 0 || !silent.isEmpty, !invocation.has("yes") {
+        if count > 0 || !silent.isEmpty, !invocation.confirmation.isGiven {
             for line in cutOff { Terminal.say(line) }
-            try confirm("these will be cut off", word: "require")
+            try invocation.confirmation.require("these will be cut off", word: "require")
         }
         try cluster.call(request)
         // Our own connection may have been cut off. A playground issues its owner a certificate once
@@ -131,10 +133,10 @@ extension Command {
             status = try? settledStatus(Cluster(invocation))
         }
         if let status {
-            print(status, invocation, SecurityReport.lines)
+            invocation.output.print(status, SecurityReport.lines)
         } else {
             let summary = "to continue, run kvctl user login or pass --identity DIR"
-            print(["mode": "require", "summary": .string(summary)], invocation) { _, palette in
+            invocation.output.print(["mode": "require", "summary": .string(summary)]) { palette in
                 [palette.state("require") + ": " + summary]
             }
         }
@@ -181,13 +183,12 @@ extension Command {
 
     private static func openConnections(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        if !invocation.has("yes") {
-            try confirm("anyone who can reach a port will have full access", word: "open")
-        }
+        try invocation.confirmation.require(
+            "anyone who can reach a port will have full access", word: "open")
         // A daemon that has not yet learned that plaintext is allowed would refuse the others.
         _ = try settledStatus(cluster)
         try cluster.call(API.DisableAuthentication())
-        print(try cluster.call(API.SecurityStatus()), invocation, SecurityReport.lines)
+        invocation.output.print(try cluster.call(API.SecurityStatus()), SecurityReport.lines)
         return .ok
     }
 
@@ -196,13 +197,13 @@ extension Command {
         let cluster = try Cluster(invocation)
         let users = try cluster.call(API.ListUsers()).users
         let password = try PasswordInput.read(invocation, of: name, isNew: true)
-        let user = try change(
+        let user = try UserChange.apply(
             API.ChangeUser(
                 name: name, isNew: !users.contains { $0.name == name }, enabled: true,
-                role: "admin", password: "only", secret: verifier(of: password)), cluster)
-        print(user, invocation) { _, _ in
-            ["\(name) is an admin; to log in: " + Shell.kvctl("user login", name)]
-        }
+                role: "admin", password: "only", secret: UserChange.verifier(of: password)), cluster
+        )
+        invocation.output.print(
+            user.json, line: "\(name) is an admin; to log in: " + Shell.kvctl("user login", name))
         return .ok
     }
 }

@@ -6,7 +6,8 @@ import KVBase
 import OperatorClient
 import SecurityCore
 
-extension Command {
+/// Manages users, their passwords and their permissions.
+enum UserCommands {
     private static let userName = Positional(name: "NAME", kind: .user)
     private static let allow = Flag.option(
         "allow", "PATTERN=PERMS",
@@ -16,12 +17,12 @@ extension Command {
         "role", "ROLE", choices: OperatorRole.allCases.map(\.name) + ["none"],
         "the user's role in administering the cluster")
 
-    static let userCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["user", "list"], summary: "list users with their roles and permissions",
             examples: ["user list --dir /tmp/rk"],
             run: { (invocation) throws(Failure) in
-                try show(API.ListUsers(), invocation) {
+                try invocation.output.show(API.ListUsers(), from: Cluster(invocation)) {
                     UserReport.lines($0.users, $1)
                 }
             }),
@@ -78,24 +79,6 @@ extension Command {
             examples: ["user remove anna --yes --dir /tmp/rk"], run: removeUser),
     ]
 
-    /// The salted hash that the cluster stores. The password itself is not sent.
-    static func verifier(of password: Bytes) -> String {
-        HexText.encode(Password.verifier(of: password))
-    }
-
-    /// Sends the change; returns the user as it is now.
-    static func change(
-        _ change: API.ChangeUser, _ cluster: Cluster
-    ) throws(Failure) -> APIReply<UserView> {
-        try cluster.call(change)
-        let users = try cluster.call(API.ListUsers()).elements(\.users, "users")
-        guard let user = users.first(where: { $0.name == change.name }) else {
-            throw Failure(
-                .failure, "user \(change.name) was changed, then removed by another request")
-        }
-        return user
-    }
-
     /// Pairs of a pattern and rights, of `--allow` and `--deny`.
     private static func rules(_ invocation: Invocation) throws(Failure) -> [[String]] {
         var rules: [[String]] = []
@@ -125,9 +108,10 @@ extension Command {
                     .refused, "user \(name) already exists; see: kvctl user set --help")
             }
             change.password = "only"
-            change.secret = verifier(of: try PasswordInput.read(invocation, of: name, isNew: true))
+            change.secret = UserChange.verifier(
+                of: try PasswordInput.read(invocation, of: name, isNew: true))
         }
-        return try print(self.change(change, cluster), invocation)
+        return report(try UserChange.apply(change, cluster), invocation)
     }
 
     private static func setUser(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -143,8 +127,7 @@ extension Command {
         guard change.role != nil || change.enabled != nil || change.rules != [] else {
             throw invocation.usage("nothing to change: pass --role, --allow, --deny, --on or --off")
         }
-        return try print(
-            self.change(change, Cluster(invocation)), invocation)
+        return report(try UserChange.apply(change, Cluster(invocation)), invocation)
     }
 
     private static func setPassword(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -165,28 +148,26 @@ extension Command {
             }
             let password = try PasswordInput.read(invocation, of: name, isNew: true)
             change.password = modes.isEmpty ? "only" : "beside"
-            change.secret = verifier(of: password)
+            change.secret = UserChange.verifier(of: password)
         }
-        return try print(self.change(change, cluster), invocation)
+        return report(try UserChange.apply(change, cluster), invocation)
     }
 
     private static func removeUser(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         let cluster = try Cluster(invocation)
-        if !invocation.has("yes") {
-            try confirm("user \(name) will be removed and lose access immediately", word: name)
-        }
+        try invocation.confirmation.require(
+            "user \(name) will be removed and lose access immediately", word: name)
         try cluster.call(API.RemoveUser(name: name))
-        print(["name": .string(name), "removed": true], invocation) { _, _ in
-            ["removed user \(name)"]
-        }
+        invocation.output.print(
+            ["name": .string(name), "removed": true], line: "removed user \(name)")
         return .ok
     }
 
-    private static func print(
+    private static func report(
         _ user: APIReply<UserView>, _ invocation: Invocation
-    ) throws(Failure) -> ExitCode {
-        print(user, invocation) { UserReport.lines([$0], $1) }
+    ) -> ExitCode {
+        invocation.output.print(user) { UserReport.lines([$0], $1) }
         return .ok
     }
 }

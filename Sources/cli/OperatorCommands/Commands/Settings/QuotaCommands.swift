@@ -4,8 +4,9 @@ import AdminAPI
 import OperatorClient
 import SettingsCore
 
-extension Command {
-    static let quotaCommands: [Command] = [
+/// Lists, sets and removes quotas.
+enum QuotaCommands {
+    static let commands: [Command] = [
         Command(
             path: ["quota", "list"], summary: "list quotas with their usage and rejected requests",
             examples: ["quota list --dir /tmp/rk"], run: listQuotas),
@@ -48,7 +49,9 @@ extension Command {
     }
 
     private static func listQuotas(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.ListQuotas(), invocation) { QuotaReport.lines($0.quotas, $1) }
+        try invocation.output.show(API.ListQuotas(), from: Cluster(invocation)) {
+            QuotaReport.lines($0.quotas, $1)
+        }
     }
 
     private static func setQuota(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -69,7 +72,7 @@ extension Command {
         guard let quota else {
             throw Failure(.refused, "the quota was set, but another command has removed it")
         }
-        print(quota, invocation) { QuotaReport.lines([$0], $1) }
+        invocation.output.print(quota) { QuotaReport.lines([$0], $1) }
         return .ok
     }
 
@@ -79,7 +82,7 @@ extension Command {
         let result: JSONValue = [
             "kind": .string(kind), "name": .string(name), "removed": .bool(true),
         ]
-        print(result, invocation) { _, _ in ["removed the quota of \(kind) \(name)"] }
+        invocation.output.print(result, line: "removed the quota of \(kind) \(name)")
         return .ok
     }
 }

@@ -5,8 +5,9 @@ import DeployCore
 import OperatorClient
 import SettingsCore
 
-extension Command {
-    static let settingCommands: [Command] = [
+/// Reads and changes runtime settings.
+enum SettingCommands {
+    static let commands: [Command] = [
         Command(
             path: ["config", "list"],
             summary: "list runtime settings; * marks non-default values",
@@ -26,7 +27,7 @@ extension Command {
     ]
 
     private static func listSettings(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.ListSettings(), invocation) {
+        try invocation.output.show(API.ListSettings(), from: Cluster(invocation)) {
             SettingReport.lines($0.settings, $1)
         }
     }
@@ -34,10 +35,8 @@ extension Command {
     private static func getSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = RuntimeSettingAliases.canonicalName(invocation.positionals[0])
         let (setting, text) = try find(name, Cluster(invocation))
-        Terminal.data(
-            invocation.wantsJSON
-                ? setting.json.encoded(pretty: true)
-                : text.shown(setting.value, isDefault: setting.isDefault))
+        invocation.output.print(
+            setting.json, line: text.shown(setting.value, isDefault: setting.isDefault))
         return .ok
     }
 
@@ -49,13 +48,9 @@ extension Command {
         if let warning = text.warning(value) { invocation.warn(warning) }
         try cluster.call(API.SetSetting(name: name, value: text.request(value)))
         let setting = try find(name, cluster).setting
-        if invocation.wantsJSON {
-            Terminal.data(setting.json.encoded(pretty: true))
-        } else {
-            let change = text.change(
-                from: (before.value, before.isDefault), to: (setting.value, setting.isDefault))
-            Terminal.data("\(name) = \(change)")
-        }
+        let change = text.change(
+            from: (before.value, before.isDefault), to: (setting.value, setting.isDefault))
+        invocation.output.print(setting.json, line: "\(name) = \(change)")
         return .ok
     }
 

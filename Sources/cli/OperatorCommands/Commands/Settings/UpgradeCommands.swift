@@ -5,8 +5,9 @@ import Glibc
 import KVBase
 import OperatorClient
 
-extension Command {
-    static let upgradeCommands: [Command] = [
+/// Shows, finalizes and holds a format upgrade.
+enum UpgradeCommands {
+    static let commands: [Command] = [
         Command(
             path: ["upgrade", "status"],
             summary: "show the progress of a rolling upgrade and the next step",
@@ -17,7 +18,7 @@ extension Command {
                 """,
             examples: ["upgrade status --dir /tmp/rk", "upgrade status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
-                print(try upgradeStatus(Cluster(invocation)), invocation, UpgradeReport.lines)
+                invocation.output.print(try upgradeStatus(Cluster(invocation)), UpgradeReport.lines)
                 return .ok
             }),
         Command(
@@ -65,8 +66,8 @@ extension Command {
         var status = try upgradeStatus(cluster)
         var isFirst = true
         while let next = status.next.value, isFirst || knowsAll(status.body, next, without: names) {
-            if isFirst, !invocation.has("yes") {
-                try confirm(
+            if isFirst {
+                try invocation.confirmation.require(
                     "once format version \(next) is finalized, no daemon can roll back to the previous release",
                     word: "finish")
             }
@@ -74,7 +75,7 @@ extension Command {
             try finish(cluster, API.FinishUpgrade(without: names.map(String.init)))
             status = try wait(cluster, "is not finalized yet") { $0.level >= next }
         }
-        print(status, invocation) { status, _ in [status.summary] }
+        invocation.output.print(status) { status, _ in [status.summary] }
         return .ok
     }
 
@@ -111,7 +112,7 @@ extension Command {
             return $0.phase != "mixed"
                 || $0.daemons.contains { $0.obstacle.value != nil }
         }
-        print(status, invocation) { status, _ in [status.summary] }
+        invocation.output.print(status) { status, _ in [status.summary] }
         guard invocation.has("end") || status.level == before else {
             throw Failure(
                 .refused,

@@ -3,8 +3,9 @@
 import AdminAPI
 import OperatorClient
 
-extension Command {
-    static let inspectionCommands: [Command] = [
+/// Shows the health line of the cluster, or the details of one node.
+enum InspectionCommands {
+    static let commands: [Command] = [
         Command(
             path: ["cluster", "health"], summary: "show cluster health in one line",
             details: "Exits 5 when a rolling restart should wait. For remedies, run: kvctl doctor",
@@ -31,19 +32,21 @@ extension Command {
                     "verdict": .string(outage.verdict), "findings": [.string(summary)],
                     "notices": [],
                 ]
-                print(json, invocation) { _, palette in ["\(palette.state(health)): \(summary)"] }
+                invocation.output.print(json) { palette in ["\(palette.state(health)): \(summary)"]
+                }
             }
             throw error
         }
         let keys = ["health", "summary", "verdict", "isWhole", "findings", "notices"]
         let json = JSONValue.object(status.json.fields.filter { keys.contains($0.key) })
-        print(json, invocation) { _, palette in [StatusReport(status.body).verdictLine(palette)] }
+        invocation.output.print(json) { palette in [StatusReport(status.body).verdictLine(palette)]
+        }
         return status.verdict == "healthy" ? .ok : .unhealthy
     }
 
     private static func describeNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let details = try NodeDetails(invocation.positionals[0], in: Cluster(invocation))
-        print(details.json, invocation) { _, palette in details.lines(palette) }
+        invocation.output.print(details.json) { palette in details.lines(palette) }
         return .ok
     }
 }

@@ -3,8 +3,9 @@
 import OperatorClient
 import ShardCore
 
-extension Command {
-    static let statusCommands: [Command] = [
+/// Shows the cluster's status, and lists its nodes, groups and shards.
+enum StatusCommands {
+    static let commands: [Command] = [
         Command(
             path: ["cluster", "status"],
             summary: "show cluster health, controllers, routers, nodes and groups",
@@ -120,17 +121,23 @@ extension Command {
     }
 
     private static func nodes(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.ListNodes(), invocation) { StatusReport.nodes($0.nodes, $1) }
-    }
-
-    private static func groups(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.ListGroups(), invocation) { StatusReport.groups($0.groups, $1) }
-    }
-
-    private static func shards(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try report(on: invocation.argument(0), invocation) { (name) throws(Failure) in
-            try show(API.ListShards(table: name), invocation) { StatusReport.shards($0.shards, $1) }
+        try invocation.output.show(API.ListNodes(), from: Cluster(invocation)) {
+            StatusReport.nodes($0.nodes, $1)
         }
     }
 
+    private static func groups(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        try invocation.output.show(API.ListGroups(), from: Cluster(invocation)) {
+            StatusReport.groups($0.groups, $1)
+        }
+    }
+
+    private static func shards(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        try PagedHashFallback.report(on: invocation.argument(0), invocation) {
+            (name) throws(Failure) in
+            try invocation.output.show(API.ListShards(table: name), from: Cluster(invocation)) {
+                StatusReport.shards($0.shards, $1)
+            }
+        }
+    }
 }

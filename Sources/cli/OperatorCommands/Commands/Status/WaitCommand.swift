@@ -3,26 +3,25 @@
 import Glibc
 import OperatorClient
 
-extension Command {
-    static let waitCommands: [Command] = [
-        Command(
-            path: ["cluster", "wait"], summary: "wait until the cluster is healthy or idle",
-            details: """
-                healthy: kvctl status reports healthy, with full redundancy.
-                idle: no operation is running; proposals do not count.
-                Keeps waiting while the cluster is unreachable. Exits 6 on timeout.
-                """,
-            flags: [
-                .option(
-                    "for", "CONDITION", choices: WaitCondition.allCases.map(\.rawValue),
-                    "healthy (default) or idle"),
-                .option("timeout", "TIME", "maximum time to wait; default: 5m"),
-            ],
-            examples: [
-                "cluster wait --dir /tmp/rk", "cluster wait --for idle --timeout 1h --dir /tmp/rk",
-            ],
-            run: wait)
-    ]
+/// Polls the cluster until a condition holds.
+enum WaitCommand {
+    static let command = Command(
+        path: ["cluster", "wait"], summary: "wait until the cluster is healthy or idle",
+        details: """
+            healthy: kvctl status reports healthy, with full redundancy.
+            idle: no operation is running; proposals do not count.
+            Keeps waiting while the cluster is unreachable. Exits 6 on timeout.
+            """,
+        flags: [
+            .option(
+                "for", "CONDITION", choices: WaitCondition.allCases.map(\.rawValue),
+                "healthy (default) or idle"),
+            .option("timeout", "TIME", "maximum time to wait; default: 5m"),
+        ],
+        examples: [
+            "cluster wait --dir /tmp/rk", "cluster wait --for idle --timeout 1h --dir /tmp/rk",
+        ],
+        run: wait)
 
     private static let intervalMilliseconds = 500
 
@@ -32,11 +31,11 @@ extension Command {
         let limit = try invocation.seconds("timeout") ?? 300
         let deadline = Deadline(seconds: limit)
         let signals = SignalWatch()
-        defer { if Terminal.errorIsTTY { Terminal.redrawMessage("") } }
+        defer { ProgressLine.clear() }
         while true {
             let obstacle = try obstacle(to: condition, cluster)
             guard let obstacle else { break }
-            if Terminal.errorIsTTY { Terminal.redrawMessage("waiting: \(obstacle)") }
+            ProgressLine.show("waiting: \(obstacle)")
             guard !deadline.hasPassed else {
                 throw Failure(
                     .timeout, "not \(condition.rawValue) after \(Int(limit)) s: \(obstacle)")
@@ -45,10 +44,8 @@ extension Command {
                 throw Failure(.interrupted, "stopped waiting: \(obstacle)")
             }
         }
-        Terminal.data(
-            invocation.wantsJSON
-                ? JSONValue.object([condition.rawValue: true]).encoded(pretty: true)
-                : condition.rawValue)
+        invocation.output.print(
+            JSONValue.object([condition.rawValue: true]), line: condition.rawValue)
         return .ok
     }
 

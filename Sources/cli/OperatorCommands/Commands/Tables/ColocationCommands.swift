@@ -2,8 +2,9 @@
 
 import OperatorClient
 
-extension Command {
-    static let colocationCommands: [Command] = [
+/// Sets how the transactions of a table constrain its placement.
+enum ColocationCommands {
+    static let commands: [Command] = [
         Command(
             path: ["table", "colocate"], summary: "keep tables in one group for transactions",
             details: """
@@ -36,13 +37,14 @@ extension Command {
 
     private static func colocateTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
         try Cluster(invocation).call(API.ColocateTables(names: invocation.positionals))
-        return done(
-            "colocated; kvctl table describe shows when all shards are in one group", invocation)
+        return invocation.output.acknowledge(
+            "colocated; kvctl table describe shows when all shards are in one group")
     }
 
     private static func releaseTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
         try Cluster(invocation).call(API.ReleaseTables(names: invocation.positionals))
-        return done("released: the rules may split and move the shards again", invocation)
+        return invocation.output.acknowledge(
+            "released: the rules may split and move the shards again")
     }
 
     private static func setTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -51,13 +53,8 @@ extension Command {
         }
         let name = invocation.positionals[0]
         try Cluster(invocation).call(API.SetTable(name: name, transactions: scope))
-        return done("transactions on table '\(name)' are atomic per \(scope)", invocation)
-    }
-
-    private static func done(_ message: String, _ invocation: Invocation) -> ExitCode {
-        Terminal.say(message)
-        if invocation.wantsJSON { Terminal.data("{}") }
-        return .ok
+        return invocation.output.acknowledge(
+            "transactions on table '\(name)' are atomic per \(scope)")
     }
 }
 

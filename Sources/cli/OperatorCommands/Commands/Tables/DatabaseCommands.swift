@@ -5,8 +5,9 @@ import KVBase
 import OperatorClient
 import ShardCore
 
-extension Command {
-    static let databaseCommands: [Command] = [
+/// Lists, creates and drops Redis databases.
+enum DatabaseCommands {
+    static let commands: [Command] = [
         Command(
             path: ["database", "list"], summary: "list the Redis databases in use",
             details:
@@ -38,8 +39,8 @@ extension Command {
 
     private static func listDatabases(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let databases = try DatabaseView.all(in: Cluster(invocation))
-        print(["databases": JSONValue(encoding: databases)], invocation) {
-            DatabaseView.lines(databases, $1)
+        invocation.output.print(["databases": JSONValue(encoding: databases)]) {
+            DatabaseView.lines(databases, $0)
         }
         return .ok
     }
@@ -62,15 +63,16 @@ extension Command {
                     + "kvctl database drop \(database)")
         }
         let created = DatabaseView(database, try cluster.call(request).table)
-        print(["database": JSONValue(encoding: created)], invocation) {
-            DatabaseView.lines([created], $1)
+        invocation.output.print(["database": JSONValue(encoding: created)]) {
+            DatabaseView.lines([created], $0)
         }
         return .ok
     }
 
     private static func dropDatabase(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let database = try invocation.database(invocation.positionals[0], from: 1)
-        return try drop(table: database.tableName, describedAs: "database \(database)", invocation)
+        return try TableDrop.run(
+            table: database.tableName, describedAs: "database \(database)", invocation)
     }
 }
 
@@ -105,14 +107,5 @@ private struct DatabaseView: Encodable {
             ])
         }
         return text.lines(palette)
-    }
-}
-
-extension Invocation {
-    func database(_ text: String, from lowest: Int = 0) throws(Failure) -> DatabaseID {
-        guard let number = Int(text), number >= lowest, let database = DatabaseID(number) else {
-            throw usage("the database must be a number from \(lowest) to \(DatabaseID.count - 1)")
-        }
-        return database
     }
 }

@@ -6,7 +6,8 @@ import KVBase
 import OperatorClient
 import ShardCore
 
-extension Command {
+/// Retries a command that found no table, if the name belongs to a hash with pages.
+enum PagedHashFallback {
     /// Runs `forTable`, and `forHash` instead of failing if `name` is not a table but a hash with pages.
     static func onTable(
         _ name: String?, _ invocation: Invocation, _ forTable: () throws(Failure) -> ExitCode,
@@ -32,28 +33,6 @@ extension Command {
                 "kvctl: '\(name ?? "")' is a hash in \(Table.ofNames); showing that whole table")
             return try show(Table.ofNames)
         }
-    }
-
-    static func dropHash(_ name: String, _ invocation: Invocation) throws(Failure) -> ExitCode {
-        if !invocation.has("yes") {
-            try confirm("dropping hash '\(name)' deletes all its fields", word: name)
-        }
-        let cluster = try Cluster(invocation)
-        let router = try cluster.router()
-        _ = try failing { () throws(ClientError) in
-            try router.call([Bytes("KV.DROP".utf8), Bytes(name.utf8)], deadline: cluster.deadline)
-        }
-        Terminal.say("dropped hash '\(name)'")
-        if invocation.wantsJSON { Terminal.data("{}") }
-        return .ok
-    }
-
-    /// A split changes only where data is stored, so a script can go on without it.
-    static func skipSplit(ofHash name: String, _ invocation: Invocation) -> ExitCode {
-        Terminal.say(
-            "kvctl: nothing was split: '\(name)' is a hash in \(Table.ofNames), which stays in one"
-                + " shard; to shard its data, export it and import it into a table")
-        return finish(nil, invocation, succeeds: true)
     }
 
     private static func isPagedHash(_ name: String, _ invocation: Invocation) throws(Failure)

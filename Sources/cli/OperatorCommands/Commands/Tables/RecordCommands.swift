@@ -5,7 +5,8 @@ import KVBase
 import OperatorClient
 import RESP
 
-extension Command {
+/// Reads and writes the records of a table.
+enum RecordCommands {
     private static let tableAndKey = [
         Positional(name: "TABLE", kind: .table), Positional(name: "KEY"),
     ]
@@ -16,7 +17,7 @@ extension Command {
         "resolve a conflict: replace the versions that kvctl record get returned with this context (--conflicts keep)"
     )
 
-    static let recordCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["record", "get"], summary: "print the value of a key",
             details: """
@@ -131,7 +132,7 @@ extension Command {
         if let missing { Terminal.say(missing.creation) }
         let text = String(decoding: sequencer, as: UTF8.self)
         let json: JSONValue = ["sequencer": .string(text)]
-        Terminal.data(invocation.wantsJSON ? json.encoded(pretty: true) : text)
+        invocation.output.print(json, line: text)
         return .ok
     }
 
@@ -144,7 +145,7 @@ extension Command {
         if count == 0, let report = connection.missing(words[0]) { invocation.warn(report) }
         let json: JSONValue = ["deleted": .bool(count > 0)]
         let text = count > 0 ? "deleted" : "there was no record"
-        Terminal.data(invocation.wantsJSON ? json.encoded(pretty: true) : text)
+        invocation.output.print(json, line: text)
         return .ok
     }
 
@@ -266,22 +267,6 @@ private struct RecordConnection {
 
     /// Short, since the checks only add advice.
     private var checkDeadline: Deadline { Deadline(seconds: min(cluster.timeout, 2)) }
-}
-
-/// Record keys in the output. Unlike `EscapedText`, it has lowercase digits, which scripts may compare.
-enum PrintedKey {
-    /// Bytes outside printable ASCII, and the backslash, as `\xNN`.
-    static func escaped(_ bytes: Bytes) -> String {
-        var text = ""
-        for byte in bytes {
-            if byte >= 0x20, byte < 0x7F, byte != UInt8(ascii: "\\") {
-                text.unicodeScalars.append(Unicode.Scalar(byte))
-            } else {
-                text += "\\x" + hex(UInt64(byte), count: 2)
-            }
-        }
-        return text
-    }
 }
 
 /// Prints records as they come: a page may be followed by many more.

@@ -2,9 +2,11 @@
 
 import KVBase
 import OperatorClient
+import RESP
 
-extension Command {
-    static let tableCommands: [Command] = [
+/// Creates, shows, swaps and drops tables.
+enum TableCommands {
+    static let commands: [Command] = [
         Command(
             path: ["table", "create"], summary: "create a table",
             details: """
@@ -71,7 +73,8 @@ extension Command {
                 Positional(name: "TABLE", kind: .table), Positional(name: "OTHER", kind: .table),
             ],
             flags: [
-                dryRunFlag, .toggle("wait", "wait until the swap finishes (default)"),
+                OperationLauncher.dryRunFlag,
+                .toggle("wait", "wait until the swap finishes (default)"),
                 .toggle("no-wait", "return once the swap has started"),
             ],
             examples: [
@@ -134,17 +137,22 @@ extension Command {
                     : "the controller runs an earlier version and created '\(name)' as a "
                         + "leader-based table: drop it, and upgrade the controllers first")
         }
-        print(result, invocation) { StatusReport.tables([$0.table], $1) }
+        invocation.output.print(result) { StatusReport.tables([$0.table], $1) }
         return .ok
     }
 
     private static func listTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show(API.ListTables(), invocation) { StatusReport.tables($0.tables, $1) }
+        try invocation.output.show(API.ListTables(), from: Cluster(invocation)) {
+            StatusReport.tables($0.tables, $1)
+        }
     }
 
     private static func describeTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try report(on: invocation.positionals[0], invocation) { (name) throws(Failure) in
-            try show(API.DescribeTable(name: name ?? ""), invocation) {
+        try PagedHashFallback.report(on: invocation.positionals[0], invocation) {
+            (name) throws(Failure) in
+            try invocation.output.show(
+                API.DescribeTable(name: name ?? ""), from: Cluster(invocation)
+            ) {
                 StatusReport.tables([$0], $1) + StatusReport.transactions(of: $0) + [""]
                     + StatusReport.shards($0.shards.elements, $1)
             }
@@ -156,44 +164,29 @@ extension Command {
             table: invocation.positionals[0], with: invocation.positionals[1])
         // Scripts wait too: their next command may drop what they take for the old table.
         return invocation.has("dry-run")
-            ? try startOrPlan(request, invocation)
-            : try start(request, invocation, waitsUnlessTold: true)
+            ? try OperationLauncher(invocation).startOrPlan(request)
+            : try OperationLauncher(invocation).start(request, waitsByDefault: true)
     }
 
     private static func dropTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        return try onTable(name, invocation) { () throws(Failure) in
-            try drop(table: name, describedAs: "table '\(name)'", invocation)
+        return try PagedHashFallback.onTable(name, invocation) { () throws(Failure) in
+            try TableDrop.run(table: name, describedAs: "table '\(name)'", invocation)
         } orHash: { () throws(Failure) in
             try dropHash(name, invocation)
         }
     }
 
-    static func drop(table name: String, describedAs subject: String, _ invocation: Invocation)
-        throws(Failure) -> ExitCode
+    private static func dropHash(_ name: String, _ invocation: Invocation) throws(Failure)
+        -> ExitCode
     {
+        try invocation.confirmation.require(
+            "dropping hash '\(name)' deletes all its fields", word: name)
         let cluster = try Cluster(invocation)
-        if !invocation.has("yes") {
-            let table = try cluster.call(API.DescribeTable(name: name))
-            let impact =
-                "dropping \(subject) deletes about \(Quantity.count(table.records))"
-                + " records (\(Quantity.bytes(table.bytes)))"
-            try confirm(impact, word: invocation.positionals[0])
+        let router = try cluster.router()
+        _ = try failing { () throws(ClientError) in
+            try router.call([Bytes("KV.DROP".utf8), Bytes(name.utf8)], deadline: cluster.deadline)
         }
-        try cluster.call(API.DropTable(name: name))
-        Terminal.say("dropped \(subject)")
-        if invocation.wantsJSON { Terminal.data("{}") }
-        return .ok
-    }
-
-    /// Prompts before a destructive action. Refuses if there is no terminal.
-    static func confirm(_ impact: String, word: String) throws(Failure) {
-        guard Terminal.inputIsTTY else {
-            throw Failure(
-                .refused, "\(impact): this needs --yes when standard input is not a terminal")
-        }
-        guard Terminal.confirms(impact, word: word) else {
-            throw Failure(.refused, "not confirmed: nothing was done")
-        }
+        return invocation.output.acknowledge("dropped hash '\(name)'")
     }
 }

@@ -7,8 +7,9 @@ import OperatorClient
 import RESP
 import ShardCore
 
-extension Command {
-    static let verifyCommands: [Command] = [
+/// Verifies live tables, and salvages damaged collections.
+enum VerifyCommands {
+    static let commands: [Command] = [
         Command(
             path: ["table", "verify"],
             summary: "compare the replicas of live tables, and check their collections",
@@ -21,9 +22,8 @@ extension Command {
             flags: [.toggle("no-wait", "return once the operation has started")],
             examples: ["table verify --dir /tmp/rk", "table verify stocks --dir /tmp/rk"],
             run: { invocation throws(Failure) in
-                try start(
-                    API.VerifyTables(table: invocation.positionals.first), invocation,
-                    waitsUnlessTold: true)
+                try OperationLauncher(invocation).start(
+                    API.VerifyTables(table: invocation.positionals.first), waitsByDefault: true)
             }),
         Command(
             path: ["keys", "salvage"],
@@ -33,7 +33,7 @@ extension Command {
                 NEW gets no TTL. In a sharded database, both keys need the same hash tag: jobs and {jobs}:saved.
                 """,
             positionals: [Positional(name: "KEY"), Positional(name: "NEW")],
-            flags: [databaseFlag],
+            flags: [Flag.database],
             examples: ["keys salvage jobs jobs:saved --database 1 --dir /tmp/rk"],
             run: salvageKey),
     ]
@@ -67,10 +67,9 @@ extension Command {
             (cursor, count) = (next, total)
         } while cursor != "0"
         let json: JSONValue = ["elements": .integer(count)]
-        Terminal.data(
-            invocation.wantsJSON
-                ? json.encoded(pretty: true)
-                : "copied \(Quantity.of(Int(count), "element")) of \(names[0]) to \(names[1])")
+        invocation.output.print(
+            json, line: "copied \(Quantity.of(Int(count), "element")) of \(names[0]) to \(names[1])"
+        )
         return .ok
     }
 }

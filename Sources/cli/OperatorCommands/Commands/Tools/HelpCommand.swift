@@ -3,8 +3,9 @@
 import AdminAPI
 import OperatorClient
 
-extension Command {
-    static let help = Command(
+/// Prints the help, as text or as a JSON description of all commands.
+enum HelpCommand {
+    static let command = Command(
         path: ["help"], summary: "list commands, or show the help of one",
         details:
             "With -o json, prints every command with its arguments, flags and examples, including former names.",
@@ -15,13 +16,13 @@ extension Command {
         flags: [.toggle("all", "list every command, the global flags and the exit codes")],
         examples: ["help", "help --all", "help table create", "help -o json"],
         run: { (invocation) throws(Failure) in
-            let words = invocation.positionals
+            let (words, all) = (invocation.positionals, CommandCatalog.all)
             let found = all.filter { $0.path.starts(with: words) }
             guard !found.isEmpty else { throw CommandHints.unknown(words, among: all) }
             if invocation.wantsJSON {
                 let json: JSONValue = [
                     "commands": .array(found.map(\.json)),
-                    "flags": .array(globalFlags.map(\.json)),
+                    "flags": .array(Command.globalFlags.map(\.json)),
                 ]
                 Terminal.data(json.encoded(pretty: true))
             } else if !words.isEmpty {
@@ -31,7 +32,9 @@ extension Command {
             }
             return .ok
         })
+}
 
+extension Command {
     fileprivate var json: JSONValue {
         let otherNames = aliases + Spellings.formerSpellings(of: currentName).filter { $0 != name }
         return [

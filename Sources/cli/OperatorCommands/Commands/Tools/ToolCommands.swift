@@ -1,26 +1,12 @@
-// `version` and `completion`, and the list of all commands.
+// `version` and `completion`.
 
 import BuildInfo
 import OperatorClient
 import Threads
 
-extension Command {
-    /// Every command, in the order of the help text.
-    static let all = Spellings.expand(declared)
-
-    /// Help lists the verbs of a noun in this order.
-    private static let declared: [Command] = [
-        statusCommands, inspectionCommands, routerCommands, waitCommands, controllerCommands,
-        tableCommands, colocationCommands, databaseCommands, recordCommands, fileCommands,
-        keyCommands, verifyCommands, backupCommands, dataBackupCommands, metadataCommands,
-        restoreCommands, upgradeCommands, loadCommands,
-        whoCommands, heatCommands, shardCommands, operationCommands, storyCommands, whatIfCommands,
-        [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,
-        auditCommands, securityCommands, certificateCommands, userCommands, loginCommands,
-        playgroundCommands, deploymentCommands, debugCommands, toolCommands, [help],
-    ].flatMap { (family: [Command]) in family }
-
-    private static let toolCommands: [Command] = [
+/// Prints versions and completion scripts.
+enum ToolCommands {
+    static let commands: [Command] = [
         Command(
             path: ["version"], summary: "show the version of kvctl and of the daemons",
             flags: [.toggle("all", "also ask every daemon of the cluster for its version")],

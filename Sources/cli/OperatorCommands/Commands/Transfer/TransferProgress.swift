@@ -40,6 +40,6 @@ struct TransferProgress {
 
     /// Takes the last message from the terminal.
     func end() {
-        if isShown, Terminal.errorIsTTY { Terminal.redrawMessage("") }
+        if isShown { ProgressLine.clear() }
     }
 }

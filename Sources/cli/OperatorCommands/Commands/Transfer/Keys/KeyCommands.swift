@@ -7,12 +7,10 @@ import OperatorClient
 import RecordFiles
 import ShardCore
 
-extension Command {
-    static let databaseFlag = Flag.option(
-        "database", "N", "the Redis database, from 0 (default) to 15")
-
+/// Exports, imports and restores Redis keys.
+enum KeyCommands {
     private static let keyLoadFlags: [Flag] = [
-        databaseFlag,
+        Flag.database,
         .toggle("replace", "overwrite existing keys; by default they are kept"),
         .option("prefix", "TEXT", "prepend TEXT to each key"),
         .toggle("dry-run", "run all checks and count the keys, without writing"),
@@ -25,9 +23,9 @@ extension Command {
                 "read the backup as of a time with its zone (2026-03-01T12:00:00Z), an age (10m) or a sequencer"
             ),
             .toggle("incomplete", "leave out matching tables that have options, and exit 5"),
-        ] + deletionFlags
+        ] + Flag.beforeDeletion
 
-    static let keyCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["keys", "export"],
             summary: "export Redis keys by pattern, with their TTLs",
@@ -39,7 +37,7 @@ extension Command {
                 Positional(name: "PATTERN"), Positional(name: "FILE", isRequired: false),
             ],
             flags: keyReadFlags + [
-                databaseFlag, .toggle("replace", "overwrite FILE once the export is complete"),
+                Flag.database, .toggle("replace", "overwrite FILE once the export is complete"),
             ],
             examples: [
                 "keys export 'user:*' users.jsonl.gz --dir /tmp/rk",
@@ -126,8 +124,6 @@ extension Command {
 }
 
 extension Invocation {
-    func keyDatabase() throws(Failure) -> DatabaseID { try database(string("database") ?? "0") }
-
     fileprivate func glob(_ text: String) throws(Failure) -> GlobPattern {
         do throws(DatabaseError) { return try GlobPattern(validating: Bytes(text.utf8)) } catch {
             throw usage(error.message)

@@ -167,7 +167,7 @@ struct KeyTransfer {
         var json = fields
         json["keys"] = .integer(Int64(pass.keys))
         json["omitted"] = .array(pass.omitted.map(JSONValue.string))
-        Terminal.data(invocation.wantsJSON ? JSONValue.object(json).encoded(pretty: true) : summary)
+        invocation.output.print(JSONValue.object(json), line: summary)
     }
 
     static func json(_ counts: KeyLoader.Counts) -> [String: JSONValue] {

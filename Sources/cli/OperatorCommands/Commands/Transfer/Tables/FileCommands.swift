@@ -4,7 +4,8 @@ import KVBase
 import OperatorClient
 import RecordFiles
 
-extension Command {
+/// Declares the import and export of tables, and the import from Redis.
+enum FileCommands {
     private static let forms = FieldEncoding.allCases.map(\.rawValue)
     private static let formats = RecordFormat.allCases.map(\.rawValue)
 
@@ -25,7 +26,7 @@ extension Command {
     private static let importDryRunFlag = Flag.toggle(
         "dry-run", "run all checks and show what would be written")
 
-    static let fileCommands: [Command] = [
+    static let commands: [Command] = [
         Command(
             path: ["table", "export"], summary: "export a table as CSV, TSV or JSON Lines",
             details: """
@@ -169,13 +170,6 @@ extension Command {
 }
 
 extension Invocation {
-    /// The value of a flag whose choices are the cases of `Value`.
-    func choice<Value: RawRepresentable>(
-        _ flag: String, _: Value.Type = Value.self
-    ) -> Value? where Value.RawValue == String {
-        string(flag).flatMap { Value(rawValue: $0) }
-    }
-
     func columns(hasHeader: Bool = true) throws(Failure) -> RecordColumns {
         var columns = RecordColumns()
         if !hasHeader { (columns.key, columns.value) = ("1", "2") }

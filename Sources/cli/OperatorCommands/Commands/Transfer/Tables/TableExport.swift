@@ -89,11 +89,10 @@ struct TableExport {
                 "records": .integer(Int64(noted.records)), "before": .integer(Int64(earlier)),
                 "bytes": .integer(Int64(file.bytes)), "notes": .array(notes.map { .string($0) }),
             ]
-            Terminal.data(
-                invocation.wantsJSON
-                    ? json.encoded(pretty: true)
-                    : "\(Quantity.grouped(noted.records)) record\(noted.records == 1 ? "" : "s"), "
-                        + Quantity.bytes(file.bytes))
+            invocation.output.print(
+                json,
+                line: "\(Quantity.grouped(noted.records)) record\(noted.records == 1 ? "" : "s"), "
+                    + Quantity.bytes(file.bytes))
         }
         return .ok
     }

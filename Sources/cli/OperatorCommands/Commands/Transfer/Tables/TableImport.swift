@@ -166,10 +166,8 @@ struct TableImport {
             "expired": .integer(Int64(expired.count)),
             "notes": .array((source.notes + expiryNotes).map { .string($0) }),
         ]
-        Terminal.data(
-            invocation.wantsJSON
-                ? json.encoded(pretty: true)
-                : "\(Quantity.grouped(count)) record\(count == 1 ? "" : "s") written")
+        invocation.output.print(
+            json, line: "\(Quantity.grouped(count)) record\(count == 1 ? "" : "s") written")
         return .ok
     }
 

@@ -6,12 +6,6 @@ import Glibc
 import KVBase
 import TopologyFile
 
-extension Command {
-    static let deploymentCommands: [Command] = [
-        clusterInit, clusterCheck, clusterApply, clusterUpgrade, clusterRestart, clusterRollback,
-    ]
-}
-
 enum DeploymentFlags {
     static let file = Positional(name: "FILE", isRequired: false)
     static let dryRun = Flag.toggle("dry-run", "show the plan, and change nothing")

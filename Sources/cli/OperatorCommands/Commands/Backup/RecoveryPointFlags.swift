@@ -1,0 +1,63 @@
+// The flags that select a recovery point of the data backup.
+
+import BackupCore
+import FoundationEssentials
+import KVBase
+import MetadataBackup
+
+extension Flag {
+    /// `--before-flush` and `--before-drop`.
+    static let beforeDeletion: [Flag] = Deletion.Kind.allCases.map {
+        .toggle($0.pointName, "just before the last \($0.rawValue), or the last one up to --at")
+    }
+}
+
+extension Invocation {
+    var hasRecoveryPoint: Bool {
+        has("at") || Deletion.Kind.allCases.contains { has($0.pointName) }
+    }
+
+    /// The recovery point is the one before a flush or drop.
+    func selectsDeletion() throws(Failure) -> Bool {
+        guard hasRecoveryPoint else { return false }
+        let point = try recoveryPoint()
+        return Deletion.Kind.allCases.contains { point.hasPrefix($0.pointName) }
+    }
+
+    /// What `--at`, `--before-flush` and `--before-drop` name, as controllers read it.
+    func recoveryPoint() throws(Failure) -> String {
+        let names = Deletion.Kind.allCases.map(\.pointName)
+        let given = names.filter { has($0) }
+        guard given.count < 2 else {
+            throw usage("--before-flush cannot be used with --before-drop")
+        }
+        if let name = given.first { return has("at") ? "\(name):\(try dataMoment())" : name }
+        // As kvctl backup points shows it.
+        if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {
+            return text
+        }
+        return try dataMoment()
+    }
+
+    /// What `--at` names, as controllers read it.
+    func dataMoment() throws(Failure) -> String {
+        guard let text = string("at") else {
+            throw usage("--at is required: a time, how long ago, or a sequencer")
+        }
+        if let sequencer = Sequencer(text) { return "\(sequencer)" }
+        // By the cluster's clock: the one here may be wrong.
+        if let ago = Quantity.distance(text) {
+            return "ago:\(UInt64(ago * 1_000))"
+        }
+        // As the controllers write times.
+        if text.contains("."), let date = Clock.date(text) {
+            return "time:\(UInt64(date.timeIntervalSince1970 * 1_000 + 0.5))"
+        }
+        guard case .time(let time) = try? moment() else {
+            throw usage(
+                "--at takes a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), how long ago "
+                    + "(10m), or a sequencer, not '\(text)'")
+        }
+        return "time:\(time)"
+    }
+}

@@ -1,0 +1,78 @@
+// Finds the controllers and the client certificate in flags, the environment and saved contexts.
+
+import Glibc
+import KVBase
+import OperatorClient
+
+/// Where the cluster is that a command line and the environment name, and who asks.
+enum ClusterAddress {
+    /// The list that a flag or else the environment gives.
+    static func list(_ flag: String, _ variable: String, _ invocation: Invocation) -> [String] {
+        let list = invocation.string(flag) ?? getenv(variable).map { String(cString: $0) } ?? ""
+        return list.split { $0 == "," || $0 == " " }.map(String.init)
+    }
+
+    /// One with controllers.
+    static func playground(_ directory: String) throws(Failure) -> PlaygroundFile {
+        let file = try failing { () throws(ClientError) in
+            try PlaygroundFile(directory: directory)
+        }
+        guard !file.controllers.isEmpty else {
+            throw Failure(.refused, "the playground in \(directory) has no controller configured")
+        }
+        return file
+    }
+
+    /// Of a context only where nothing else names any; empty when none is named at all.
+    static func namedControllers(
+        _ invocation: Invocation, _ contexts: Contexts
+    ) throws(Failure) -> [String] {
+        if let directory = invocation.string("dir") {
+            return try playground(directory).controllers.map(\.rpc)
+        }
+        let named = list("controllers", "KVCTL_CONTROLLERS", invocation)
+        if !named.isEmpty { return named }
+        return try contexts.chosen(invocation)?.context.controllers ?? []
+    }
+
+    /// At least one.
+    static func controllers(
+        _ invocation: Invocation, _ contexts: Contexts
+    ) throws(Failure) -> [String] {
+        let named = try namedControllers(invocation, contexts)
+        if !named.isEmpty { return named }
+        throw Failure(
+            .usage,
+            """
+            no cluster specified: use --dir DIR (a playground), \
+            --controllers HOST:PORT,... or the environment variable KVCTL_CONTROLLERS.
+            If the cluster requires authentication: kvctl user login USER --controllers HOST:PORT,...
+            To start a local cluster: kvctl playground up --dir DIR --detach
+            """)
+    }
+
+    /// The directory that a flag or else the environment gives.
+    static func identity(_ invocation: Invocation) -> String? {
+        invocation.string("identity") ?? getenv("KVCTL_IDENTITY").map { String(cString: $0) }
+    }
+
+    /// Nil: connect anonymously, without TLS.
+    static func clientIdentity(
+        _ invocation: Invocation, _ contexts: Contexts
+    ) throws(Failure) -> ClientIdentity? {
+        if let directory = identity(invocation) { return try clientIdentity(in: directory) }
+        let named = list("controllers", "KVCTL_CONTROLLERS", invocation)
+        guard named.isEmpty || invocation.has("context") else {
+            // Use an unexpired login for these controllers; the cluster decides whether one is required.
+            let context = contexts.name(of: named).flatMap { contexts.contexts[$0] }
+            return try? clientIdentity(in: context?.identity)
+        }
+        return try clientIdentity(in: try contexts.chosen(invocation)?.context.identity)
+    }
+
+    static func clientIdentity(in directory: String?) throws(Failure) -> ClientIdentity? {
+        try directory.map { (path) throws(Failure) in
+            try failing { () throws(ClientError) in try ClientIdentity(directory: path) }
+        }
+    }
+}

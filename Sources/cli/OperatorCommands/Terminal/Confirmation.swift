@@ -1,0 +1,26 @@
+// Asks before a destructive action.
+
+/// The operator's consent to an action, given by `--yes` or by typing a word at the terminal.
+struct Confirmation {
+    /// Whether consent was given in advance.
+    let isGiven: Bool
+    var canPrompt = Terminal.inputIsTTY
+    /// Shows the impact, and returns whether the word was typed.
+    var prompt: (_ impact: String, _ word: String) -> Bool = Terminal.confirms
+
+    /// Throws unless consent was given or `word` is typed.
+    func require(_ impact: String, word: String) throws(Failure) {
+        guard !isGiven else { return }
+        guard canPrompt else {
+            throw Failure(
+                .refused, "\(impact): this needs --yes when standard input is not a terminal")
+        }
+        guard prompt(impact, word) else {
+            throw Failure(.refused, "not confirmed: nothing was done")
+        }
+    }
+}
+
+extension Invocation {
+    var confirmation: Confirmation { Confirmation(isGiven: has("yes")) }
+}

@@ -1,0 +1,37 @@
+// Colors of the output.
+
+import Glibc
+
+/// Colors for words that carry good or bad news; plain text when color is off.
+struct Palette {
+    let isOn: Bool
+
+    func good(_ text: String) -> String { paint(text, "32") }
+    func warning(_ text: String) -> String { paint(text, "33") }
+    func bad(_ text: String) -> String { paint(text, "31") }
+    func strong(_ text: String) -> String { paint(text, "1") }
+
+    /// Colors a state word by what it means.
+    func state(_ word: String) -> String {
+        switch word {
+        case "up", "healthy", "active", "leader", "running", "spare", "follower": good(word)
+        case "ill", "suspect", "degraded", "draining", "drained", "restoring", "lagging", "learner",
+            "candidate", "starting", "at risk", "unknown":
+            warning(word)
+        case "down", "unavailable", "uncontrolled", "failed", "unreachable", "died": bad(word)
+        default: word
+        }
+    }
+
+    private func paint(_ text: String, _ code: String) -> String {
+        isOn ? TerminalFilter.style(code) + text + TerminalFilter.style("0") : text
+    }
+}
+
+extension Palette {
+    /// Color when standard output is a terminal and neither NO_COLOR nor `--no-color` forbid it.
+    init(_ invocation: Invocation) {
+        let forbidden = getenv("NO_COLOR").map { $0.pointee != 0 } ?? false
+        isOn = Terminal.outputIsTTY && !forbidden && !invocation.has("no-color")
+    }
+}
