@@ -547,7 +547,8 @@ package.targets += tests([
     ],
     "CommandLineTests": [
         "KVBase", "RESP", "TestKit", "Configuration", "Daemon", "ControllerCore",
-        "ControllerRuntime", "NodeRuntime", "RouterRuntime",
+        "ControllerRuntime", "NodeRuntime", "RouterRuntime", "AdminAPI", "OperatorClient",
+        "OperatorCommands",
     ],
     "ClusterSimulatorTests": [
         "Threads", "EventLoop", "QuorumCore", "RPC", "RouterRuntime",

@@ -53,7 +53,7 @@ struct ClusterActions {
         case .recommission(let name): try membership.recommission(name)
         case .remove(let role, let name): try membership.remove(role, name)
         case .revoke(let role, let name): try membership.revoke(role, name)
-        case .setSpare(let name, let isSpare): try membership.setSpare(name, isSpare)
+        case .setSpare(let name, let isSpare): try membership.changeSpare(name, to: isSpare)
         case .set(let changes): try set(changes)
         case .createAdmin(let name):
             try membership.call(

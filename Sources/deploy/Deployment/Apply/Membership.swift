@@ -3,6 +3,7 @@
 import AdminAPI
 import DeployCore
 import KVBase
+import OperatorClient
 import Threads
 
 /// Long operations are polled: a command that waited on a host would hold that host's lock after
@@ -82,16 +83,11 @@ struct Membership {
     func decommission(_ names: [String]) throws(DeployError) {
         let nodes = try calls.facts().nodes.filter { names.contains($0.name) }
         guard !nodes.isEmpty else { return }
-        try call("node decommission", nodes.map(\.name), flags: ["--dry-run"]) {
-            $0.status == Self.usage
-        }
-        // None of them may receive the replicas of another.
-        for node in nodes {
-            if node.weight > 0 { try call("node weight", [node.name, "0"]) }
-            if node.state == "spare" { try setSpare(node.name, false) }
-        }
+        try check(nodes.map(\.name))
         // The groups of a dead node lack redundancy already.
-        for node in nodes.filter({ !$0.isLive }) + nodes.filter(\.isLive) { try drain(node.name) }
+        let ordered = nodes.filter { !$0.isLive } + nodes.filter(\.isLive)
+        var decommission = Decommission(self)
+        try decommission.run(ordered.map(\.name))
     }
 
     func recommission(_ name: String) throws(DeployError) {
@@ -106,36 +102,14 @@ struct Membership {
         }
     }
 
-    func setSpare(_ name: String, _ isSpare: Bool) throws(DeployError) {
+    /// A node is emptied before it joins the spare pool.
+    func changeSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
         if isSpare {
             try checkDecommission([name])
-            try drain(name)
+            var decommission = Decommission(self)
+            try decommission.drain(name)
         }
-        try call("node spare", [name], flags: isSpare ? [] : ["--end"]) { (_) throws(DeployError) in
-            try (calls.facts().node(name)?.state == "spare") == isSpare
-        }
-    }
-
-    private func drain(_ name: String) throws(DeployError) {
-        var attemptsLeft = 15
-        try progress.wait(atMost: Self.drainTime) { () throws(DeployError) in
-            let running = try runningOperations()
-            let own = running.first { $0.from == name || $0.to == name }
-            let replicas = try calls.facts().node(name)?.replicas ?? 0
-            if let own {
-                return "\(name): \(replicas) replicas left, operation \(own.id) at \(own.percent) %"
-            }
-            guard replicas > 0 else { return nil }
-            let reply = try calls.reply("drain", [name], flags: ["--no-wait"])
-            // Another operation on one of its groups postpones a drain.
-            if reply.status == 0 || running.isEmpty { attemptsLeft -= 1 }
-            guard attemptsLeft > 0 else {
-                throw reply.status == 0
-                    ? DeployError(.failed, "draining \(name) keeps failing; see: kvctl ops list")
-                    : DeployError(.refused, reply.message)
-            }
-            return reply.status == 0 ? "draining \(name)" : reply.message
-        }
+        try setSpare(name, to: isSpare)
     }
 
     private func runningOperations() throws(DeployError) -> [OperationView] {
@@ -143,4 +117,54 @@ struct Membership {
             !$0.finished && $0.step != "proposed"
         }
     }
+}
+
+extension Membership: DecommissionClient {
+    typealias Failure = DeployError
+
+    func nodes() throws(DeployError) -> [LeavingNode] {
+        try calls.facts().nodes.map {
+            LeavingNode(name: $0.name, weight: $0.weight, state: $0.state)
+        }
+    }
+
+    func setWeight(of name: String, to weight: Int) throws(DeployError) {
+        try call("node weight", [name, "\(weight)"])
+    }
+
+    func setSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
+        try call("node spare", [name], flags: isSpare ? [] : ["--end"]) { (_) throws(DeployError) in
+            try (calls.facts().node(name)?.state == "spare") == isSpare
+        }
+    }
+
+    func check(_ names: [String]) throws(DeployError) {
+        try call("node decommission", names, flags: ["--dry-run"]) { $0.status == Self.usage }
+    }
+
+    func inspect(_ name: String) throws(DeployError) -> (operations: [OperationView], replicas: Int)
+    {
+        (try runningOperations(), try calls.facts().node(name)?.replicas ?? 0)
+    }
+
+    func startDrain(_ name: String) throws(DeployError) -> Result<OperationView?, DeployError> {
+        let reply = try calls.reply("drain", [name], flags: ["--no-wait"])
+        return reply.status == 0 ? .success(nil) : .failure(DeployError(.refused, reply.message))
+    }
+
+    func follow(drainOf name: String, _ step: () throws(DeployError) -> DrainWait?)
+        throws(DeployError)
+    {
+        try progress.wait(atMost: Self.drainTime) { () throws(DeployError) in try step()?.text }
+    }
+
+    /// The step of the plan already says what is happening.
+    func log(_ message: String) {}
+    func warn(_ message: String) { progress.note(message) }
+}
+
+extension DeployError: DecommissionFailure {
+    public init(failed message: String) { self.init(.failed, message) }
+
+    public var isRefusal: Bool { kind == .refused }
 }

@@ -27,60 +27,35 @@ enum DecommissionCommand {
             "node decommission node-2 node-3 --dry-run --dir /tmp/rk",
             "node decommission node-2 --yes --dir /tmp/rk",
         ],
-        run: { (invocation) throws(Failure) in try Decommission(invocation).run() })
-}
+        run: decommission)
 
-/// Derives each step from the cluster's state, so a second run continues where the first one stopped.
-private final class Decommission {
-    /// An operation that blocks a drain may start and end between two polls, so one refusal is not final.
-    private static let refusalsMax = 3
-    private static let retryMicroseconds: UInt32 = 300_000
-
-    private let invocation: Invocation
-    private let cluster: Cluster
-    /// The nodes that this run has changed, as they were before.
-    private var originals: [NodeView] = []
-    private var hasStartedDrain = false
-
-    init(_ invocation: Invocation) throws(Failure) {
-        self.invocation = invocation
-        cluster = try Cluster(invocation)
-    }
-
-    func run() throws(Failure) -> ExitCode {
+    private static func decommission(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let cluster = try Cluster(invocation)
         let plan = try cluster.callOutlastingElection(
             API.CheckDecommission(nodes: invocation.positionals))
         guard !invocation.has("dry-run") else {
             invocation.output.print(plan) { view, palette in
-                Self.lines(view, palette) + [
+                lines(view, palette) + [
                     "\(view.nodes.joined(separator: ", ")) can be decommissioned; nothing was changed"
                 ]
             }
             return .ok
         }
-        for line in Self.lines(plan.body, Palette(invocation)) { Terminal.say(line) }
+        for line in lines(plan.body, Palette(invocation)) { Terminal.say(line) }
         let names = plan.nodes
         try invocation.confirmation.require(
-            "all replicas will be moved off \(names.joined(separator: ", "))",
-            word: "decommission")
+            "all replicas will be moved off \(names.joined(separator: ", "))", word: "decommission")
+        var decommission = Decommission(DirectClient(cluster: cluster))
         do throws(Failure) {
-            try excludeFromPlacement(names)
-            // Another operator may have taken the targets since the first check.
-            _ = try cluster.callOutlastingElection(API.CheckDecommission(nodes: names))
-            for (index, name) in names.enumerated() {
-                Terminal.say("draining \(name) (\(index + 1) of \(names.count))")
-                try drain(name)
-            }
+            try decommission.run(names)
         } catch {
-            if error.code == .refused, !hasStartedDrain {
-                restorePlacement()
-                throw Failure(.refused, error.message + "\nno drain was started")
-            }
-            throw Failure(
-                error.code,
-                error.message + "\ndecommissioning is incomplete; run the same command to continue")
+            let state =
+                decommission.isRolledBack
+                ? "no drain was started"
+                : "decommissioning is incomplete; run the same command to continue"
+            throw Failure(error.code, error.message + "\n" + state)
         }
-        try report(names)
+        try report(names, cluster, invocation.output)
         return .ok
     }
 
@@ -94,79 +69,9 @@ private final class Decommission {
             + (plan.warning.map { [palette.warning("warning: ") + $0] } ?? [])
     }
 
-    private func excludeFromPlacement(_ names: [String]) throws(Failure) {
-        for node in try cluster.call(API.ListNodes()).nodes where names.contains(node.name) {
-            if node.weight > 0 {
-                try cluster.call(API.SetNodeWeight(node: node.name, weight: 0))
-                Terminal.say("changed the weight of \(node.name) from \(node.weight) to 0")
-            }
-            originals.append(node)
-            if node.state == "spare" { try cluster.call(API.EndSpare(node: node.name)) }
-        }
-    }
-
-    private func restorePlacement() {
-        for node in originals {
-            // The pool first: with its weight back, a former spare could receive a replica.
-            if node.state == "spare" {
-                restore("\(node.name) to the spare pool", with: API.MakeSpare(node: node.name))
-            }
-            if node.weight > 0 {
-                restore(
-                    "the weight of \(node.name) to \(node.weight)",
-                    with: API.SetNodeWeight(node: node.name, weight: Int(node.weight)))
-            }
-        }
-    }
-
-    private func restore(_ subject: String, with request: some APIRequest) {
-        do throws(Failure) {
-            try cluster.call(request)
-            Terminal.say("restored \(subject)")
-        } catch {
-            Terminal.say("cannot restore \(subject): \(error.message)")
-        }
-    }
-
-    private func drain(_ name: String) throws(Failure) {
-        var refusals = 0
-        while true {
-            let details = try NodeDetails(name, in: cluster)
-            let running = details.operations.map(\.body)
-            if let drain = running.first(where: {
-                ["drain", "replaceNode"].contains($0.kind) && $0.from == name
-            }) {
-                return try finish(drain)
-            }
-            if details.groups.isEmpty, !running.contains(where: { $0.to == name }) { return }
-            var started: OperationView?
-            do throws(Failure) {
-                started = try cluster.callOutlastingElection(API.Drain(node: name)).operation
-            } catch {
-                guard error.code == .refused else { throw error }
-                if let other = running.first {
-                    Terminal.say("waiting for operation \(other.id), which involves \(name)")
-                    _ = try OperationWatch(cluster, other.id).run()
-                    refusals = 0
-                } else {
-                    refusals += 1
-                    guard refusals < Self.refusalsMax else { throw error }
-                    usleep(Self.retryMicroseconds)
-                }
-            }
-            if let started { return try finish(started) }
-        }
-    }
-
-    private func finish(_ drain: OperationView) throws(Failure) {
-        hasStartedDrain = true
-        let end = try OperationWatch(cluster, drain.id).run()
-        guard end.step == "done" else {
-            throw Failure(.failure, "operation \(drain.id) \(end.step): \(end.outcome)")
-        }
-    }
-
-    private func report(_ names: [String]) throws(Failure) {
+    private static func report(_ names: [String], _ cluster: Cluster, _ output: Output)
+        throws(Failure)
+    {
         let nodes = try cluster.call(API.ListNodes()).elements(\.nodes, "nodes")
             .filter { names.contains($0.name) }
         // An empty node is protected only by its weight, which another operator may have reset.
@@ -175,7 +80,7 @@ private final class Decommission {
                 .failure, "\(occupied.name) still holds replicas; run the same command to continue")
         }
         let json: JSONValue = ["nodes": .array(nodes.map(\.json))]
-        invocation.output.print(json) { palette in
+        output.print(json) { palette in
             StatusReport.nodes(nodes.map(\.body), palette)
         }
         for node in nodes {
@@ -189,4 +94,75 @@ private final class Decommission {
                 "\(node.name) holds no replicas; \(step): " + Shell.kvctl("node remove", node.name))
         }
     }
+}
+
+extension Failure: DecommissionFailure {
+    init(failed message: String) { self.init(.failure, message) }
+
+    var isRefusal: Bool { code == .refused }
+}
+
+/// Calls the controllers directly, and shows a progress bar for each operation.
+private struct DirectClient: DecommissionClient {
+    typealias Failure = OperatorCommands.Failure
+
+    private static let retryMicroseconds: UInt32 = 300_000
+
+    let cluster: Cluster
+
+    func nodes() throws(Failure) -> [LeavingNode] {
+        try cluster.call(API.ListNodes()).nodes.map {
+            LeavingNode(name: $0.name, weight: Int($0.weight), state: $0.state)
+        }
+    }
+
+    func setWeight(of name: String, to weight: Int) throws(Failure) {
+        try cluster.call(API.SetNodeWeight(node: name, weight: weight))
+    }
+
+    func setSpare(_ name: String, to isSpare: Bool) throws(Failure) {
+        if isSpare {
+            try cluster.call(API.MakeSpare(node: name))
+        } else {
+            try cluster.call(API.EndSpare(node: name))
+        }
+    }
+
+    func check(_ names: [String]) throws(Failure) {
+        _ = try cluster.callOutlastingElection(API.CheckDecommission(nodes: names))
+    }
+
+    func inspect(_ name: String) throws(Failure) -> (operations: [OperationView], replicas: Int) {
+        let details = try NodeDetails(name, in: cluster)
+        return (details.operations.map(\.body), details.groups.count)
+    }
+
+    func startDrain(_ name: String) throws(Failure) -> Result<OperationView?, Failure> {
+        do throws(Failure) {
+            return .success(try cluster.callOutlastingElection(API.Drain(node: name)).operation)
+        } catch {
+            guard error.isRefusal else { throw error }
+            return .failure(error)
+        }
+    }
+
+    func follow(drainOf name: String, _ step: () throws(Failure) -> DrainWait?) throws(Failure) {
+        while let wait = try step() {
+            switch wait.cause {
+            case .drain(let drain):
+                let end = try OperationWatch(cluster, drain.id).run()
+                guard end.step == "done" else {
+                    throw Failure(.failure, "operation \(drain.id) \(end.step): \(end.outcome)")
+                }
+                return
+            case .operation(let other):
+                Terminal.say("waiting for operation \(other.id), which involves \(name)")
+                _ = try OperationWatch(cluster, other.id).run()
+            case .retry: usleep(Self.retryMicroseconds)
+            }
+        }
+    }
+
+    func log(_ message: String) { Terminal.say(message) }
+    func warn(_ message: String) { Terminal.say(message) }
 }
