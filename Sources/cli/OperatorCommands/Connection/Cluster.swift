@@ -4,6 +4,7 @@
 import Glibc
 import KVBase
 import OperatorClient
+import RESP
 
 /// How to reach the cluster that the flags or the environment name.
 struct Cluster {
@@ -98,6 +99,12 @@ struct Cluster {
         throw Failure(last)
     }
 
+    /// Sends one Redis command, with the timeout of a request.
+    @discardableResult
+    func call(_ command: [Bytes], at router: RouterConnection) throws(Failure) -> RESPReply {
+        try failing { () throws(ClientError) in try router.call(command, deadline: deadline) }
+    }
+
     /// Every daemon that an answer of `status` names, and where its admin server is.
     static func daemons(in status: StatusView) -> [(name: String, admin: String)] {
         let controllers = status.controllers.map { ($0.name, $0.admin) }
@@ -109,3 +116,6 @@ struct Cluster {
     /// A deadline for one request from now.
     var deadline: Deadline { Deadline(seconds: timeout) }
 }
+
+/// The words of a Redis command.
+func redis(_ words: String...) -> [Bytes] { words.map { Bytes($0.utf8) } }

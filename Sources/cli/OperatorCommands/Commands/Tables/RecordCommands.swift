@@ -240,9 +240,7 @@ private struct RecordConnection {
     }
 
     func call(_ command: [Bytes]) throws(Failure) -> RESPReply {
-        try failing { () throws(ClientError) in
-            try router.call(command, deadline: cluster.deadline)
-        }
+        try cluster.call(command, at: router)
     }
 
     func tableID(_ name: String) throws(Failure) -> String? {

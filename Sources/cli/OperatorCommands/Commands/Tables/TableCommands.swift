@@ -184,9 +184,7 @@ enum TableCommands {
             "dropping hash '\(name)' deletes all its fields", word: name)
         let cluster = try Cluster(invocation)
         let router = try cluster.router()
-        _ = try failing { () throws(ClientError) in
-            try router.call([Bytes("KV.DROP".utf8), Bytes(name.utf8)], deadline: cluster.deadline)
-        }
+        try cluster.call(redis("KV.DROP", name), at: router)
         return invocation.output.acknowledge("dropped hash '\(name)'")
     }
 }

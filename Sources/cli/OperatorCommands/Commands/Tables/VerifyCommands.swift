@@ -46,17 +46,13 @@ enum VerifyCommands {
         let database = try invocation.keyDatabase()
         let cluster = try Cluster(invocation)
         let router = try cluster.router()
-        func call(_ command: [Bytes]) throws(Failure) -> RESPReply {
-            try failing { () throws(ClientError) in
-                try router.call(command, deadline: cluster.deadline)
-            }
-        }
-        _ = try call(redis("SELECT", "\(database)"))
+        try cluster.call(redis("SELECT", "\(database)"), at: router)
         var (cursor, count) = ("0", Int64(0))
         repeat {
             let reply: RESPReply
             do throws(Failure) {
-                reply = try call(redis("KV.SALVAGE") + [source, destination] + redis(cursor))
+                reply = try cluster.call(
+                    redis("KV.SALVAGE") + [source, destination] + redis(cursor), at: router)
             } catch {
                 let advice = count == 0 ? "" : "; delete \(names[1]) before you try again"
                 throw Failure(error.code, "cannot salvage \(names[0]): \(error.message)\(advice)")

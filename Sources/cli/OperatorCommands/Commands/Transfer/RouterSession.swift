@@ -2,8 +2,10 @@
 
 import KVBase
 import OperatorClient
+import RESP
 
-/// Reconnects and retries after transient errors: a transfer can take hours, and daemons restart.
+/// The connection of an import or export, for tables and for keys.
+/// It reconnects and retries after transient errors: a transfer can take hours, and daemons restart.
 final class RouterSession {
     /// How long transient errors are retried.
     private static let patienceSeconds = 60.0
@@ -78,6 +80,47 @@ final class RouterSession {
         }
     }
 
+    /// Sends `commands` as one pipeline. A permanent error is a reply, and only a transient one is a failure.
+    func exchange(
+        _ commands: [[Bytes]], _ router: RouterConnection
+    ) throws(ClientError) -> [Result<RESPReply, ClientError>] {
+        var encoded: Bytes = []
+        for command in commands { CommandEncoder.append(command, to: &encoded) }
+        try router.send(encoded, deadline: cluster.deadline)
+        var results: [Result<RESPReply, ClientError>] = []
+        for _ in commands {
+            do throws(ClientError) {
+                results.append(.success(try router.receive(deadline: cluster.deadline)))
+            } catch {
+                switch error.kind {
+                case .answered(.unavailable), .answered(.overloaded), .answered(.unknownOutcome):
+                    results.append(.failure(ClientError(.answered(.unavailable), error.message)))
+                case .answered(.unauthenticated): throw error
+                case .answered: results.append(.success(.error(error.message)))
+                default: throw error
+                }
+            }
+        }
+        return results
+    }
+
+    /// Like `exchange`, but throws after a transient error of any command.
+    func sequence(
+        _ commands: [[Bytes]], _ router: RouterConnection
+    ) throws(ClientError) -> [RESPReply] {
+        try exchange(commands, router).map { (result) throws(ClientError) in try result.get() }
+    }
+
+    /// Queues `writes` in a transaction and discards it, because routers check permissions when they queue a
+    /// command. Returns the replies to the writes, or none if the router has no transactions, and so no users.
+    func queueAndDiscard(_ writes: [[Bytes]]) throws(Failure) -> [RESPReply] {
+        try call { (router) throws(ClientError) -> [RESPReply] in
+            // Outside a transaction the writes would take effect, so they are not pipelined with MULTI.
+            if case .error = try sequence([redis("MULTI")], router)[0] { return [] }
+            return try sequence(writes + [redis("DISCARD")], router).dropLast()
+        }
+    }
+
     private func waitForQuota(_ refusal: ClientError) throws(Failure) {
         if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
         hasReportedQuota = true
@@ -85,4 +128,8 @@ final class RouterSession {
             throw Failure(.interrupted, "interrupted while throttled by a quota")
         }
     }
+}
+
+extension ClientError {
+    var isOverQuota: Bool { message.hasPrefix("TRYAGAIN quota exceeded") }
 }

@@ -1,7 +1,6 @@
 // `keys export|import|restore`: Redis keys, by pattern.
 
 import AdminAPI
-import FoundationEssentials
 import KVBase
 import OperatorClient
 import RecordFiles
@@ -76,16 +75,11 @@ enum KeyCommands {
 
     private static func exportKeys(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let pattern = try invocation.glob(invocation.positionals[0])
-        let path = invocation.argument(1).flatMap { $0 == "-" ? nil : $0 }
-        let (target, kind) = (
-            path.flatMap { OutputFile.target(of: $0) }, FileKind(name: path ?? "")
-        )
-        guard kind.format ?? .jsonl == .jsonl else {
+        let destination = ExportDestination(invocation.argument(1))
+        guard destination.kind.format ?? .jsonl == .jsonl else {
             throw invocation.usage("keys are exported as JSON Lines: name the file NAME.jsonl")
         }
-        if let target, !invocation.has("replace"), FileManager.default.fileExists(atPath: target) {
-            throw Failure(.refused, "\(target) exists: --replace overwrites it")
-        }
+        try destination.checkOverwrite(isAllowed: invocation.has("replace"))
         let source: any KeySource =
             invocation.hasRecoveryPoint
             ? try backedUpKeys(invocation)
@@ -98,8 +92,9 @@ enum KeyCommands {
                 Terminal.say(KeyTransfer.restrictionNote)
             }
         }
-        let file = try OutputFile(path, packer: kind.packing?.packer, keeping: 0)
-        return try KeyTransfer(source, invocation).export(to: file, isNamed: target != nil)
+        let file = try destination.open()
+        return try KeyTransfer(source, invocation).export(
+            to: file, isNamed: destination.target != nil)
     }
 
     private static func importKeys(_ invocation: Invocation) throws(Failure) -> ExitCode {

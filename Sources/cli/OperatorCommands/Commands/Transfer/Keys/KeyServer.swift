@@ -44,9 +44,6 @@ extension KeyServer {
     }
 }
 
-/// Words of a Redis command.
-func redis(_ words: String...) -> [Bytes] { words.map { Bytes($0.utf8) } }
-
 extension RESPReply {
     var integer: Int64? {
         if case .integer(let value) = self { value } else { nil }

@@ -29,9 +29,7 @@ final class KeyspaceConnection: KeyServer {
         session = RouterSession(cluster) { () throws(Failure) in
             let router = try cluster.router()
             // Also logs in, which a pipeline does not.
-            _ = try failing { () throws(ClientError) in
-                try router.call(redis("SELECT", "\(database)"), deadline: cluster.deadline)
-            }
+            try cluster.call(redis("SELECT", "\(database)"), at: router)
             return router
         }
         try session.reach()
@@ -44,7 +42,7 @@ final class KeyspaceConnection: KeyServer {
         var pending = Array(commands.indices)
         guard !pending.isEmpty else { return [] }
         try session.call { (router) throws(ClientError) in
-            let results = try exchange(pending.map { commands[$0] }, router)
+            let results = try session.exchange(pending.map { commands[$0] }, router)
             var transient: ClientError?
             for (index, result) in zip(Swift.exchange(&pending, with: []), results) {
                 do throws(ClientError) {
@@ -59,37 +57,6 @@ final class KeyspaceConnection: KeyServer {
         return replies
     }
 
-    /// Only transient errors are failures.
-    private func exchange(
-        _ commands: [[Bytes]], _ router: RouterConnection
-    ) throws(ClientError) -> [Result<RESPReply, ClientError>] {
-        var encoded: Bytes = []
-        for command in commands { CommandEncoder.append(command, to: &encoded) }
-        try router.send(encoded, deadline: cluster.deadline)
-        var results: [Result<RESPReply, ClientError>] = []
-        for _ in commands {
-            do throws(ClientError) {
-                results.append(.success(try router.receive(deadline: cluster.deadline)))
-            } catch {
-                switch error.kind {
-                case .answered(.unavailable), .answered(.overloaded), .answered(.unknownOutcome):
-                    results.append(.failure(ClientError(.answered(.unavailable), error.message)))
-                case .answered(.unauthenticated): throw error
-                case .answered: results.append(.success(.error(error.message)))
-                default: throw error
-                }
-            }
-        }
-        return results
-    }
-
-    /// Throws after a transient error of any command.
-    private func sequence(
-        _ commands: [[Bytes]], _ router: RouterConnection
-    ) throws(ClientError) -> [RESPReply] {
-        try exchange(commands, router).map { (result) throws(ClientError) in try result.get() }
-    }
-
     // MARK: Transactions
 
     /// Runs idempotent commands atomically, unless one of `missing` exists.
@@ -98,20 +65,22 @@ final class KeyspaceConnection: KeyServer {
             var start = [redis("UNWATCH")]
             if !missing.isEmpty {
                 start.append(redis("WATCH") + missing)
-                if let refusal = Self.refusal(in: try sequence(start, router)) { return refusal }
+                if let refusal = Self.refusal(in: try session.sequence(start, router)) {
+                    return refusal
+                }
                 start = []
             }
             do throws(ClientError) {
                 if !missing.isEmpty {
                     guard pause() else { return nil }
-                    let found = try sequence([redis("EXISTS") + missing], router)
+                    let found = try session.sequence([redis("EXISTS") + missing], router)
                     guard found == [.integer(0)] else {
                         return Self.refusal(in: found) ?? .conflict
                     }
                     guard pause() else { return nil }
                 }
                 start += [redis("MULTI")] + commands + [redis("EXEC")]
-                let replies = try sequence(start, router)
+                let replies = try session.sequence(start, router)
                 let results = replies.last?.elements
                 return Self.refusal(in: replies + (results ?? []))
                     ?? (results == nil ? .conflict : .done)
@@ -137,13 +106,10 @@ final class KeyspaceConnection: KeyServer {
         return nil
     }
 
-    /// Writes nothing: routers check permissions when they queue a command.
+    /// Throws if the user may not write one of `keys`.
     func checkWritePermission(on keys: [Bytes]) throws(Failure) {
-        let writes = keys.map { redis("SET") + [$0, []] }
-        let replies = try session.call { (router) throws(ClientError) in
-            try sequence([redis("MULTI")] + writes + [redis("DISCARD")], router)
-        }
-        for case (let key, .error(let message)) in zip(keys, replies.dropFirst()) {
+        let replies = try session.queueAndDiscard(keys.map { redis("SET") + [$0, []] })
+        for case (let key, .error(let message)) in zip(keys, replies) {
             throw Failure(key: key, message)
         }
     }

@@ -4,13 +4,6 @@ import KVBase
 import OperatorClient
 import RESP
 
-extension ClientError {
-    var isOverQuota: Bool { message.hasPrefix("TRYAGAIN quota exceeded") }
-
-    /// The first word of a Redis error, such as `NOPERM`.
-    fileprivate var redisCode: Substring { message.prefix { $0 != " " } }
-}
-
 /// Commands address tables by name, and a missing table reads as empty. So the result of a call counts
 /// only if the same router still has the same table afterwards.
 final class TableConnection {
@@ -47,32 +40,18 @@ final class TableConnection {
     /// Throws if the table has been dropped or replaced.
     func checkTable() throws(Failure) { try call { _ in } }
 
-    /// Queues a write in a transaction and discards it, so that the router checks the permission.
+    /// Throws if the user may not write to the table.
     func checkWritePermission() throws(Failure) {
-        try call { (router) throws(ClientError) in
-            func refusal(_ name: String, _ arguments: Bytes...) throws(ClientError) -> ClientError?
-            {
-                do throws(ClientError) {
-                    _ = try router.call([Bytes(name.utf8)] + arguments, deadline: cluster.deadline)
-                    return nil
-                } catch {
-                    guard case .answered = error.kind else { throw error }
-                    return error
-                }
-            }
-            // A cluster without transactions has no users either.
-            guard try refusal("MULTI") == nil else { return }
-            let error = try refusal("KV.PUT", table, [], [])
-            _ = try refusal("DISCARD")
-            if let error, error.redisCode == "NOPERM" { throw error }
+        let replies = try session.queueAndDiscard([redis("KV.PUT") + [table, [], []]])
+        for case .error(let message) in replies
+        where message.prefix(while: { $0 != " " }) == "NOPERM" {
+            throw Failure(.refused, message)
         }
     }
 
     /// Throws at format version 1, which has no TTLs.
     func checkTTLSupport() throws(Failure) {
-        let command = [
-            Bytes("HPEXPIRETIME".utf8), table, Bytes("FIELDS".utf8), Bytes("1".utf8), [],
-        ]
+        let command = redis("HPEXPIRETIME") + [table] + redis("FIELDS", "1", "")
         try call { (router) throws(ClientError) in
             _ = try router.call(command, deadline: cluster.deadline)
         }

@@ -24,11 +24,10 @@ struct TableExport {
 
     init(_ invocation: Invocation) throws(Failure) {
         self.invocation = invocation
-        let path = invocation.argument(1).flatMap { $0 == "-" ? nil : $0 }
-        let target = path.flatMap { OutputFile.target(of: $0) }
-        let kind = FileKind(name: path ?? "")
+        let destination = ExportDestination(invocation.argument(1))
         writer = RecordFileWriter(
-            invocation.choice("format") ?? kind.format ?? .csv, columns: try invocation.columns(),
+            invocation.choice("format") ?? destination.kind.format ?? .csv,
+            columns: try invocation.columns(),
             keyForm: invocation.choice("key-as") ?? .mixed,
             valueForm: invocation.choice("value-as") ?? .mixed,
             isForSpreadsheet: invocation.has("spreadsheet"))
@@ -38,14 +37,12 @@ struct TableExport {
         guard writer.columns.deadline == nil || !invocation.has("ignore-ttl") else {
             throw invocation.usage("--ttl and --ignore-ttl cannot be combined")
         }
-        guard target != nil || !invocation.has("continue") else {
+        guard destination.target != nil || !invocation.has("continue") else {
             throw invocation.usage("--continue requires an output file")
         }
-        if let target, !invocation.has("replace"), FileManager.default.fileExists(atPath: target) {
-            throw Failure(.refused, "\(target) exists: --replace overwrites it")
-        }
+        try destination.checkOverwrite(isAllowed: invocation.has("replace"))
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
-        note = target.map { CheckpointFile(path: OutputFile.partial(of: $0) + ".json") }
+        note = destination.target.map { CheckpointFile(path: OutputFile.partial(of: $0) + ".json") }
         var form = [
             "format", "key", "value", "ttl", "key-as", "value-as", "from", "to",
         ].map { invocation.string($0) ?? "" }
@@ -63,7 +60,7 @@ struct TableExport {
             noted = earlier
             warnings = earlier.warnings ?? warnings
         }
-        file = try OutputFile(path, packer: kind.packing?.packer, keeping: noted.bytes)
+        file = try destination.open(keeping: noted.bytes)
         // It is about what the file had before.
         if noted.cursor.isEmpty { note?.remove() }
     }

@@ -1,0 +1,31 @@
+// The FILE argument of `table export` and `keys export`.
+
+import Compression
+import FoundationEssentials
+
+/// Where an export goes. It can be validated before anything is read or written.
+struct ExportDestination {
+    /// Nil for standard output.
+    private let path: String?
+    /// The regular file that the export creates or replaces; nil for a pipe or a device.
+    let target: String?
+    let kind: FileKind
+
+    init(_ argument: String?) {
+        let path = argument == "-" ? nil : argument
+        self.path = path
+        target = path.flatMap { OutputFile.target(of: $0) }
+        kind = FileKind(name: path ?? "")
+    }
+
+    func checkOverwrite(isAllowed: Bool) throws(Failure) {
+        if let target, !isAllowed, FileManager.default.fileExists(atPath: target) {
+            throw Failure(.refused, "\(target) exists: --replace overwrites it")
+        }
+    }
+
+    /// `kept`: the number of bytes that remain from an interrupted export.
+    func open(keeping kept: Int = 0) throws(Failure) -> OutputFile {
+        try OutputFile(path, packer: kind.packing?.packer, keeping: kept)
+    }
+}
