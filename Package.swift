@@ -368,6 +368,7 @@ package.targets += [
 
 // kvctl and kvbench.
 package.targets += [
+    part("cli/Quantities", []),
     part("cli/RecordFiles", ["KVBase"]),
     shell(
         "cli/OperatorClient",
@@ -383,14 +384,14 @@ package.targets += [
             "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
             "OperatorClient", "SecurityCore", "SecurityFiles", "Compression", "RecordFiles",
             "AdminAPI", "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile",
-            "Deployment",
+            "Deployment", "Quantities",
         ]),
     program("cli/kvctl", ["OperatorCommands"]),
     program(
         "cli/kvbench",
         [
             "KVBase", "BuildInfo", "Threads", "Cryptography", "Compression", "RESP", "EventLoop",
-            "Metrics", "SettingsCore",
+            "Metrics", "SettingsCore", "Quantities",
         ]),
 ]
 
@@ -548,7 +549,7 @@ package.targets += tests([
     "CommandLineTests": [
         "KVBase", "RESP", "TestKit", "Configuration", "Daemon", "ControllerCore",
         "ControllerRuntime", "NodeRuntime", "RouterRuntime", "AdminAPI", "OperatorClient",
-        "OperatorCommands",
+        "OperatorCommands", "Quantities",
     ],
     "ClusterSimulatorTests": [
         "Threads", "EventLoop", "QuorumCore", "RPC", "RouterRuntime",

@@ -1,6 +1,7 @@
 // What kvbench is asked to do.
 
 import KVBase
+import Quantities
 import SettingsCore
 
 struct UsageError: Error {
@@ -310,7 +311,7 @@ struct BenchOptions {
         let unit = ["ms", "s", "m"].first(where: value.hasSuffix) ?? ""
         guard let number = Double(value.dropLast(unit.count)), number > 0, number < 1e6
         else { return value }
-        return BenchReport.decimal(number, 9) + unit
+        return Quantity.decimal(number, digits: 9) + unit
     }
 
     static let help = """

@@ -1,6 +1,7 @@
 // What a run found, for people and for programs.
 
 import KVBase
+import Quantities
 
 struct BenchReport {
     private let options: BenchOptions
@@ -28,10 +29,10 @@ struct BenchReport {
     var text: String {
         var lines = [
             "\(options.workload.rawValue) (\(options.dialect.rawValue)): \(counters.answered) requests"
-                + " in \(Self.decimal(seconds, 2)) s over \(options.connections) connections"
+                + " in \(Quantity.decimal(seconds, digits: 2)) s over \(options.connections) connections"
                 + " with \(options.pipeline) in flight each"
                 + (options.rate.map { ", target rate \($0)/s" } ?? ""),
-            "throughput  \(Self.decimal(throughput, 0)) requests/s"
+            "throughput  \(Quantity.decimal(throughput, digits: 0)) requests/s"
                 + (options.batch == 1 ? "" : " of \(options.batch) keys"),
         ]
         let latencies =
@@ -72,7 +73,7 @@ struct BenchReport {
             ? "null" : "{\"keys\":\(stalls.count),\(Self.micros(stalls).joined(separator: ","))}"
         let latencies =
             Self.micros(counters.latency)
-            + ["\"mean\":\(Self.decimal(counters.latency.mean / 1e3, 1))"]
+            + ["\"mean\":\(Quantity.decimal(counters.latency.mean / 1e3))"]
         let queueingMicros =
             options.rate == nil
             ? "null" : "{\(Self.micros(counters.queueing).joined(separator: ","))}"
@@ -88,12 +89,12 @@ struct BenchReport {
             + ",\"records\":\(options.records),\"valueBytes\":\(sizes)"
             + ",\"batch\":\(options.batch),\"wait\":\(options.replicas)"
             + ",\"rate\":\(options.rate.map(String.init) ?? "null")"
-            + ",\"seconds\":\(Self.decimal(seconds, 3)),\"requests\":\(counters.answered)"
-            + ",\"throughput\":\(Self.decimal(throughput, 1)),\"absent\":\(counters.absent)"
+            + ",\"seconds\":\(Quantity.decimal(seconds, digits: 3)),\"requests\":\(counters.answered)"
+            + ",\"throughput\":\(Quantity.decimal(throughput)),\"absent\":\(counters.absent)"
             + ",\"latencyMicros\":{\(latencies.joined(separator: ","))}"
             + ",\"queueingMicros\":\(queueingMicros)"
             + ",\"stallMicros\":\(stallMicros)"
-            + ",\"silenceMicros\":\(Self.decimal(Double(counters.stalls.silence.count) / 1e3, 1))"
+            + ",\"silenceMicros\":\(Quantity.decimal(Double(counters.stalls.silence.count) / 1e3))"
             + ",\"errors\":{\(kinds.joined(separator: ","))}}"
     }
 
@@ -113,20 +114,11 @@ struct BenchReport {
     /// Members of a JSON object.
     private static func micros(_ histogram: LatencyHistogram) -> [String] {
         (quantiles.map { ($0.name, histogram.quantile($0.share)) } + [("max", histogram.max)])
-            .map { name, value in "\"\(name)\":\(decimal(Double(value) / 1e3, 1))" }
+            .map { name, value in "\"\(name)\":\(Quantity.decimal(Double(value) / 1e3))" }
     }
 
     private static func milliseconds(_ nanoseconds: UInt64) -> String {
-        decimal(Double(nanoseconds) / 1e6, 2)
+        Quantity.decimal(Double(nanoseconds) / 1e6, digits: 2)
     }
 
-    static func decimal(_ value: Double, _ digits: Int) -> String {
-        var factor = 1.0
-        for _ in 0..<digits { factor *= 10 }
-        let whole = UInt64((value * factor).rounded())
-        guard digits > 0 else { return String(whole) }
-        let fraction = String(whole % UInt64(factor))
-        return String(whole / UInt64(factor)) + "."
-            + String(repeating: "0", count: digits - fraction.utf8.count) + fraction
-    }
 }

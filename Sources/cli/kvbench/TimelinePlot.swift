@@ -2,6 +2,7 @@
 
 import Glibc
 import KVBase
+import Quantities
 
 /// An SVG that stands alone and follows the reader's choice of light or dark.
 struct TimelinePlot {
@@ -79,7 +80,8 @@ struct TimelinePlot {
         var lines = legend(
             area, "requests/s", errors.contains { $0 > 0 } ? [("errors/s", "c")] : [])
         for tick in 0...Int((top / step).rounded()) {
-            lines += gridLine(height(Double(tick) * step), Self.grouped(Double(tick) * step))
+            lines += gridLine(
+                height(Double(tick) * step), Quantity.grouped(Int((Double(tick) * step).rounded())))
         }
         lines.append(curve(answered.map(height), "a"))
         if errors.contains(where: { $0 > 0 }) { lines.append(curve(errors.map(height), "c")) }
@@ -172,20 +174,12 @@ struct TimelinePlot {
     /// Without zeros at the end, to two decimals; small numbers to two digits.
     private static func short(_ number: Double) -> String {
         let digits = number > 0 && number < 0.1 ? 3 : 2
-        var text = BenchReport.decimal(max(0, number), digits)
+        var text = Quantity.decimal(number, digits: digits)
         while text.hasSuffix("0") { text.removeLast() }
         if text.hasSuffix(".") { text.removeLast() }
         return text
     }
 
-    private static func grouped(_ number: Double) -> String {
-        var text = ""
-        for (index, digit) in String(Int(number.rounded())).reversed().enumerated() {
-            if index > 0, index % 3 == 0 { text.append(",") }
-            text.append(digit)
-        }
-        return String(text.reversed())
-    }
 }
 
 /// Milliseconds on an axis on which equal ratios are equally long.

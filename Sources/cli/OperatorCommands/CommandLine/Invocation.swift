@@ -2,6 +2,7 @@
 
 import Glibc
 import KVBase
+import Quantities
 import SettingsCore
 import Synchronization
 

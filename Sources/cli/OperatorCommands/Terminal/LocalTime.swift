@@ -2,6 +2,7 @@
 
 import FoundationEssentials
 import Glibc
+import Quantities
 
 /// A moment in the time zone of this machine.
 struct LocalTime {

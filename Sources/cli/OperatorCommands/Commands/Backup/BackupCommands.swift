@@ -4,6 +4,7 @@ import AdminAPI
 import DataBackup
 import MetadataBackup
 import OperatorClient
+import Quantities
 
 /// Shows, starts and verifies the backups of metadata and data.
 enum BackupCommands {

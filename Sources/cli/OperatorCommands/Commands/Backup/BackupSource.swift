@@ -7,6 +7,7 @@ import KVBase
 import MetadataBackup
 import ObjectStore
 import OperatorClient
+import Quantities
 
 struct BackupSource {
     static let flags: [Flag] = [

@@ -6,6 +6,7 @@ import ControllerCore
 import KVBase
 import MetadataBackup
 import OperatorClient
+import Quantities
 import RESP
 import SecurityCore
 import ShardCore

@@ -8,6 +8,7 @@ import KVBase
 import MetadataBackup
 import ObjectStore
 import OperatorClient
+import Quantities
 
 /// Checks a data backup without a cluster, for `backup verify --from`.
 enum OfflineDataVerification {

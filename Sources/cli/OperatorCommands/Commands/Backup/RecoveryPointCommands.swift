@@ -6,6 +6,7 @@ import FoundationEssentials
 import KVBase
 import MetadataBackup
 import OperatorClient
+import Quantities
 
 /// Lists, pins, tests and restores the recovery points of tables.
 enum RecoveryPointCommands {

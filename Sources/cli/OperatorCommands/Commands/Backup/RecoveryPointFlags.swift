@@ -4,6 +4,7 @@ import BackupCore
 import FoundationEssentials
 import KVBase
 import MetadataBackup
+import Quantities
 
 extension Flag {
     /// `--before-flush` and `--before-drop`.

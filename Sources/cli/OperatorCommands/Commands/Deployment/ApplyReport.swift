@@ -3,6 +3,7 @@
 import AdminAPI
 import DeployCore
 import KVBase
+import Quantities
 
 /// With `-o json`, the text goes to standard error, and one document follows at the end.
 struct ApplyReport {

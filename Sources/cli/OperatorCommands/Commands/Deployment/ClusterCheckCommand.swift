@@ -4,6 +4,7 @@ import AdminAPI
 import DeployCore
 import Deployment
 import KVBase
+import Quantities
 
 /// Checks the hosts of a topology file, and prints the findings.
 enum ClusterCheckCommand {

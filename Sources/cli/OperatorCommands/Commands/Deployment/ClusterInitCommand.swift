@@ -5,6 +5,7 @@ import DeployCore
 import Deployment
 import Glibc
 import KVBase
+import Quantities
 import TopologyFile
 
 /// Declares `cluster init`, which `ClusterInit` carries out.

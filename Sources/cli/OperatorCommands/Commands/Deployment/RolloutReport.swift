@@ -4,6 +4,7 @@ import AdminAPI
 import DeployCore
 import Deployment
 import KVBase
+import Quantities
 
 struct RolloutReport {
     let verb: RolloutCommand.Verb

@@ -5,6 +5,7 @@ import BuildInfo
 import FoundationEssentials
 import Glibc
 import OperatorClient
+import Quantities
 
 /// Fetches diagnostics from the daemons.
 enum DebugCommands {

@@ -3,6 +3,7 @@
 import AdminAPI
 import KVBase
 import OperatorClient
+import Quantities
 
 /// Shows the event log and the controller's decisions.
 enum EventCommands {

@@ -4,6 +4,7 @@ import AdminAPI
 import BuildInfo
 import FoundationEssentials
 import OperatorClient
+import Quantities
 
 /// Prints a runbook, and runs its read-only commands.
 enum RunbookCommand {

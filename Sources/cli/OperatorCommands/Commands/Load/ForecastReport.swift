@@ -3,6 +3,7 @@
 import AdminAPI
 import FleetCore
 import OperatorClient
+import Quantities
 
 struct ForecastReport {
     private let forecast: Forecast

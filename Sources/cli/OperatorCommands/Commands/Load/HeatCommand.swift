@@ -3,6 +3,7 @@
 import AdminAPI
 import Glibc
 import OperatorClient
+import Quantities
 
 /// Shows the history of load by key range.
 enum HeatCommand {

@@ -2,6 +2,7 @@
 
 import Glibc
 import OperatorClient
+import Quantities
 
 /// Shows the busiest tables, groups and shards.
 enum TopCommand {

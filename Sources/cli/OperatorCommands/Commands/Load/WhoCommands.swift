@@ -3,6 +3,7 @@
 import AdminAPI
 import KVBase
 import OperatorClient
+import Quantities
 
 /// Shows the load of each client, and slow requests.
 enum WhoCommands {

@@ -4,6 +4,7 @@ import AdminAPI
 import Glibc
 import KVBase
 import OperatorClient
+import Quantities
 
 /// Moves all replicas off nodes that are to leave the cluster.
 enum DecommissionCommand {

@@ -2,6 +2,7 @@
 
 import KVBase
 import OperatorClient
+import Quantities
 
 /// Changes the weight, state and membership of a node.
 enum NodeCommands {

@@ -2,6 +2,7 @@
 
 import KVBase
 import OperatorClient
+import Quantities
 
 /// Shows the measured network links between nodes.
 enum NodeLinksCommand {

@@ -2,6 +2,7 @@
 
 import Glibc
 import OperatorClient
+import Quantities
 import WireProtocol
 
 /// Starts and follows the scrub of one node.

@@ -13,6 +13,7 @@ import MetadataBackup
 import MetadataCore
 import MetadataStore
 import OperatorClient
+import Quantities
 import ReplicationCore
 import SecurityCore
 import SecurityFiles

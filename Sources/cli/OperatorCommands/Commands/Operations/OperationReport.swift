@@ -3,6 +3,7 @@
 import ControllerCore
 import Glibc
 import OperatorClient
+import Quantities
 
 enum OperationReport {
     static func list(_ operations: [OperationView], _ palette: Palette) -> [String] {

@@ -2,6 +2,7 @@
 
 import Glibc
 import OperatorClient
+import Quantities
 
 /// Polls an operation until it has ended. Polling changes nothing, so the watcher may go at any time.
 struct OperationWatch {

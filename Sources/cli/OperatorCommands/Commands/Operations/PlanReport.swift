@@ -1,6 +1,7 @@
 // Plans as lines of text.
 
 import OperatorClient
+import Quantities
 
 enum PlanReport {
     /// Lines about a plan document.

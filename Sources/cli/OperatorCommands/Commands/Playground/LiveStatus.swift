@@ -3,6 +3,7 @@
 import AdminAPI
 import Glibc
 import OperatorClient
+import Quantities
 
 /// Watches a playground; on a terminal by redrawing a screen, elsewhere by a line for each change.
 struct LiveStatus {

@@ -4,6 +4,7 @@ import FoundationEssentials
 import KVBase
 import ObjectStore
 import OperatorClient
+import Quantities
 import SettingsCore
 
 /// Creates and controls a cluster on this machine.

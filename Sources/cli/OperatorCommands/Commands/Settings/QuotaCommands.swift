@@ -2,6 +2,7 @@
 
 import AdminAPI
 import OperatorClient
+import Quantities
 import SettingsCore
 
 /// Lists, sets and removes quotas.

@@ -2,6 +2,7 @@
 
 import HealthCore
 import OperatorClient
+import Quantities
 
 /// The sections of `kvctl status`.
 struct StatusReport {

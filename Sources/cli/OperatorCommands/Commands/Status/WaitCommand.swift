@@ -2,6 +2,7 @@
 
 import Glibc
 import OperatorClient
+import Quantities
 
 /// Polls the cluster until a condition holds.
 enum WaitCommand {

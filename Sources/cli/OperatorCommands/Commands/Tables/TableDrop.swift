@@ -1,6 +1,7 @@
 // Drops a table for `table drop` and `database drop`.
 
 import OperatorClient
+import Quantities
 
 /// Shows how much data is at stake, asks for confirmation, and drops the table.
 enum TableDrop {

@@ -4,6 +4,7 @@ import AdminAPI
 import ControllerCore
 import KVBase
 import OperatorClient
+import Quantities
 import RESP
 import ShardCore
 

@@ -1,6 +1,7 @@
 // How far a file is, for who watches, and whether they want it to go on.
 
 import OperatorClient
+import Quantities
 
 struct TransferProgress {
     /// Nanoseconds between two messages: on a terminal, where the last one is written over, and elsewhere.

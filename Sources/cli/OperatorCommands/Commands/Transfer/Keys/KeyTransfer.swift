@@ -3,6 +3,7 @@
 import AdminAPI
 import KVBase
 import OperatorClient
+import Quantities
 import RecordFiles
 
 struct KeyTransfer {

@@ -2,6 +2,7 @@
 
 import AdminAPI
 import KVBase
+import Quantities
 
 struct KeyFindings {
     private struct Group {

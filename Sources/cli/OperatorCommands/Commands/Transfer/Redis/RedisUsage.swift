@@ -1,5 +1,7 @@
 // What a Redis server's INFO says about its use, compared with what the cluster offers.
 
+import Quantities
+
 struct RedisUsage {
     /// Sent by operators, monitoring, replicas and this import, so they say nothing about the application.
     private static let administrative: Set<Substring> = [

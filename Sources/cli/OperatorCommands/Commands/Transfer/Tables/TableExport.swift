@@ -4,6 +4,7 @@ import AdminAPI
 import FoundationEssentials
 import KVBase
 import OperatorClient
+import Quantities
 import RESP
 import RecordFiles
 
