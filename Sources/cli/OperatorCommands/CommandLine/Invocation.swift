@@ -162,3 +162,11 @@ extension Quantity {
         return duration.seconds
     }
 }
+
+extension SizeText {
+    /// `8MiB` for `8MiB/s`, which is how kvctl prints a rate. Any other text is returned unchanged.
+    static func withoutPerSecond(_ text: String) -> String {
+        let size = String(text.dropLast(2))
+        return text.hasSuffix("/s") && (try? parse(size)) != nil ? size : text
+    }
+}

@@ -60,7 +60,7 @@ enum QuotaCommands {
         guard invocation.has("requests") || invocation.has("bytes") else {
             throw invocation.usage("give --requests, --bytes or both")
         }
-        let bytes = invocation.string("bytes")
+        let bytes = invocation.string("bytes").map(SizeText.withoutPerSecond)
         if let warning = bytes.flatMap(SizeText.warning) { invocation.warn("--bytes \(warning)") }
         let cluster = try Cluster(invocation)
         try cluster.call(

@@ -42,7 +42,8 @@ enum SettingCommands {
 
     private static func setSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = RuntimeSettingAliases.canonicalName(invocation.positionals[0])
-        let value = invocation.positionals[1]
+        let typed = invocation.positionals[1]
+        let value = name == "copy.rate" ? SizeText.withoutPerSecond(typed) : typed
         let cluster = try Cluster(invocation)
         let (before, text) = try find(name, cluster)
         if let warning = text.warning(value) { invocation.warn(warning) }
