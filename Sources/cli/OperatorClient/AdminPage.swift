@@ -17,8 +17,8 @@ public struct AdminPage: Sendable {
     private static let requiresTLS =
         getenv(tlsVariable).map { !["", "0", "false"].contains(String(cString: $0)) } ?? false
 
-    /// Fetches `path` from the admin server at `address` (`host:port`). `identity`: who asks, for pages that are not for
-    /// everybody; also for those that are served by TLS, whose certificate is then checked.
+    /// Fetches `path` from the admin server at `address` (`host:port`). `identity` authenticates the request for
+    /// restricted pages, and verifies the server's certificate if it uses TLS.
     public static func get(
         _ path: String, from address: String, identity: ClientIdentity? = nil, deadline: Deadline
     ) throws(ClientError) -> AdminPage {

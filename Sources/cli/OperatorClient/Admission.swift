@@ -1,4 +1,4 @@
-// How somebody who has no certificate gets one.
+// How a user or daemon without a certificate obtains one.
 
 import Cryptography
 import KVBase
@@ -7,9 +7,9 @@ import WireProtocol
 
 /// Whom to believe that it is a controller of the cluster.
 public enum ControllerTrust: Sendable {
-    /// Whoever has a certificate of one of them.
+    /// Trusts a controller whose certificate one of these CAs has signed.
     case authorities([Certificate])
-    /// Whoever has a certificate of the authority whose public key has this SHA-256, as a join token says it.
+    /// Trusts a controller whose CA has a public key with this SHA-256, as a join token states it.
     case fingerprint(Bytes)
 
     fileprivate func context() throws(DatabaseError) -> TLSContext {

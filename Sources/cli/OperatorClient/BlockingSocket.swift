@@ -80,7 +80,7 @@ final class BlockingSocket {
 
     // MARK: TLS
 
-    /// Of the other side, when it has proven one.
+    /// The peer's certificate, if it has authenticated with one.
     var peerCertificate: Certificate? { session?.peerCertificate }
     /// What it showed, proven or not.
     var peerChain: [Certificate] { session?.peerChain ?? [] }

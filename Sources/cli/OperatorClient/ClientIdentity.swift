@@ -18,7 +18,7 @@ public struct ClientIdentity: Sendable {
     private let certificate: Certificate
     private let key: PrivateKey
 
-    /// Of who has the seal and no certificate.
+    /// The identity of a client that has the CA root secret but no certificate.
     private static let ofSeal = Identity(.controller, "seal")
 
     /// Throws `.notFound` when there is no certificate that can be read, and `.answered(.unauthenticated)` when its time
@@ -101,7 +101,7 @@ public struct ClientIdentity: Sendable {
         SignedAuthorization.make(method, path, certificate, key, now: UInt64(time(nil)))
     }
 
-    /// Whoever has the seal can sign: the files of a controller are good for its cluster however long it was off.
+    /// The CA root secret can sign a certificate, so a controller's files stay usable however long it was stopped.
     private static func sign(
         _ identity: Identity, _ key: PrivateKey, _ content: SecurityDirectory.Content, at now: Int64
     ) -> [Certificate]? {

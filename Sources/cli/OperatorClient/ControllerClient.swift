@@ -8,7 +8,7 @@ import KVBase
 public final class ControllerClient {
     /// `host:port` of each controller; not empty.
     public let addresses: [String]
-    /// Who asks; nil: speaks plain text, as nobody.
+    /// The client certificate; nil for an anonymous connection without TLS.
     public let identity: ClientIdentity?
     private var connection: ControllerConnection?
 
@@ -41,10 +41,10 @@ public final class ControllerClient {
             var last = ClientError(.unreachable, "")
             var isElecting = false
             var candidates = addresses
-            var place = 0
-            while place < candidates.count {
-                let address = candidates[place]
-                place += 1
+            var index = 0
+            while index < candidates.count {
+                let address = candidates[index]
+                index += 1
                 do throws(ClientError) {
                     // One dead host must not use up the time of the others.
                     let limited =
@@ -64,8 +64,8 @@ public final class ControllerClient {
                     failures.append(error.message)
                     last = error
                     isElecting = true
-                    if !error.redirect.isEmpty, !candidates[..<place].contains(error.redirect) {
-                        candidates.insert(error.redirect, at: place)
+                    if !error.redirect.isEmpty, !candidates[..<index].contains(error.redirect) {
+                        candidates.insert(error.redirect, at: index)
                     }
                 }
             }
@@ -86,12 +86,12 @@ public final class ControllerClient {
     private func newest(_ deadline: Deadline) -> ControllerConnection? {
         var newest: (term: UInt64, connection: ControllerConnection)?
         for address in addresses {
-            let limited = deadline.limited(toSeconds: Self.lookSeconds)
+            let limited = deadline.limited(toSeconds: Self.probeSeconds)
             guard
                 let connection = try? ControllerConnection(
                     address: address, identity: identity, deadline: limited),
-                let answer = try? connection.call(API.ListControllers(), deadline: limited),
-                let term = answer.activeTerm, newest.map({ term > $0.term }) ?? true
+                let response = try? connection.call(API.ListControllers(), deadline: limited),
+                let term = response.activeTerm, newest.map({ term > $0.term }) ?? true
             else { continue }
             newest = (term, connection)
         }
@@ -101,7 +101,7 @@ public final class ControllerClient {
     /// Between two rounds while the controllers elect.
     private static let retrySeconds = 0.1
     /// For one controller to say whether it acts.
-    private static let lookSeconds = 0.5
+    private static let probeSeconds = 0.5
 }
 
 extension ClientError {

@@ -49,7 +49,7 @@ public final class ControllerConnection {
             $0.writeRaw(body)
         }
         try socket.send(writer.take(), deadline: deadline)
-        var answer: Bytes = []
+        var response: Bytes = []
         while true {
             let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
             guard kind == .adminResponse || kind == .adminPiece, body.count >= 4 else {
@@ -61,8 +61,8 @@ public final class ControllerConnection {
             let answered = body.withUnsafeBytes { $0.loadUnaligned(as: UInt32.self).littleEndian }
             // Of a request that was given up.
             guard answered == request else { continue }
-            answer += body[4...]
-            if kind == .adminResponse { return try Self.result(answer, of: socket.address) }
+            response += body[4...]
+            if kind == .adminResponse { return try Self.result(response, of: socket.address) }
         }
     }
 

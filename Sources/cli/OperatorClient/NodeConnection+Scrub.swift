@@ -24,7 +24,7 @@ extension NodeConnection {
         try socket.send(writer.take(), deadline: deadline)
         while true {
             let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
-            // A node tells whoever is connected about leaders.
+            // A node also sends leader announcements on every connection.
             guard kind == .scrubStatus else { continue }
             do throws(DatabaseError) {
                 return try ByteReader.decode(body) { (reader) throws(DatabaseError) in

@@ -23,7 +23,7 @@ public enum NodeConnection {
         var holdings: NodeHoldings?
         while true {
             let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
-            // A node tells whoever is connected about leaders.
+            // A node also sends leader announcements on every connection.
             guard kind == .holdings else { continue }
             if body.isEmpty, let holdings { return holdings }
             do throws(DatabaseError) {

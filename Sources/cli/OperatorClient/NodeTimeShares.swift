@@ -6,7 +6,7 @@ import ShardCore
 struct NodeTimeShares {
     /// Nanoseconds per unit of weight.
     private let price: Double
-    /// Of all pages, in nanoseconds per second.
+    /// The work of all pages, in nanoseconds per second.
     private var total = 0.0
 
     /// `pages` are all of routers or all of nodes.

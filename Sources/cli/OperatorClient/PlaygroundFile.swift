@@ -78,14 +78,14 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
     public var controllers: [Controller]
     /// Nil, and not in the file, when the playground has none.
     public var prometheus: Prometheus?
-    /// The directory of a certificate for who takes part; nil, and not in the file, when nobody needs one.
+    /// The directory of the client certificate; nil, and omitted from the file, if none is needed.
     public var identity: String?
 
     /// Nil, and not in the file, for the first one.
     public var version: Int?
 
     public static let fileName = "playground.json"
-    /// Of this file and of kvctl's own: the newest that is read. Those of the second have zones, or nodes that came later.
+    /// The newest readable version of this file and of kvctl's state file. Version 2 has zones and added nodes.
     public static let newest = 2
 
     public init(routers: [Router], nodes: [Node], controllers: [Controller]) {
@@ -108,8 +108,8 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
         }
     }
 
-    /// The directory of the certificate by which to ask the cluster in `directory`; nil where nobody needs one. One that
-    /// `kvctl security` has closed since it was made hears who can read the files of a controller.
+    /// The directory of the client certificate for the cluster in `directory`; nil if none is needed. If authentication
+    /// was required after the playground was created, a controller's certificate is used.
     public func identity(in directory: String) -> String? {
         identity
             ?? controllers.map { "\(directory)/\($0.name)/data/security" }.first { path in

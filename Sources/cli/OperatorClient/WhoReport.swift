@@ -6,7 +6,7 @@ import AdminAPI
 public struct WhoReport {
     public struct Line {
         public var name: [String]
-        /// Of the time that all of a kind worked for requests, in percent.
+        /// The share of the time that all routers, or all nodes, spent on requests, in percent.
         public var routers = 0.0
         public var nodes = 0.0
         /// Per second, as routers count.
@@ -14,7 +14,7 @@ public struct WhoReport {
         public var records = 0.0
         public var receivedBytes = 0.0
         public var sentBytes = 0.0
-        /// Of a client: those that it uses most at any router.
+        /// For a client, the tables that it uses most at any router.
         public var tables: Set<String> = []
     }
 

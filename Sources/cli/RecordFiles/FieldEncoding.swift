@@ -72,9 +72,9 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
         guard digits.count % 2 == 0 else { return nil }
         var bytes: Bytes = []
         bytes.reserveCapacity(digits.count / 2)
-        for place in stride(from: digits.startIndex, to: digits.endIndex, by: 2) {
-            guard let high = hexadecimalValue(of: digits[place]),
-                let low = hexadecimalValue(of: digits[place + 1])
+        for position in stride(from: digits.startIndex, to: digits.endIndex, by: 2) {
+            guard let high = hexadecimalValue(of: digits[position]),
+                let low = hexadecimalValue(of: digits[position + 1])
             else { return nil }
             bytes.append(high << 4 | low)
         }

@@ -1,4 +1,4 @@
-// From the fields of a row or object to its record.
+// Converts the fields of a row or object to a record.
 
 import KVBase
 
@@ -26,7 +26,7 @@ struct FieldReading {
             key: try bytes(of: key, options.keyForm, "key", bytesMax: Limits.keyBytesMax, &notes),
             value: try bytes(
                 of: value, options.valueForm, "value", bytesMax: Limits.valueBytesMax, &notes),
-            deadline: try deadline.flatMap { (field) throws(FileProblem) in try moment(field) },
+            deadline: try deadline.flatMap { (field) throws(FileProblem) in try expiry(field) },
             line: line)
     }
 
@@ -60,20 +60,20 @@ struct FieldReading {
     }
 
     /// Nil for an empty field.
-    private func moment(_ field: Field) throws(FileProblem) -> UInt64? {
+    private func expiry(_ field: Field) throws(FileProblem) -> UInt64? {
         guard !field.text.isEmpty else { return nil }
         let text = String(decoding: field.text.prefix(40), as: UTF8.self)
-        guard let moment = UInt64(text), moment <= Self.deadlineMax else {
+        guard let expiry = UInt64(text), expiry <= Self.deadlineMax else {
             throw problem(
                 field, "the expiry time must be a Unix time in milliseconds, not '\(text)'")
         }
-        guard moment >= Self.deadlineMin else {
+        guard expiry >= Self.deadlineMin else {
             throw problem(
                 field,
-                "the expiry time \(moment) is decades in the past: use Unix milliseconds, not"
+                "the expiry time \(expiry) is decades in the past: use Unix milliseconds, not"
                     + " seconds or a duration, and leave it empty for a record without a TTL")
         }
-        return moment
+        return expiry
     }
 
     private func problem(_ field: Field, _ message: String) -> FileProblem {

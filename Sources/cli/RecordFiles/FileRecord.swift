@@ -1,4 +1,4 @@
-// Records as files have them that people bring and take.
+// The records of imported and exported files.
 
 import KVBase
 
@@ -48,7 +48,7 @@ public struct RecordColumns: Hashable, Sendable {
 /// Why a file cannot be read, and where.
 public struct FileProblem: Error, Hashable, Sendable, CustomStringConvertible {
     public var line: Int
-    /// Of a table its column; of JSON the byte in the line. From 1 on.
+    /// The column in a table, or the byte in a line of JSON, counted from 1.
     public var column: Int?
     public var message: String
 

@@ -1,4 +1,4 @@
-// JSON (RFC 8259) where it lies: what wanted fields of an object have, and where the object ends.
+// Scans JSON (RFC 8259) in place, for the values of selected fields and the end of each object.
 
 import KVBase
 
@@ -18,7 +18,7 @@ struct JSONScanner {
     }
 
     struct Member {
-        var place: Int
+        var position: Int
         var value: Value
     }
 
@@ -27,12 +27,12 @@ struct JSONScanner {
     let text: Bytes
     /// Nothing comes behind `text`.
     let isLast: Bool
-    private(set) var place: Int
+    private(set) var position: Int
 
-    init(_ text: Bytes, from place: Int, isLast: Bool) {
+    init(_ text: Bytes, from position: Int, isLast: Bool) {
         self.text = text
         self.isLast = isLast
-        self.place = place
+        self.position = position
     }
 
     /// Reads the object that begins here. Of `names` nil where it has no such field; also the first names that it has
@@ -43,11 +43,11 @@ struct JSONScanner {
         var members = [Member?](repeating: nil, count: names.count)
         var others: [Bytes] = []
         try each(UInt8(ascii: "{"), UInt8(ascii: "}")) { (scanner) throws(Stop) in
-            let start = scanner.place
+            let start = scanner.position
             let name = try scanner.string()
             try scanner.expect(UInt8(ascii: ":"))
             try scanner.skipSpace()
-            let valueStart = scanner.place
+            let valueStart = scanner.position
             guard let index = names.firstIndex(of: name) else {
                 if others.count < 12 { others.append(name) }
                 return try scanner.skipValue(depth: 1)
@@ -55,16 +55,16 @@ struct JSONScanner {
             guard members[index] == nil else {
                 throw .problem(at: start, "the JSON object has this field twice")
             }
-            members[index] = Member(place: valueStart, value: try scanner.value())
+            members[index] = Member(position: valueStart, value: try scanner.value())
         }
         return (members, others)
     }
 
     mutating func value() throws(Stop) -> Value {
-        let start = place
+        let start = position
         if try byte() == UInt8(ascii: "\"") { return .string(try string()) }
         try skipValue(depth: 1)
-        let bytes = Bytes(text[start..<place])
+        let bytes = Bytes(text[start..<position])
         return bytes == Bytes("null".utf8) ? .null : .other(bytes)
     }
 
@@ -73,7 +73,7 @@ struct JSONScanner {
     private mutating func skipValue(depth: Int) throws(Stop) {
         guard depth < Self.depthMax else {
             throw .problem(
-                at: place, "the JSON value is nested deeper than \(Self.depthMax) levels")
+                at: position, "the JSON value is nested deeper than \(Self.depthMax) levels")
         }
         switch try byte() {
         case UInt8(ascii: "\""): _ = try string()
@@ -102,23 +102,23 @@ struct JSONScanner {
             try body(&self)
             try skipSpace()
             if try byte() == UInt8(ascii: ",") {
-                place += 1
+                position += 1
                 try skipSpace()
             } else if try byte() != closing {
                 throw .problem(
-                    at: place, "expected a comma or '\(Character(Unicode.Scalar(closing)))'")
+                    at: position, "expected a comma or '\(Character(Unicode.Scalar(closing)))'")
             }
         }
-        place += 1
+        position += 1
     }
 
     /// A number, `true`, `false` or `null`.
     private mutating func skipWord() throws(Stop) {
-        let start = place
-        while place < text.count, Self.isOfWord(text[place]) { place += 1 }
+        let start = position
+        while position < text.count, Self.isOfWord(text[position]) { position += 1 }
         // It may go on.
-        guard place < text.count || isLast else { throw .needsMore }
-        let word = String(decoding: text[start..<place], as: UTF8.self)
+        guard position < text.count || isLast else { throw .needsMore }
+        let word = String(decoding: text[start..<position], as: UTF8.self)
         let isNumber = (word.first?.isNumber == true || word.first == "-") && Double(word) != nil
         guard isNumber || word == "true" || word == "false" || word == "null" else {
             throw .problem(at: start, "invalid JSON value")
@@ -135,23 +135,23 @@ struct JSONScanner {
     }
 
     private mutating func string() throws(Stop) -> Bytes {
-        let start = place
+        let start = position
         guard try byte() == UInt8(ascii: "\"") else {
-            throw .problem(at: place, "expected a quoted field name")
+            throw .problem(at: position, "expected a quoted field name")
         }
-        place += 1
+        position += 1
         var content: Bytes = []
         while true {
-            let plain = place
-            while place < text.count, text[place] != UInt8(ascii: "\""),
-                text[place] != UInt8(ascii: "\\"), text[place] >= 0x20
+            let plain = position
+            while position < text.count, text[position] != UInt8(ascii: "\""),
+                text[position] != UInt8(ascii: "\\"), text[position] >= 0x20
             {
-                place += 1
+                position += 1
             }
-            content += text[plain..<place]
+            content += text[plain..<position]
             switch try byte() {
             case UInt8(ascii: "\""):
-                place += 1
+                position += 1
                 return content
             case UInt8(ascii: "\\"): try escape(into: &content)
             default:
@@ -163,10 +163,10 @@ struct JSONScanner {
     }
 
     private mutating func escape(into content: inout Bytes) throws(Stop) {
-        let start = place
-        place += 1
+        let start = position
+        position += 1
         let letter = try byte()
-        place += 1
+        position += 1
         switch letter {
         case UInt8(ascii: "n"): content.append(0x0A)
         case UInt8(ascii: "r"): content.append(0x0D)
@@ -177,8 +177,8 @@ struct JSONScanner {
         case UInt8(ascii: "u"):
             var scalar = try digits()
             if (0xD800..<0xDC00).contains(scalar) {
-                try take(UInt8(ascii: "\\"))
-                try take(UInt8(ascii: "u"))
+                try consume(UInt8(ascii: "\\"))
+                try consume(UInt8(ascii: "u"))
                 let second = try digits()
                 guard (0xDC00..<0xE000).contains(second) else {
                     throw .problem(at: start, "unpaired surrogate in a Unicode escape")
@@ -199,28 +199,28 @@ struct JSONScanner {
         var number: UInt32 = 0
         for _ in 0..<4 {
             guard let digit = hexadecimalValue(of: try byte()) else {
-                throw .problem(at: place, "expected a hexadecimal digit")
+                throw .problem(at: position, "expected a hexadecimal digit")
             }
             number = number << 4 | UInt32(digit)
-            place += 1
+            position += 1
         }
         return number
     }
 
     private mutating func expect(_ wanted: UInt8) throws(Stop) {
         try skipSpace()
-        try take(wanted)
+        try consume(wanted)
     }
 
-    private mutating func take(_ wanted: UInt8) throws(Stop) {
+    private mutating func consume(_ wanted: UInt8) throws(Stop) {
         guard try byte() == wanted else {
-            throw .problem(at: place, "expected '\(Character(Unicode.Scalar(wanted)))'")
+            throw .problem(at: position, "expected '\(Character(Unicode.Scalar(wanted)))'")
         }
-        place += 1
+        position += 1
     }
 
     private mutating func skipSpace() throws(Stop) {
-        while Self.isSpace(try byte()) { place += 1 }
+        while Self.isSpace(try byte()) { position += 1 }
     }
 
     static func isSpace(_ byte: UInt8) -> Bool {
@@ -229,10 +229,10 @@ struct JSONScanner {
 
     /// The one at hand.
     private func byte() throws(Stop) -> UInt8 {
-        guard place < text.count else {
+        guard position < text.count else {
             throw isLast
-                ? .problem(at: place, "unexpected end of file inside a JSON object") : .needsMore
+                ? .problem(at: position, "unexpected end of file inside a JSON object") : .needsMore
         }
-        return text[place]
+        return text[position]
     }
 }

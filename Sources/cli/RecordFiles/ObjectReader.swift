@@ -1,9 +1,9 @@
-// JSON Lines, and what people take for it: objects one behind the other, over several lines or in a list.
+// Reads JSON Lines and its variants: concatenated objects, objects over several lines, and arrays.
 
 import KVBase
 
 struct ObjectReader {
-    private enum Place {
+    private enum State {
         case beginning
         case betweenObjects
         case withinList
@@ -12,27 +12,27 @@ struct ObjectReader {
 
     private let options: ReadingOptions
     private let names: [Bytes]
-    private var state = Place.beginning
+    private var state = State.beginning
 
     init(_ options: ReadingOptions) {
         self.options = options
         names = options.columns.all.map { Bytes($0.utf8) }
     }
 
-    /// Precondition: there is text at `place`.
+    /// Precondition: there is text at `position`.
     mutating func step(
-        _ text: Bytes, _ place: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
+        _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
         // A comma between objects changes nothing.
-        let start = text[place...].firstIndex {
+        let start = text[position...].firstIndex {
             !JSONScanner.isSpace($0) && ($0 != UInt8(ascii: ",") || state == .beginning)
         }
-        guard let start, start == place else {
+        guard let start, start == position else {
             // A line feed may belong to what ends `text`.
             let isWhole = isLast || text.last != 0x0D
             let end = start ?? (isWhole ? text.count : text.count - 1)
-            guard end > place else { return .needsMore }
-            let lineEnds = RowScanner.lineEnds(in: text, place..<end)
+            guard end > position else { return .needsMore }
+            let lineEnds = RowScanner.lineEnds(in: text, position..<end)
             return .passed(end: end, lineEnds: lineEnds, nil)
         }
         switch (text[start], state) {
@@ -66,10 +66,10 @@ struct ObjectReader {
         do throws(JSONScanner.Stop) {
             found = try scanner.object(names)
         } catch {
-            guard case .problem(let place, let message) = error else { return .needsMore }
-            throw problem(text, start, place, line: line, message)
+            guard case .problem(let position, let message) = error else { return .needsMore }
+            throw problem(text, start, position, line: line, message)
         }
-        /// Its column is the place in `text` at first: to count is for who has to tell.
+        /// The column is at first an offset in `text`. It is converted only if a problem is reported.
         func field(_ index: Int) throws(FileProblem) -> FieldReading.Field {
             guard let member = found.members[index] else {
                 let others = found.others.map {
@@ -81,10 +81,10 @@ struct ObjectReader {
                         + (others.isEmpty ? "" : "; it has \(others.joined(separator: ", "))"))
             }
             switch member.value {
-            case .string(let bytes), .other(let bytes): return (bytes, member.place)
+            case .string(let bytes), .other(let bytes): return (bytes, member.position)
             case .null:
                 throw problem(
-                    text, start, member.place, line: line,
+                    text, start, member.position, line: line,
                     "'\(options.columns.all[index])' is null, which a record cannot store")
             }
         }
@@ -102,17 +102,17 @@ struct ObjectReader {
             throw problem(text, start, error.column ?? start, line: line, error.message)
         }
         return .passed(
-            end: scanner.place,
-            lineEnds: RowScanner.lineEnds(in: text, start..<scanner.place), record)
+            end: scanner.position,
+            lineEnds: RowScanner.lineEnds(in: text, start..<scanner.position), record)
     }
 
     /// `line`: that of `start`. The column counts from the beginning of the line, or of the text that is still here.
     private func problem(
-        _ text: Bytes, _ start: Int, _ place: Int, line: Int, _ message: String
+        _ text: Bytes, _ start: Int, _ position: Int, line: Int, _ message: String
     ) -> FileProblem {
-        let beginning = text[..<place].lastIndex { $0 == 0x0A || $0 == 0x0D }.map { $0 + 1 } ?? 0
+        let beginning = text[..<position].lastIndex { $0 == 0x0A || $0 == 0x0D }.map { $0 + 1 } ?? 0
         return FileProblem(
-            line: line + RowScanner.lineEnds(in: text, start..<place),
-            column: place - beginning + 1, message: message)
+            line: line + RowScanner.lineEnds(in: text, start..<position),
+            column: position - beginning + 1, message: message)
     }
 }

@@ -7,7 +7,7 @@ public struct ReadCheckpoint: Codable, Hashable, Sendable {
     public private(set) var records = 0
     /// On which the last one begins.
     public private(set) var line = 0
-    /// Of all of them in their order: another reading that comes to the same has read the same.
+    /// A digest of all records in order: two passes with equal digests have read the same records.
     public private(set) var digest: UInt64 = 0
 
     public init() {}
@@ -25,7 +25,7 @@ public struct ReadCheckpoint: Codable, Hashable, Sendable {
 
 /// Finds records with the key of an earlier one, which they replace.
 public struct RepeatedKeys: Sendable {
-    /// Of the first so many, for memory has an end.
+    /// Only this many keys are remembered, to bound the memory.
     public static let keysMax = 1_000_000
 
     public private(set) var found = Tally()

@@ -10,9 +10,9 @@ public struct RecordFileReader {
 
     private let options: ReadingOptions
     private var decoder: TextDecoder
-    /// Read up to `place`.
+    /// Read up to `position`.
     private var text: Bytes = []
-    private var place = 0
+    private var position = 0
     private var isLast = false
     /// Unread bytes below which another look at the row at hand is no use, so that long ones are not looked at for
     /// each piece.
@@ -29,8 +29,8 @@ public struct RecordFileReader {
 
     /// Takes what comes next in the file.
     public mutating func append(_ bytes: Bytes) {
-        text.removeSubrange(..<place)
-        place = 0
+        text.removeSubrange(..<position)
+        position = 0
         decoder.decode(bytes, isLast: false, into: &text)
     }
 
@@ -44,7 +44,7 @@ public struct RecordFileReader {
     /// behind a problem.
     public mutating func next() throws(FileProblem) -> FileRecord? {
         while true {
-            let unread = text.count - place
+            let unread = text.count - position
             // What could not be decoded is missing at the end of the text.
             let isWhole = isLast && decoder.problem == nil
             guard unread > 0, unread >= wanted || isLast || decoder.problem != nil else {
@@ -53,7 +53,7 @@ public struct RecordFileReader {
             }
             switch try step(isLast: isWhole) {
             case .passed(let end, let lineEnds, let record):
-                place = end
+                position = end
                 line += lineEnds
                 wanted = 1
                 if let record { return record }
@@ -74,14 +74,14 @@ public struct RecordFileReader {
 
     private mutating func step(isLast: Bool) throws(FileProblem) -> ReadingStep {
         if table != nil {
-            return try table!.step(text, place, line: line, isLast: isLast, &notes)
+            return try table!.step(text, position, line: line, isLast: isLast, &notes)
         }
         if objects != nil {
-            return try objects!.step(text, place, line: line, isLast: isLast, &notes)
+            return try objects!.step(text, position, line: line, isLast: isLast, &notes)
         }
         var format = options.format ?? (options.hasHeader ? nil : .csv)
         if format == nil {
-            guard let first = text[place...].first(where: { !JSONScanner.isSpace($0) }) else {
+            guard let first = text[position...].first(where: { !JSONScanner.isSpace($0) }) else {
                 return isLast ? .passed(end: text.count, lineEnds: 0, nil) : .needsMore
             }
             let isJSON = first == UInt8(ascii: "{") || first == UInt8(ascii: "[")
@@ -92,14 +92,14 @@ public struct RecordFileReader {
         } else {
             table = TableReader(options)
         }
-        return .passed(end: place, lineEnds: 0, nil)
+        return .passed(end: position, lineEnds: 0, nil)
     }
 
     /// There is nothing to be read now: whether that is as it should be.
     private func checkEnd(isWhole: Bool) throws(FileProblem) {
         if let problem = decoder.problem {
             throw FileProblem(
-                line: line + RowScanner.lineEnds(in: text, place..<text.count), message: problem)
+                line: line + RowScanner.lineEnds(in: text, position..<text.count), message: problem)
         }
         guard isWhole else { return }
         try table?.end(line: line)

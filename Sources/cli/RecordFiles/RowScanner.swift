@@ -58,17 +58,17 @@ struct RowScanner {
         fields.removeAll(keepingCapacity: true)
         lineEnds = 0
         endsWithReturn = false
-        var place = start
+        var position = start
         while true {
             guard fields.count < Self.fieldsMax else {
                 throw problem(
                     "the row has more than \(Self.fieldsMax) fields", isAboutQuotes: false)
             }
-            var field = Field(start: place, end: place)
-            let first = Self.skipSpaces(text, from: place)
+            var field = Field(start: position, end: position)
+            let first = Self.skipSpaces(text, from: position)
             guard first < text.count || isLast else { return false }
             if readsQuotes, first < text.count, text[first] == Self.quote {
-                guard first == place || trims else {
+                guard first == position || trims else {
                     throw problem("space before an opening quote: --trim removes it")
                 }
                 field.isQuoted = true
@@ -77,35 +77,36 @@ struct RowScanner {
                     return false
                 }
                 field.end = closing
-                place = closing + 1
-                if trims { place = Self.skipSpaces(text, from: place) }
+                position = closing + 1
+                if trims { position = Self.skipSpaces(text, from: position) }
             } else {
-                while place < text.count, text[place] != separator, text[place] != Self.lineFeed,
-                    text[place] != Self.carriageReturn
+                while position < text.count, text[position] != separator,
+                    text[position] != Self.lineFeed,
+                    text[position] != Self.carriageReturn
                 {
-                    place += 1
+                    position += 1
                 }
-                field.end = place
+                field.end = position
             }
-            guard place < text.count else {
+            guard position < text.count else {
                 guard isLast else { return false }
                 fields.append(field)
-                end = place
+                end = position
                 return true
             }
-            switch text[place] {
+            switch text[position] {
             case separator:
                 fields.append(field)
-                place += 1
+                position += 1
             case Self.lineFeed, Self.carriageReturn:
-                endsWithReturn = text[place] == Self.carriageReturn
-                place += 1
+                endsWithReturn = text[position] == Self.carriageReturn
+                position += 1
                 if endsWithReturn {
-                    guard place < text.count || isLast else { return false }
-                    if place < text.count, text[place] == Self.lineFeed { place += 1 }
+                    guard position < text.count || isLast else { return false }
+                    if position < text.count, text[position] == Self.lineFeed { position += 1 }
                 }
                 fields.append(field)
-                end = place
+                end = position
                 lineEnds += 1
                 return true
             default:
@@ -125,18 +126,18 @@ struct RowScanner {
         _ text: Bytes, _ field: inout Field, isLast: Bool
     ) throws(RowProblem) -> Int? {
         let before = lineEnds
-        var place = field.start
-        while place < text.count {
-            if text[place] == Self.quote {
-                if place + 1 < text.count, text[place + 1] == Self.quote {
+        var position = field.start
+        while position < text.count {
+            if text[position] == Self.quote {
+                if position + 1 < text.count, text[position + 1] == Self.quote {
                     field.hasQuotes = true
-                    place += 2
+                    position += 2
                     continue
                 }
-                return place + 1 < text.count || isLast ? place : nil
+                return position + 1 < text.count || isLast ? position : nil
             }
-            if Self.isLineEnd(text, place) { lineEnds += 1 }
-            place += 1
+            if Self.isLineEnd(text, position) { lineEnds += 1 }
+            position += 1
         }
         guard isLast else { return nil }
         lineEnds = before
@@ -150,16 +151,16 @@ struct RowScanner {
     }
 
     private static func skipSpaces(_ text: Bytes, from start: Int) -> Int {
-        var place = start
-        while place < text.count, text[place] == space { place += 1 }
-        return place
+        var position = start
+        while position < text.count, text[position] == space { position += 1 }
+        return position
     }
 
-    /// Whether a line ends with the byte at `place`, of two with the second.
-    private static func isLineEnd(_ text: Bytes, _ place: Int) -> Bool {
-        text[place] == lineFeed
-            || text[place] == carriageReturn
-                && (place + 1 == text.count || text[place + 1] != lineFeed)
+    /// Whether a line ends with the byte at `position`, of two with the second.
+    private static func isLineEnd(_ text: Bytes, _ position: Int) -> Bool {
+        text[position] == lineFeed
+            || text[position] == carriageReturn
+                && (position + 1 == text.count || text[position + 1] != lineFeed)
     }
 
     /// How many lines end in `range`.
@@ -169,12 +170,12 @@ struct RowScanner {
 
     /// Behind the line that begins at `start`; nil when its end is not in `text`.
     static func lineEnd(in text: Bytes, from start: Int, isLast: Bool) -> Int? {
-        guard let place = (start..<text.count).first(where: { isLineEnd(text, $0) }) else {
+        guard let position = (start..<text.count).first(where: { isLineEnd(text, $0) }) else {
             return isLast ? text.count : nil
         }
         // A line feed may belong to what ends `text`.
-        let isWhole = isLast || place + 1 < text.count || text[place] == lineFeed
-        return isWhole ? place + 1 : nil
+        let isWhole = isLast || position + 1 < text.count || text[position] == lineFeed
+        return isWhole ? position + 1 : nil
     }
 
     /// What a field says.
@@ -182,10 +183,10 @@ struct RowScanner {
         guard field.hasQuotes else { return Bytes(text[field.start..<field.end]) }
         var content: Bytes = []
         content.reserveCapacity(field.end - field.start)
-        var place = field.start
-        while place < field.end {
-            content.append(text[place])
-            place += text[place] == quote ? 2 : 1
+        var position = field.start
+        while position < field.end {
+            content.append(text[position])
+            position += text[position] == quote ? 2 : 1
         }
         return content
     }

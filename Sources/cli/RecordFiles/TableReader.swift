@@ -36,7 +36,7 @@ struct TableReader {
     /// Nil if the options or a quoted header determine the dialect.
     private var quotingCheck: QuotingCheck?
     private var rowsAbove = 0
-    /// Of the row with the most fields above the header, for who looks for the right names.
+    /// The widest row above the header, which an error offers as the likely column names.
     private var widest: (line: Int, names: [String]) = (0, [])
     /// A row has ended as those of Windows or of an old Macintosh do.
     private var hasReturns = false
@@ -54,15 +54,15 @@ struct TableReader {
             }
     }
 
-    /// Precondition: there is text at `place`.
+    /// Precondition: there is text at `position`.
     mutating func step(
-        _ text: Bytes, _ place: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
+        _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
         guard let header else {
-            return try seekHeader(text, place, line: line, isLast: isLast, &notes)
+            return try seekHeader(text, position, line: line, isLast: isLast, &notes)
         }
         do throws(RowProblem) {
-            guard try scanner.scan(text, from: place, isLast: isLast) else { return .needsMore }
+            guard try scanner.scan(text, from: position, isLast: isLast) else { return .needsMore }
         } catch {
             throw problem(error, line: line)
         }
@@ -72,7 +72,7 @@ struct TableReader {
             notes.emptyRows += 1
         } else {
             try checkCount(header, line: line)
-            try quotingCheck?.check(scanner, in: text, from: place, line: line, &notes)
+            try quotingCheck?.check(scanner, in: text, from: position, line: line, &notes)
             record = try self.record(text, header, line: line, &notes)
         }
         return .passed(end: scanner.end, lineEnds: scanner.lineEnds, record)
@@ -92,26 +92,28 @@ struct TableReader {
     // MARK: Header
 
     private mutating func seekHeader(
-        _ text: Bytes, _ place: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
+        _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
         if line == 1 {
-            guard let end = RowScanner.lineEnd(in: text, from: place, isLast: isLast) else {
+            guard let end = RowScanner.lineEnd(in: text, from: position, isLast: isLast) else {
                 return .needsMore
             }
-            if let separator = Self.separator(sayingLine: text[place..<end]) {
+            if let separator = Self.separator(sayingLine: text[position..<end]) {
                 if options.separator == nil { separators = [separator] }
                 return .passed(end: end, lineEnds: 1, nil)
             }
         }
         guard options.hasHeader else {
-            return try inferHeader(text, place, line: line, isLast: isLast, &notes)
+            return try inferHeader(text, position, line: line, isLast: isLast, &notes)
         }
         var found: [Header] = []
         var row: (end: Int, lineEnds: Int)?
         for separator in separators {
             scanner.separator = separator
             do throws(RowProblem) {
-                guard try scanner.scan(text, from: place, isLast: isLast) else { return .needsMore }
+                guard try scanner.scan(text, from: position, isLast: isLast) else {
+                    return .needsMore
+                }
             } catch {
                 guard error.isAboutQuotes else { throw problem(error, line: line) }
                 // A title need not be a row.
@@ -131,7 +133,7 @@ struct TableReader {
                     "the header contains several possible separators: choose one with --separator")
         }
         if let header = found.first {
-            use(header, isQuoted: text[place] == RowScanner.quote)
+            use(header, isQuoted: text[position] == RowScanner.quote)
             hasReturns = hasReturns || scanner.endsWithReturn
             notes.rowsAboveHeader = rowsAbove
         } else {
@@ -139,13 +141,13 @@ struct TableReader {
             guard rowsAbove <= Self.rowsAboveHeaderMax else { throw missingHeader(line: line) }
         }
         if let row { return .passed(end: row.end, lineEnds: row.lineEnds, nil) }
-        let end = RowScanner.lineEnd(in: text, from: place, isLast: isLast)
+        let end = RowScanner.lineEnd(in: text, from: position, isLast: isLast)
         return end.map { .passed(end: $0, lineEnds: 1, nil) } ?? .needsMore
     }
 
     /// Takes the separator and the number of columns from the first record, without consuming it.
     private mutating func inferHeader(
-        _ text: Bytes, _ place: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
+        _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
         guard let columns = options.columns.indices, let last = columns.max() else {
             throw FileProblem(line: line, message: "without a header, select columns by number")
@@ -155,7 +157,9 @@ struct TableReader {
         for separator in separators {
             scanner.separator = separator
             do throws(RowProblem) {
-                guard try scanner.scan(text, from: place, isLast: isLast) else { return .needsMore }
+                guard try scanner.scan(text, from: position, isLast: isLast) else {
+                    return .needsMore
+                }
             } catch {
                 failure = failure ?? problem(error, line: line)
                 continue
@@ -185,7 +189,7 @@ struct TableReader {
             )
         }
         use(header, isQuoted: false)
-        return .passed(end: place, lineEnds: 0, nil)
+        return .passed(end: position, lineEnds: 0, nil)
     }
 
     private mutating func use(_ header: Header, isQuoted: Bool) {
@@ -208,9 +212,9 @@ struct TableReader {
     private func header(
         _ names: [String], _ separator: UInt8, line: Int
     ) throws(FileProblem) -> Header? {
-        var places: [Int] = []
+        var positions: [Int] = []
         for name in options.columns.all {
-            let found = Self.places(of: name, in: names)
+            let found = Self.positions(of: name, in: names)
             guard let first = found.first else { return nil }
             guard found.count == 1 else {
                 throw FileProblem(
@@ -218,16 +222,16 @@ struct TableReader {
                     message: "duplicate column '\(name)': give the columns different names"
                 )
             }
-            places.append(first)
+            positions.append(first)
         }
         return Header(
-            separator: separator, count: names.count, key: places[0], value: places[1],
-            deadline: places.count > 2 ? places[2] : nil,
-            names: (Bytes(names[places[0]].utf8), Bytes(names[places[1]].utf8)))
+            separator: separator, count: names.count, key: positions[0], value: positions[1],
+            deadline: positions.count > 2 ? positions[2] : nil,
+            names: (Bytes(names[positions[0]].utf8), Bytes(names[positions[1]].utf8)))
     }
 
     /// Where `name` stands: exactly so, or else but for its case and spaces around it.
-    private static func places(of name: String, in names: [String]) -> [Int] {
+    private static func positions(of name: String, in names: [String]) -> [Int] {
         let exact = names.indices.filter { names[$0] == name }
         guard exact.isEmpty else { return exact }
         let plain = plain(name)

@@ -10,8 +10,8 @@ public enum TextEncoding: String, CaseIterable, Sendable {
     case windows1252 = "windows-1252"
 }
 
-/// Takes the bytes of a file as they come. The byte order mark says what they are. Without one a zero byte
-/// beside the first character does, and else whoever brings the file, or it is UTF-8.
+/// Decodes the bytes of a file incrementally. The encoding comes from the byte order mark, or else from a zero
+/// byte beside the first character, or else from the options. The default is UTF-8.
 struct TextDecoder {
     private static let signatureBytes = 4
 
@@ -72,22 +72,22 @@ struct TextDecoder {
 
     private mutating func decodeUTF16(isBig: Bool, isLast: Bool, into text: inout Bytes) {
         let bytes = rest
-        func unit(at place: Int) -> UInt32 {
-            let (first, second) = (UInt32(bytes[place]), UInt32(bytes[place + 1]))
+        func unit(at position: Int) -> UInt32 {
+            let (first, second) = (UInt32(bytes[position]), UInt32(bytes[position + 1]))
             return isBig ? first << 8 | second : second << 8 | first
         }
-        var place = 0
-        while place + 2 <= bytes.count {
-            var scalar = unit(at: place)
+        var position = 0
+        while position + 2 <= bytes.count {
+            var scalar = unit(at: position)
             var width = 2
             if scalar < 0x80 {
                 text.append(UInt8(scalar))
-                place += width
+                position += width
                 continue
             }
             if (0xD800..<0xDC00).contains(scalar) {
-                guard place + 4 <= bytes.count else { break }
-                let second = unit(at: place + 2)
+                guard position + 4 <= bytes.count else { break }
+                let second = unit(at: position + 2)
                 if (0xDC00..<0xE000).contains(second) {
                     scalar = 0x10000 + ((scalar - 0xD800) << 10) + (second - 0xDC00)
                     width = 4
@@ -98,9 +98,9 @@ struct TextDecoder {
                 return
             }
             append(character, to: &text)
-            place += width
+            position += width
         }
-        rest = Bytes(bytes[place...])
+        rest = Bytes(bytes[position...])
         if isLast, !rest.isEmpty {
             problem = "the file is truncated in the middle of a UTF-16 character"
         }

@@ -80,7 +80,7 @@ final class BenchLane: TCPConnectionDelegate {
                 isUnasked = true
                 return
             }
-            take(reply, now: now)
+            receive(reply, now: now)
         }
         guard isSound, !isUnasked else {
             run.didReceiveNonsense()
@@ -140,7 +140,7 @@ final class BenchLane: TCPConnectionDelegate {
     }
 
     /// A reply to the oldest request.
-    private func take(_ reply: ReplyScanner.Reply, now: Instant) {
+    private func receive(_ reply: ReplyScanner.Reply, now: Instant) {
         var request = requests[oldest]
         var reply = reply
         if request.isWriting, run.options.replicas > 0 {

@@ -116,7 +116,7 @@ struct BenchOptions {
             guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
                 throw UsageError("\(flag) needs a value")
             }
-            try take(flag, value)
+            try parseFlag(flag, value)
         }
         try check()
         if workload == .load {
@@ -202,7 +202,7 @@ struct BenchOptions {
         "--cert", "--key", "--user",
     ]
 
-    private mutating func take(_ flag: String, _ value: String) throws(UsageError) {
+    private mutating func parseFlag(_ flag: String, _ value: String) throws(UsageError) {
         switch flag {
         case "--host": host = value
         case "--port": port = UInt16(try Self.int(flag, value, 1...65_535))

@@ -85,11 +85,11 @@ final class BenchRun {
         loop.onSignal(SIGALRM) { [unowned self] in sendDue() }
         for _ in 0..<options.connections { lanes.append(BenchLane(self)) }
         for lane in lanes { lane.connect() }
-        loop.schedule(after: Self.patience) { [unowned self] in open() }
+        loop.schedule(after: Self.serverTimeout) { [unowned self] in open() }
     }
 
     /// With a server that does not answer, before the run and after it.
-    private static let patience = Nanoseconds.seconds(10)
+    private static let serverTimeout = Nanoseconds.seconds(10)
 
     /// Handshakes and passwords take milliseconds each, which would count against the requests of a short run.
     private func open() {
@@ -199,11 +199,11 @@ final class BenchRun {
 
     /// The next request is the same again, as of a client.
     private func didFail(_ request: BenchRequest) {
-        noteStall(request)
+        recordStall(request)
         failed.append(request)
     }
 
-    private func noteStall(_ request: BenchRequest) {
+    private func recordStall(_ request: BenchRequest) {
         request.forEachKey { counters.stalls.failed($0, askedAt: request.askedAt) }
     }
 
@@ -224,7 +224,7 @@ final class BenchRun {
 
     private var hasMore: Bool { options.requests.map { sent < $0 } ?? true }
 
-    /// Of the next request of an open loop; nil when none comes any more.
+    /// When the next request of an open loop is due; nil if there are no more.
     private var dueTime: Instant? {
         guard let openedAt, let rate = options.rate, hasMore, !isOver else { return nil }
         let due = UInt64(Double(sent) * 1e9 / Double(rate))
@@ -261,10 +261,10 @@ final class BenchRun {
         isEnding = true
         endIfDone()
         // A server that does not answer must not keep the run from ending.
-        loop.schedule(after: Self.patience) { [unowned self] in
+        loop.schedule(after: Self.serverTimeout) { [unowned self] in
             let now = loop.now
             let waiting = lanes.flatMap(\.waiting)
-            for request in waiting { noteStall(request) }
+            for request in waiting { recordStall(request) }
             var missing = waiting.count
             if options.rate != nil {
                 for request in waiting { counters.latency.record((now - request.askedAt).count) }

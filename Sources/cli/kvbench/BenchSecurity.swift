@@ -1,4 +1,4 @@
-// Who kvbench is to a server that wants to know, and how it knows the server: as redis-cli does.
+// The credentials and TLS options of kvbench, which follow those of redis-cli.
 
 import Cryptography
 import FoundationEssentials
@@ -11,7 +11,7 @@ struct BenchSecurity {
     var certificate: String?
     var key: String?
     var user: String?
-    /// From the environment, since everybody sees a command line.
+    /// It comes from the environment, because other users can read a command line.
     var password: Bytes?
 
     private var isSecure: Bool { usesTLS || authorities != nil || certificate != nil }

@@ -1,4 +1,4 @@
-// How long keys were not served although somebody asked for them.
+// Measures how long requested keys went without a successful response.
 
 import KVBase
 
@@ -8,7 +8,7 @@ struct StallMeter {
     /// With more keys no stalls of single keys are kept.
     private static let keysMax = 1 << 24
 
-    /// Microseconds by key, rounded up, and one more; 0 for a key that nobody asked for.
+    /// For each key, the longest stall in microseconds, rounded up, plus one; 0 if the key was never requested.
     private var longest: [UInt32]
     private let isByKey: Bool
     /// Keys that were asked for in vain since.
@@ -31,7 +31,7 @@ struct StallMeter {
         if let lastServed { silence = max(silence, now - lastServed) }
         lastServed = now
         let since = failedSince.isEmpty ? nil : failedSince.removeValue(forKey: key)
-        note(key, now - min(askedAt, since ?? askedAt))
+        recordStall(key, now - min(askedAt, since ?? askedAt))
     }
 
     mutating func failed(_ key: UInt64, askedAt: Instant) {
@@ -41,7 +41,7 @@ struct StallMeter {
     /// The run ends: what still waits has waited until now.
     mutating func finish(now: Instant) {
         if let lastServed { silence = max(silence, now - lastServed) }
-        for (key, since) in failedSince { note(key, now - since) }
+        for (key, since) in failedSince { recordStall(key, now - since) }
         failedSince.removeAll()
     }
 
@@ -52,7 +52,7 @@ struct StallMeter {
         return stalls
     }
 
-    private mutating func note(_ key: UInt64, _ stall: Nanoseconds) {
+    private mutating func recordStall(_ key: UInt64, _ stall: Nanoseconds) {
         guard isByKey, key < UInt64(Self.keysMax) else { return }
         if key >= UInt64(longest.count) {
             // A record that the run added.

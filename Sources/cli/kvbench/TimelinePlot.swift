@@ -109,7 +109,7 @@ struct TimelinePlot {
         max(width / 10, min(width, duration - Double(index) * width))
     }
 
-    private func place(_ seconds: Double) -> Double {
+    private func xPosition(_ seconds: Double) -> Double {
         Self.left + (Self.right - Self.left) * seconds / max(duration, 1e-3)
     }
 
@@ -123,7 +123,7 @@ struct TimelinePlot {
                 continue
             }
             let middle = Double(index) * width + seconds(of: index) / 2
-            path += "\(isDrawing ? "L" : "M")\(Self.short(place(middle))) \(Self.short(height))"
+            path += "\(isDrawing ? "L" : "M")\(Self.short(xPosition(middle))) \(Self.short(height))"
             // A slice alone between gaps is still seen.
             if !isDrawing { path += "h0.1" }
             isDrawing = true
@@ -154,7 +154,7 @@ struct TimelinePlot {
     private func timeAxis(_ area: (top: Double, bottom: Double)) -> [String] {
         let step = Self.roundStep(duration / 8)
         return stride(from: 0, through: duration, by: step).map {
-            text(place($0), area.bottom + 20, "", "\(Self.short($0)) s", anchor: "middle")
+            text(xPosition($0), area.bottom + 20, "", "\(Self.short($0)) s", anchor: "middle")
         }
     }
 

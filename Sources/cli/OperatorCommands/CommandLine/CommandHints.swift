@@ -125,11 +125,11 @@ enum CommandHints {
 
     /// Suggests the word that the last of `path` misspells, or its successor if it is a former name.
     private static func spellingHint(_ path: [String], _ commands: [Command]) -> String {
-        let (place, noun) = (path.count - 1, path.dropLast().map(Spellings.currentNoun))
-        let siblings = commands.filter { $0.path.count > place && $0.path.starts(with: noun) }
-        guard let word = Suggestion.match(for: path[place], in: siblings.map { $0.path[place] })
+        let (index, noun) = (path.count - 1, path.dropLast().map(Spellings.currentNoun))
+        let siblings = commands.filter { $0.path.count > index && $0.path.starts(with: noun) }
+        guard let word = Suggestion.match(for: path[index], in: siblings.map { $0.path[index] })
         else { return "" }
-        let found = siblings.filter { $0.path[place] == word }
+        let found = siblings.filter { $0.path[index] == word }
         guard let former = found.first, found.allSatisfy({ $0.replacedBy != nil }) else {
             // The verb may not exist under the noun's former name.
             let words = noun.elementsEqual(path.dropLast()) ? [word] : noun + [word]

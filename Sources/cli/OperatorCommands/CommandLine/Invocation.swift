@@ -25,7 +25,7 @@ struct Invocation {
             } else if word == "--" {
                 flagsEnded = true
             } else {
-                try take(word, &rest)
+                try parseFlag(word, &rest)
             }
         }
         guard !has("help") else { return }
@@ -123,7 +123,9 @@ struct Invocation {
         return Failure(.usage, "\(message)\(hint)\nsee: kvctl \(command.currentName) --help")
     }
 
-    private mutating func take(_ word: String, _ rest: inout ArraySlice<String>) throws(Failure) {
+    private mutating func parseFlag(_ word: String, _ rest: inout ArraySlice<String>)
+        throws(Failure)
+    {
         let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         guard let flag = command.flag(String(parts[0])) else {
             let names = (command.currentFlags + Command.globalFlags).map { "--" + $0.name }

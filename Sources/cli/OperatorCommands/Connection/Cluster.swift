@@ -1,4 +1,4 @@
-// The cluster that a command is about.
+// The connection to the cluster that a command addresses.
 
 @_exported import AdminAPI  // Used throughout this module.
 import Glibc
@@ -6,7 +6,7 @@ import KVBase
 import OperatorClient
 import RESP
 
-/// How to reach the cluster that the flags or the environment name.
+/// Sends requests to the cluster that the flags, the environment or a saved context name.
 struct Cluster {
     let controllers: ControllerClient
     /// Routers known without asking a controller (`host:port` of their Redis protocol).
@@ -105,7 +105,7 @@ struct Cluster {
         try failing { () throws(ClientError) in try router.call(command, deadline: deadline) }
     }
 
-    /// Every daemon that an answer of `status` names, and where its admin server is.
+    /// The name and admin address of every daemon in `status`.
     static func daemons(in status: StatusView) -> [(name: String, admin: String)] {
         let controllers = status.controllers.map { ($0.name, $0.admin) }
         let routers = status.routers.map { ($0.name, $0.admin) }

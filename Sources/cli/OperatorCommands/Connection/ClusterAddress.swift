@@ -4,7 +4,7 @@ import Glibc
 import KVBase
 import OperatorClient
 
-/// Where the cluster is that a command line and the environment name, and who asks.
+/// Resolves the addresses of a cluster and the client certificate for it.
 enum ClusterAddress {
     /// The list that a flag or else the environment gives.
     static func list(_ flag: String, _ variable: String, _ invocation: Invocation) -> [String] {
@@ -12,7 +12,7 @@ enum ClusterAddress {
         return list.split { $0 == "," || $0 == " " }.map(String.init)
     }
 
-    /// One with controllers.
+    /// Reads the playground's file, and throws if it lists no controller.
     static func playground(_ directory: String) throws(Failure) -> PlaygroundFile {
         let file = try failing { () throws(ClientError) in
             try PlaygroundFile(directory: directory)
@@ -23,7 +23,7 @@ enum ClusterAddress {
         return file
     }
 
-    /// Of a context only where nothing else names any; empty when none is named at all.
+    /// The controllers from flags or the environment, or else from a context; empty if none is named.
     static func namedControllers(
         _ invocation: Invocation, _ contexts: Contexts
     ) throws(Failure) -> [String] {
@@ -35,7 +35,7 @@ enum ClusterAddress {
         return try contexts.chosen(invocation)?.context.controllers ?? []
     }
 
-    /// At least one.
+    /// Like `namedControllers`, but throws instead of returning none.
     static func controllers(
         _ invocation: Invocation, _ contexts: Contexts
     ) throws(Failure) -> [String] {

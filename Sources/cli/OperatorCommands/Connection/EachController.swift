@@ -23,23 +23,23 @@ struct ControllerResponse<Body: Decodable> {
 
 extension ControllerClient {
     /// Queries each address. If none of these controllers is active, also queries their peers.
-    func askEach<Request: APIRequest>(
+    func queryEach<Request: APIRequest>(
         _ request: Request, seconds: Double
     ) -> [ControllerResponse<Request.Response>] where Request.Response: ControllerSelfReport {
-        let responses = addresses.map { ask(request, at: $0, seconds: seconds) }
+        let responses = addresses.map { query(request, at: $0, seconds: seconds) }
         let reports = responses.compactMap { $0.reply?.body }
         guard !reports.contains(where: { $0.acting }),
             let live = responses.first(where: { $0.reply != nil }),
-            let members = ask(API.ListControllers(), at: live.address, seconds: seconds).reply
+            let members = query(API.ListControllers(), at: live.address, seconds: seconds).reply
         else { return responses }
         let names = reports.map { $0.name }
         let others = members.controllers.filter {
             !names.contains($0.name) && !addresses.contains($0.rpc)
         }
-        return responses + others.map { ask(request, at: $0.rpc, seconds: seconds) }
+        return responses + others.map { query(request, at: $0.rpc, seconds: seconds) }
     }
 
-    private func ask<Request: APIRequest>(
+    private func query<Request: APIRequest>(
         _ request: Request, at address: String, seconds: Double
     ) -> ControllerResponse<Request.Response> {
         do throws(ClientError) {

@@ -7,35 +7,35 @@ import ShardCore
 import Threads
 
 struct NodeCensus {
-    /// Of the nodes that answered.
+    /// The inventories of the nodes that responded.
     private(set) var holdings: [NodeHoldings] = []
     /// Addresses that did not, and why.
     private(set) var failures: [(address: String, reason: String)] = []
     /// Some nodes did not respond because authentication failed on either side.
     private(set) var lacksProof = false
-    /// Alike for two censuses that heard the same of all that matters.
+    /// A hash of the inventories, which is equal for two rounds that found the same state.
     private var fingerprint = 0
 
-    private static let askedAtOnce = 16
+    private static let parallelism = 16
     private static let roundsMax = 10
 
     /// Asks the nodes at `addresses`, and every further one that they know of.
     init(_ addresses: [String], as identity: ClientIdentity?, timeout: Double) {
-        var asked: Set<String> = [""]
+        var queried: Set<String> = [""]
         var seen: Set<NodeHoldings.RemotePeer> = []
-        var waiting = addresses.filter { asked.insert($0).inserted }
+        var waiting = addresses.filter { queried.insert($0).inserted }
         while !waiting.isEmpty {
-            let (done, all) = (asked.count - 1 - waiting.count, asked.count - 1)
-            let answers = inParallel(
-                waiting, atOnce: Self.askedAtOnce,
+            let (done, all) = (queried.count - 1 - waiting.count, queried.count - 1)
+            let responses = inParallel(
+                waiting, atOnce: Self.parallelism,
                 progress: { ProgressLine.show("nodes asked: \(done + $0) of \(all)") },
-                { address in Self.ask(address, identity, timeout: timeout) })
+                { address in Self.query(address, identity, timeout: timeout) })
             var known: [String] = []
-            for (address, answer) in zip(waiting, answers) {
-                switch answer {
+            for (address, response) in zip(waiting, responses) {
+                switch response {
                 case .success(let holding):
                     if seen.insert(holding.speaker).inserted { holdings.append(holding) }
-                    for node in holding.nodes where asked.insert(node.rpcAddress).inserted {
+                    for node in holding.nodes where queried.insert(node.rpcAddress).inserted {
                         known.append(node.rpcAddress)
                     }
                 case .failure(let error):
@@ -50,7 +50,7 @@ struct NodeCensus {
         fingerprint = essence
     }
 
-    private static func ask(
+    private static func query(
         _ address: String, _ identity: ClientIdentity?, timeout: Double
     ) -> Result<NodeHoldings, ClientError> {
         do throws(ClientError) {
@@ -62,8 +62,8 @@ struct NodeCensus {
         }
     }
 
-    /// Asks until two answers in a row are alike in all that matters: what the lost controllers had
-    /// asked for may still be on its way through a log. Gives up after a few rounds, with the last.
+    /// Repeats the census until two rounds agree, because changes by the lost controllers may still be in a log.
+    /// After `roundsMax` rounds it returns the last one.
     static func settled(
         _ addresses: [String], as identity: ClientIdentity?, timeout: Double
     ) -> NodeCensus {
@@ -79,7 +79,7 @@ struct NodeCensus {
         return census
     }
 
-    /// The holdings without what rises all the time.
+    /// A hash of the inventories without their applied indexes, which always grow.
     private var essence: Int {
         var hasher = Hasher()
         for var holding in holdings {

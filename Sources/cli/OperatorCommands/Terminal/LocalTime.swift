@@ -1,4 +1,4 @@
-// Times as the people at this machine say and read them.
+// Parses and formats times in the local time zone.
 
 import FoundationEssentials
 import Glibc

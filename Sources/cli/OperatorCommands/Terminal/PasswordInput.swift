@@ -21,8 +21,8 @@ enum PasswordInput {
                 .refused,
                 "no terminal to ask for the password of \(user): give --password-file FILE, or -")
         }
-        let password = try ask("password of \(user): ")
-        if isNew, try ask("again: ") != password {
+        let password = try prompt("password of \(user): ")
+        if isNew, try prompt("again: ") != password {
             throw Failure(.refused, "the passwords do not match: nothing was done")
         }
         return try checked(password)
@@ -55,7 +55,7 @@ enum PasswordInput {
     private static let newline: UInt8 = 0x0A
 
     /// Nothing of what is typed shows. Ctrl-C ends the line as a character, so that the terminal is as it was in any case.
-    static func ask(_ question: String) throws(Failure) -> Bytes {
+    static func prompt(_ question: String) throws(Failure) -> Bytes {
         var before = termios()
         tcgetattr(0, &before)
         var hidden = before

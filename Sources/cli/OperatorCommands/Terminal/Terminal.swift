@@ -91,7 +91,7 @@ enum Terminal {
             if count > 0 {
                 offset += count
             } else if errno != EINTR {
-                if descriptor == 1 { note(errno) }
+                if descriptor == 1 { recordError(errno) }
                 return
             }
         }
@@ -110,7 +110,7 @@ enum Terminal {
     /// The first `errno` of standard output; 0 for none.
     private static let outputError = Mutex<Int32>(0)
 
-    private static func note(_ error: Int32) {
+    private static func recordError(_ error: Int32) {
         // A reader that exits early, such as `head`, is not an error.
         guard error != EPIPE else { return }
         outputError.withLock { if $0 == 0 { $0 = error } }
@@ -119,7 +119,7 @@ enum Terminal {
     /// The first error of standard output, if any. Call it last: it closes the descriptor, because
     /// some file systems report errors only then.
     static func lostOutput() -> Failure? {
-        if close(1) != 0, errno != EBADF { note(errno) }
+        if close(1) != 0, errno != EBADF { recordError(errno) }
         let error = outputError.withLock { $0 }
         guard error != 0 else { return nil }
         return Failure(.failure, "cannot write: \(String(cString: strerror(error)))")

@@ -32,7 +32,7 @@ struct TextTable {
         key.utf8.count > 48 ? "\(key.prefix(30))...\(key.suffix(15))" : key
     }
 
-    /// Words of somebody else, with `\xNN` for what would begin another line or steer the terminal.
+    /// Escapes untrusted text: line breaks and control characters become `\xNN`.
     static func plain(_ text: String) -> String { TerminalFilter.inline(text) }
 
     func lines(_ palette: Palette) -> [String] {

@@ -3,11 +3,11 @@
 import KVBase
 
 public enum ElementLimits {
-    /// Of a member of a set or sorted set, and of the name of a hash field.
+    /// The limit for a member of a set or sorted set, and for the name of a hash field.
     public static let memberBytesMax = 256 << 10
-    /// Of a list element, and of a stream entry as stored.
+    /// The limit for a list element, and for a stream entry as stored.
     public static let elementBytesMax = 1_000_000
-    /// Of a hash field with its value. Before format version 7, `elementBytesMax` applies instead.
+    /// The limit for a hash field with its value. Before format version 7, `elementBytesMax` applies instead.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
 
     /// Whether `entry` is a hash that does not fit one record as stored; see docs/internals/values.md.

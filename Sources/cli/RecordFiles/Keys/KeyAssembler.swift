@@ -5,10 +5,10 @@ import KVBase
 public struct KeyAssembler {
     private var part: KeyEntry
     private var byteCount = 0
-    /// Of the current part of a hash. HSCAN may repeat a field, and a line of a key file must not.
+    /// The field names in the current part of a hash. HSCAN may repeat a field, and a line of a key file must not.
     private var names: Set<Bytes> = []
     private var isFirst = true
-    /// Of all parts of a stream.
+    /// The highest ID in all parts of a stream.
     private var highestID = StreamItem.ID.zero
     private var entryCount: UInt64 = 0
 

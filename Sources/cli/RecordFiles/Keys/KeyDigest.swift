@@ -61,7 +61,7 @@ public struct KeyDigest: Sendable {
 
     public let type: KeyType
     public let expires: UInt64?
-    /// Of elements; 1 for a string.
+    /// The number of elements; 1 for a string.
     public private(set) var count = 0
     private var content: UInt64 = 0
     private var fieldTTLs: UInt64 = 0

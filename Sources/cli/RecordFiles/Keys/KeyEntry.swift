@@ -58,7 +58,7 @@ public struct KeyEntry: Hashable, Sendable {
         self.hasMore = hasMore
     }
 
-    /// Of a hash or table.
+    /// The fields of a hash or table.
     public var fields: [Field] {
         switch content {
         case .hash(let fields), .table(let fields): fields
@@ -66,7 +66,7 @@ public struct KeyEntry: Hashable, Sendable {
         }
     }
 
-    /// Of the key and the content.
+    /// The size of the key and its content.
     public var byteCount: Int { key.count + content.byteCount }
 
     /// Without what has expired by `time`; nil if the key no longer exists then. For the first part of a key.
@@ -116,7 +116,7 @@ extension KeyEntry.Content {
     /// A list, set, sorted set or stream.
     public var isCollection: Bool { type != .string && type != .hash }
 
-    /// Of fields, elements, members or stream entries; 1 for a string.
+    /// The number of fields, elements, members or stream entries; 1 for a string.
     public var count: Int {
         switch self {
         case .string: 1
@@ -127,7 +127,7 @@ extension KeyEntry.Content {
         }
     }
 
-    /// Of names, values and members, without scores and IDs.
+    /// The size of names, values and members, without scores and IDs.
     public var byteCount: Int {
         switch self {
         case .string(let value): value.count

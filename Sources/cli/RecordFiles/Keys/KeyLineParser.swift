@@ -34,33 +34,34 @@ struct KeyLineParser {
             throw problem(end, "expected one JSON object per line")
         }
         // Each type takes the members that it allows.
-        func take(_ name: Name) -> Member? { found.removeValue(forKey: name) }
-        let key = try bytes(take(.key), "key", max: Limits.keyBytesMax)
-        let typeMember = take(.type)
+        func remove(_ name: Name) -> Member? { found.removeValue(forKey: name) }
+        let key = try bytes(remove(.key), "key", max: Limits.keyBytesMax)
+        let typeMember = remove(.type)
         let type = String(decoding: try bytes(typeMember, "type", max: 40), as: UTF8.self)
         let content: KeyEntry.Content
         switch type {
         case "string":
-            content = .string(try bytes(take(.value), "value", max: Limits.valueBytesMax))
-        case "hash": content = .hash(try fields(take(.fields)))
-        case "table": content = .table(try fields(take(.fields)))
-        case "list": content = .list(try strings(take(.elements), "elements"))
-        case "set": content = .set(try strings(take(.members), "members"))
-        case "zset": content = .sortedSet(try scoredMembers(take(.members)))
+            content = .string(try bytes(remove(.value), "value", max: Limits.valueBytesMax))
+        case "hash": content = .hash(try fields(remove(.fields)))
+        case "table": content = .table(try fields(remove(.fields)))
+        case "list": content = .list(try strings(remove(.elements), "elements"))
+        case "set": content = .set(try strings(remove(.members), "members"))
+        case "zset": content = .sortedSet(try scoredMembers(remove(.members)))
         case "stream":
             let history = try history(
-                lastID: take(.lastId), deleted: take(.maxDeletedId), added: take(.entriesAdded))
-            content = .stream(try items(take(.entries)), history: history)
+                lastID: remove(.lastId), deleted: remove(.maxDeletedId),
+                added: remove(.entriesAdded))
+            content = .stream(try items(remove(.entries)), history: history)
         default:
             throw problem(
-                typeMember?.place ?? 0,
+                typeMember?.position ?? 0,
                 "'type' must be string, hash, table, list, set, zset or stream, not '\(type)'")
         }
         var entry = KeyEntry(key: key, content)
-        if !content.isTable { entry.expires = try expiry(take(.expires), max: Self.keyExpiryMax) }
-        if content.type != .string { entry.hasMore = try flag(take(.more)) }
-        if let (name, member) = found.min(by: { $0.value.place < $1.value.place }) {
-            throw problem(member.place, "a \(type) cannot have '\(name.rawValue)'")
+        if !content.isTable { entry.expires = try expiry(remove(.expires), max: Self.keyExpiryMax) }
+        if content.type != .string { entry.hasMore = try flag(remove(.more)) }
+        if let (name, member) = found.min(by: { $0.value.position < $1.value.position }) {
+            throw problem(member.position, "a \(type) cannot have '\(name.rawValue)'")
         }
         if content.isCollection, let excess = ElementLimits.excess(in: content) {
             throw problem(0, "the \(type) has \(excess)")
@@ -75,9 +76,9 @@ struct KeyLineParser {
     {
         var names: Set<Bytes> = []
         return try array(member, "fields", like: #"{"field":"a","value":"1"}"#) {
-            (place) throws(FileProblem) in
-            let start = place
-            let found = try object(Self.fieldMembers, at: &place)
+            (position) throws(FileProblem) in
+            let start = position
+            let found = try object(Self.fieldMembers, at: &position)
             let field = KeyEntry.Field(
                 name: try bytes(found[0], "field", max: Limits.keyBytesMax, in: start),
                 value: try bytes(found[1], "value", max: Limits.valueBytesMax, in: start),
@@ -94,21 +95,21 @@ struct KeyLineParser {
     }
 
     private func strings(_ member: Member?, _ name: String) throws(FileProblem) -> [Bytes] {
-        try array(member, name, like: #""a","b""#) { (place) throws(FileProblem) in
-            var scanner = JSONScanner(text, from: place, isLast: false)
+        try array(member, name, like: #""a","b""#) { (position) throws(FileProblem) in
+            var scanner = JSONScanner(text, from: position, isLast: false)
             guard let value = try? scanner.value(), case .string = value else {
-                throw problem(place, "'\(name)' must contain only strings")
+                throw problem(position, "'\(name)' must contain only strings")
             }
-            defer { place = scanner.place }
-            return try bytes(Member(place: place, value: value), name, max: .max)
+            defer { position = scanner.position }
+            return try bytes(Member(position: position, value: value), name, max: .max)
         }
     }
 
     private func scoredMembers(_ member: Member?) throws(FileProblem) -> [KeyEntry.ScoredMember] {
         try array(member, "members", like: #"{"member":"a","score":1.5}"#) {
-            (place) throws(FileProblem) in
-            let start = place
-            let found = try object(Self.scoreMembers, at: &place)
+            (position) throws(FileProblem) in
+            let start = position
+            let found = try object(Self.scoreMembers, at: &position)
             return KeyEntry.ScoredMember(
                 member: try bytes(found[0], "member", max: .max, in: start),
                 score: try score(found[1], in: start))
@@ -117,9 +118,9 @@ struct KeyLineParser {
 
     private func items(_ member: Member?) throws(FileProblem) -> [StreamItem] {
         try array(member, "entries", like: #"{"id":"1-0","fields":[{"field":"a","value":"1"}]}"#) {
-            (place) throws(FileProblem) in
-            let start = place
-            let found = try object(Self.itemMembers, at: &place)
+            (position) throws(FileProblem) in
+            let start = position
+            let found = try object(Self.itemMembers, at: &position)
             let item = StreamItem(
                 id: try streamID(found[0], "id", in: start),
                 fields: try fields(found[1], ofStream: true))
@@ -135,39 +136,39 @@ struct KeyLineParser {
         _ member: Member?, _ name: String, like example: String,
         _ element: (inout Int) throws(FileProblem) -> Element
     ) throws(FileProblem) -> [Element] {
-        guard let member, text[member.place] == UInt8(ascii: "[") else {
-            throw problem(member?.place ?? 0, "'\(name)' must be an array such as [\(example)]")
+        guard let member, text[member.position] == UInt8(ascii: "[") else {
+            throw problem(member?.position ?? 0, "'\(name)' must be an array such as [\(example)]")
         }
         var elements: [Element] = []
-        var place = member.place + 1
+        var position = member.position + 1
         // The scanner has already validated the array's syntax.
         while true {
-            while JSONScanner.isSpace(text[place]) || text[place] == UInt8(ascii: ",") {
-                place += 1
+            while JSONScanner.isSpace(text[position]) || text[position] == UInt8(ascii: ",") {
+                position += 1
             }
-            guard text[place] != UInt8(ascii: "]") else { return elements }
-            elements.append(try element(&place))
+            guard text[position] != UInt8(ascii: "]") else { return elements }
+            elements.append(try element(&position))
         }
     }
 
     // MARK: Members
 
-    /// Advances `place` past the object. A null member counts as absent.
-    private func object(_ names: [Bytes], at place: inout Int) throws(FileProblem) -> [Member?] {
-        var scanner = JSONScanner(text, from: place, isLast: false)
+    /// Advances `position` past the object. A null member counts as absent.
+    private func object(_ names: [Bytes], at position: inout Int) throws(FileProblem) -> [Member?] {
+        var scanner = JSONScanner(text, from: position, isLast: false)
         let found: (members: [Member?], others: [Bytes])
         do throws(JSONScanner.Stop) {
             found = try scanner.object(names)
         } catch {
-            if case .problem(let place, let message) = error { throw problem(place, message) }
+            if case .problem(let position, let message) = error { throw problem(position, message) }
             throw problem(
                 text.count, "the JSON object does not end on this line: the file may be truncated")
         }
         if let other = found.others.first {
             throw problem(
-                place, "unknown member '\(String(decoding: other.prefix(40), as: UTF8.self))'")
+                position, "unknown member '\(String(decoding: other.prefix(40), as: UTF8.self))'")
         }
-        place = scanner.place
+        position = scanner.position
         return found.members.map { if case .null? = $0?.value { nil } else { $0 } }
     }
 
@@ -176,13 +177,14 @@ struct KeyLineParser {
     ) throws(FileProblem) -> Bytes {
         guard let member else { throw problem(object, "'\(name)' is missing") }
         guard case .string(let text) = member.value else {
-            throw problem(member.place, "'\(name)' must be a string")
+            throw problem(member.position, "'\(name)' must be a string")
         }
         guard let bytes = FieldEncoding.mixed.decode(text) else {
-            throw problem(member.place, "'\(name)' is not valid base64")
+            throw problem(member.position, "'\(name)' is not valid base64")
         }
         guard bytes.count <= max else {
-            throw problem(member.place, "'\(name)' has \(bytes.count) bytes; the limit is \(max)")
+            throw problem(
+                member.position, "'\(name)' has \(bytes.count) bytes; the limit is \(max)")
         }
         return bytes
     }
@@ -192,7 +194,7 @@ struct KeyLineParser {
         let min = FieldReading.deadlineMin
         guard let time = literal(member).flatMap({ UInt64($0) }), min...max ~= time else {
             throw problem(
-                member.place,
+                member.position,
                 "'expires' must be a Unix time in milliseconds, from \(min) to \(max)")
         }
         return time
@@ -205,7 +207,7 @@ struct KeyLineParser {
             if word.elementsEqual("inf".utf8) { return .infinity }
             if word.elementsEqual("-inf".utf8) { return -.infinity }
         }
-        throw problem(member.place, #"'score' must be a number, "inf" or "-inf""#)
+        throw problem(member.position, #"'score' must be a number, "inf" or "-inf""#)
     }
 
     private func streamID(_ member: Member?, _ name: String, in object: Int = 0) throws(FileProblem)
@@ -214,7 +216,7 @@ struct KeyLineParser {
         let text = String(decoding: try bytes(member, name, max: 64, in: object), as: UTF8.self)
         guard let id = StreamItem.ID(text) else {
             throw problem(
-                member?.place ?? object, "'\(name)' must be a stream ID such as 1700000000000-0")
+                member?.position ?? object, "'\(name)' must be a stream ID such as 1700000000000-0")
         }
         return id
     }
@@ -227,7 +229,7 @@ struct KeyLineParser {
         if let deleted { history.greatestDeletedID = try streamID(deleted, "maxDeletedId") }
         if let added {
             guard let count = literal(added).flatMap({ UInt64($0) }) else {
-                throw problem(added.place, "'entriesAdded' must be a non-negative integer")
+                throw problem(added.position, "'entriesAdded' must be a non-negative integer")
             }
             history.entriesAdded = count
         }
@@ -237,7 +239,7 @@ struct KeyLineParser {
     private func flag(_ member: Member?) throws(FileProblem) -> Bool {
         guard let member else { return false }
         guard let flag = literal(member).flatMap({ Bool($0) }) else {
-            throw problem(member.place, "'more' must be true or false")
+            throw problem(member.position, "'more' must be true or false")
         }
         return flag
     }
@@ -247,7 +249,7 @@ struct KeyLineParser {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    private func problem(_ place: Int, _ message: String) -> FileProblem {
-        FileProblem(line: line, column: place + 1, message: message)
+    private func problem(_ position: Int, _ message: String) -> FileProblem {
+        FileProblem(line: line, column: position + 1, message: message)
     }
 }

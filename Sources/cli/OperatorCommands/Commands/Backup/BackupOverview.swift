@@ -58,10 +58,10 @@ struct BackupOverview {
 
     func kit(_ palette: Palette) -> [String] {
         var lines = ["To restore this cluster after losing all its machines, keep these off-site:"]
-        func isBucket(_ place: String) -> Bool { place.contains("://") }
-        func describe(_ place: String?, _ setting: String) -> String {
-            guard let place else { return palette.warning("none is configured") }
-            return isBucket(place) ? "the value of \(setting) (\(place))" : place
+        func isBucket(_ location: String) -> Bool { location.contains("://") }
+        func describe(_ location: String?, _ setting: String) -> String {
+            guard let location else { return palette.warning("none is configured") }
+            return isBucket(location) ? "the value of \(setting) (\(location))" : location
         }
         if let shared = metadata?.body.sharedDestination {
             lines.append("  destination      \(shared)")

@@ -1,4 +1,4 @@
-// A backup that kvctl reads by itself, without a controller; and times as operators write them.
+// Reads a backup directly, without a controller.
 
 import AdminAPI
 import DataBackup

@@ -24,7 +24,7 @@ enum EarlierFlush {
                 + "written since then, if any; to undo that flush, use --at \(earlier.point)")
     }
 
-    /// Of a point such as `before-flush:SEQUENCER`.
+    /// The sequencer in a point such as `before-flush:SEQUENCER`.
     static func sequencer(in point: String) -> Sequencer? {
         point.split(separator: ":").last.flatMap { Sequencer($0) }
     }

@@ -78,7 +78,7 @@ extension SSHOptions {
             sudoPassword = { _ in password }
         } else if Terminal.inputIsTTY {
             sudoPassword = { host in
-                let password = try? PasswordInput.ask("sudo password on \(host): ")
+                let password = try? PasswordInput.prompt("sudo password on \(host): ")
                 // The prompt reads Ctrl-C as a character.
                 if password == nil { kill(getpid(), SIGINT) }
                 return password

@@ -7,8 +7,8 @@ import KVBase
 import OperatorClient
 import Threads
 
-/// Asks the active controller and every daemon, and keeps what they say. What does not answer is
-/// part of the picture: it is named, with the reason, and the rest is collected all the same.
+/// Collects diagnostics from the active controller and every daemon. A request that fails is recorded with its
+/// reason, and does not stop the collection.
 struct DebugBundle {
     struct File: Sendable {
         /// Its path in the bundle.
@@ -50,9 +50,9 @@ struct DebugBundle {
         for (file, request) in Self.requests {
             progress("querying the controller: \(file)")
             do throws(Failure) {
-                let answer = try cluster.document(request)
-                if request is API.Status { status = try? answer.decoded(as: StatusView.self) }
-                add("cluster/\(file).json", answer.encoded(pretty: true) + "\n")
+                let response = try cluster.document(request)
+                if request is API.Status { status = try? response.decoded(as: StatusView.self) }
+                add("cluster/\(file).json", response.encoded(pretty: true) + "\n")
             } catch {
                 gaps.append(Gap(name: "cluster/\(file).json", reason: error.message))
             }
@@ -68,7 +68,7 @@ struct DebugBundle {
         let parts = inParallel(
             daemons, atOnce: Self.daemonsAtOnce,
             progress: { progress("queried \($0) of \(daemons.count) daemons") },
-            { Self.ask($0, identity, timeout: timeout) })
+            { Self.collect($0, identity, timeout: timeout) })
         for part in parts {
             files += part.files
             gaps += part.gaps
@@ -101,8 +101,8 @@ struct DebugBundle {
         ]
     }
 
-    /// Of one daemon: whether it is well, its metrics, and every page of `/debug`.
-    private static func ask(
+    /// Fetches one daemon's health, metrics and all pages of `/debug`.
+    private static func collect(
         _ daemon: Daemon, _ identity: ClientIdentity?, timeout: Double
     ) -> (files: [File], gaps: [Gap]) {
         var files: [File] = []
@@ -139,14 +139,14 @@ struct DebugBundle {
         return (files, gaps)
     }
 
-    /// Those that the controller knows; of a playground those that it was made of.
+    /// The daemons that the controller knows or, for a playground, those in its file.
     static func daemons(_ status: StatusView?, directory: String?) -> [Daemon] {
         if let directory, let file = try? PlaygroundFile(directory: directory) {
-            let places =
+            let addresses =
                 file.controllers.map { ($0.name, $0.admin) }
                 + file.routers.map { ($0.name, $0.admin) }
                 + file.nodes.map { ($0.name, $0.admin) }
-            return places.map {
+            return addresses.map {
                 Daemon(name: $0.0, admin: $0.1, log: "\(directory)/logs/\($0.0).log")
             }
         }

@@ -38,7 +38,7 @@ enum EventCommands {
                 "cluster events --search 'anna split.rate' --dir /tmp/rk",
                 "cluster events --compare 'yesterday 18:00' --dir /tmp/rk",
             ],
-            run: story),
+            run: events),
         Command(
             path: ["cluster", "why"],
             summary: "show the controller's decisions and refusals, with reasons",
@@ -57,7 +57,7 @@ enum EventCommands {
             run: why),
     ]
 
-    private static func story(_ invocation: Invocation) throws(Failure) -> ExitCode {
+    private static func events(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let span = try QueryWindow(invocation, limitMax: 5_000)
         if let time = try invocation.pastTime("compare") {
             return try compare(API.CompareState(since: time, limit: span.limit), invocation)
@@ -68,20 +68,20 @@ enum EventCommands {
             steps: invocation.has("steps") ? true : nil)
         return try invocation.output.show(
             QuerySubject.restrict(request, invocation), from: Cluster(invocation)
-        ) { story, palette in
-            if request.words != nil, story.words == nil {
+        ) { events, palette in
+            if request.words != nil, events.words == nil {
                 Terminal.say("the controller is too old for --search: showing all entries")
             }
-            if story.omitted > 0 {
+            if events.omitted > 0 {
                 Terminal.say(
-                    "\(Quantity.grouped(story.omitted)) earlier entries omitted: see --limit")
+                    "\(Quantity.grouped(events.omitted)) earlier entries omitted: see --limit")
             }
-            return EventReport.lines(story.entries, palette, ifNone: nothing(invocation))
+            return EventReport.lines(events.entries, palette, ifNone: emptyMessage(invocation))
         }
     }
 
     /// Much may have happened beside what was asked for.
-    private static func nothing(_ invocation: Invocation) -> String {
+    private static func emptyMessage(_ invocation: Invocation) -> String {
         let subject = invocation.positionals.joined(separator: " ")
         let conditions = [
             invocation.string("kind").map { "of the kind \($0)" },
@@ -171,7 +171,7 @@ enum EventReport {
         }
         guard let command = entry.command else { return text }
         let who = command.proven.value ?? command.caller
-        let asked =
+        let requested =
             ([command.verb.split(separator: ".").joined(separator: " ")] + arguments(of: command))
             .joined(separator: " ")
         let outcome = command.outcome
@@ -183,8 +183,8 @@ enum EventReport {
         if outcome != "done", outcome != "refused" || !isRefusal {
             text = text.isEmpty ? outcome : "\(outcome): \(text)"
         }
-        let answer = outcome == "done" ? text : palette.warning(text)
-        return TextTable.plain("\(who): \(asked)") + (answer.isEmpty ? "" : "; \(answer)")
+        let result = outcome == "done" ? text : palette.warning(text)
+        return TextTable.plain("\(who): \(requested)") + (result.isEmpty ? "" : "; \(result)")
     }
 
     /// `name=orders`; very long ones are cut.

@@ -25,8 +25,8 @@ enum RunbookCommand {
         ],
         run: openRunbook)
 
-    /// All that is run for a page, whatever it or the controller says; `*` is one word that is no flag.
-    private static let looks = [
+    /// The only commands that a runbook may run, whatever the controller sends. `*` matches one word that is not a flag.
+    private static let readOnlyCommands = [
         "status", "doctor", "node list", "group list", "table list", "controller list",
         "load top --once", "load who", "load slow", "cluster why", "cluster why --limit *",
         "cluster why node *", "cluster why group *", "cluster why shard *", "cluster why op *",
@@ -41,7 +41,7 @@ enum RunbookCommand {
         do throws(Failure) {
             page = try Cluster(invocation).call(request)
         } catch {
-            // Some pages are about just that.
+            // Some runbooks cover exactly this outage.
             guard error.isOfNoController, !invocation.wantsJSON,
                 let text = installedPage(invocation.positionals[0])
             else { throw error }
@@ -60,7 +60,7 @@ enum RunbookCommand {
             switch (block.kind, block.step) {
             case ("heading", _): Terminal.data("\n" + palette.strong(block.text))
             case ("command", let step?): Terminal.data(line(of: step, block.text, palette))
-            case ("command", nil): tell(command: block, invocation, palette)
+            case ("command", nil): show(command: block, invocation, palette)
             default: Terminal.data(block.text)
             }
         }
@@ -115,8 +115,8 @@ enum RunbookCommand {
         return lines
     }
 
-    /// With its answer, if it only looks.
-    private static func tell(
+    /// Prints a command of the runbook, and runs it if it is read-only.
+    private static func show(
         command block: RunbookView.Block, _ invocation: Invocation, _ palette: Palette
     ) {
         let line = TextTable.plain(block.text)
@@ -124,7 +124,7 @@ enum RunbookCommand {
         let words = block.words ?? []
         // The pages of an older controller have the former names.
         guard let command = Command.named(words, in: CommandCatalog.all),
-            onlyLooks(command.currentWords + words.dropFirst(command.path.count))
+            isReadOnly(command.currentWords + words.dropFirst(command.path.count))
         else {
             return Terminal.data("(not run) \(line)\(comment)")
         }
@@ -138,15 +138,15 @@ enum RunbookCommand {
             _ = try command.run(
                 try Invocation(command, Array(words.dropFirst(command.path.count)) + flags))
         } catch {
-            // That is an answer too.
+            // A failure is diagnostic output too.
             Terminal.data("kvctl: " + TextTable.plain(error.message))
         }
         Terminal.data("")
     }
 
-    private static func onlyLooks(_ words: [String]) -> Bool {
-        looks.contains { look in
-            look.split(separator: " ").elementsEqual(words) { wanted, word in
+    private static func isReadOnly(_ words: [String]) -> Bool {
+        readOnlyCommands.contains { pattern in
+            pattern.split(separator: " ").elementsEqual(words) { wanted, word in
                 wanted == "*" ? !word.hasPrefix("-") : wanted == word
             }
         }

@@ -1,4 +1,4 @@
-// Forecasts as lines of text, and beside what came of them.
+// Formats a forecast, and its comparison with the actual outcome.
 
 import AdminAPI
 import FleetCore

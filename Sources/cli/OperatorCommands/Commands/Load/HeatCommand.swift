@@ -56,44 +56,44 @@ enum HeatCommand {
         if !invocation.wantsJSON {
             request.columns = HeatReport.columns(namesTables: request.table == nil)
         }
-        let answer = try Cluster(invocation).call(request)
+        let view = try Cluster(invocation).call(request)
         // A controller reads past arguments that it does not know.
-        for (flag, applied) in [("node", answer.node), ("client", answer.client)]
+        for (flag, applied) in [("node", view.node), ("client", view.client)]
         where invocation.has(flag) && applied == nil {
             throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
         }
-        invocation.output.print(answer) { HeatReport($0, table: request.table).lines($1) }
+        invocation.output.print(view) { HeatReport($0, table: request.table).lines($1) }
         return .ok
     }
 }
 
 /// The history of load as a picture of characters.
 struct HeatReport {
-    /// From nothing on; each one but the first stands for twice as much as the one before.
+    /// The first character means no load, and each later one twice as much as the one before.
     private static let scale = Array(" .:-=+*#%@")
     private static let letters = Array("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
     private static let labelWidth = 16
 
-    private let answer: HeatView
+    private let view: HeatView
     private let table: String?
     private let columns: [HeatView.Column]
     private let rows: [HeatView.Row]
-    /// The newest, as many as there are letters. Those at one place have the same.
+    /// The newest marks, at most one for each letter. Marks in the same cell share a letter.
     private let marks: [(letter: Character, mark: HeatView.Mark)]
-    /// Of any row in any column, per second.
+    /// The highest rate per second in any cell.
     private let greatest: Double
 
     /// `table`: that was asked for; nil: all.
-    init(_ answer: HeatView, table: String?) {
-        self.answer = answer
+    init(_ view: HeatView, table: String?) {
+        self.view = view
         self.table = table
-        columns = answer.columns
-        rows = answer.rows
+        columns = view.columns
+        rows = view.rows
         var places: [[Int?]] = []
-        marks = answer.marks.suffix(Self.letters.count).map { mark in
-            let place = [mark.row.value, mark.column]
-            if !places.contains(place) { places.append(place) }
-            return (Self.letters[places.firstIndex(of: place) ?? 0], mark)
+        marks = view.marks.suffix(Self.letters.count).map { mark in
+            let index = [mark.row.value, mark.column]
+            if !places.contains(index) { places.append(index) }
+            return (Self.letters[places.firstIndex(of: index) ?? 0], mark)
         }
         let seconds = columns.map { Double($0.seconds) }
         greatest =
@@ -113,9 +113,9 @@ struct HeatReport {
     }
 
     func lines(_ palette: Palette) -> [String] {
-        let notes = answer.notes.map { TextTable.plain($0) }
+        let notes = view.notes.map { TextTable.plain($0) }
         guard !columns.isEmpty else {
-            return [isOfSlow ? nothing : "no load was recorded in this period"] + notes
+            return [isOfSlow ? emptyMessage : "no load was recorded in this period"] + notes
         }
         let labels = self.labels
         let width = TextTable.width(labels[0]) + 2
@@ -123,33 +123,33 @@ struct HeatReport {
         var lines = [palette.strong(title), indent + timeAxis]
         let above = marksAbove
         if !above.isEmpty { lines.append(indent + palette.strong(above)) }
-        for (place, row) in rows.enumerated() {
+        for (index, row) in rows.enumerated() {
             let dropped = row.dropped == true ? "  (dropped)" : ""
-            lines.append("\(labels[place])  \(picture(of: row, at: place, palette))\(dropped)")
+            lines.append("\(labels[index])  \(picture(of: row, at: index, palette))\(dropped)")
         }
         if rows.isEmpty {
-            return lines + [nothing] + notes + told(palette)
+            return lines + [emptyMessage] + notes + legend(palette)
         }
         let scale = String(Self.scale.dropFirst())
         lines.append("")
         lines.append(
             "\(scale)  up to \(amount(greatest)), each twice the one before\(unknownWords)")
-        return lines + notes + told(palette)
+        return lines + notes + legend(palette)
     }
 
-    private var isOfSlow: Bool { answer.by == "slow" }
-    private var client: String? { answer.client.map(TextTable.plain) }
+    private var isOfSlow: Bool { view.by == "slow" }
+    private var client: String? { view.client.map(TextTable.plain) }
 
     /// Where there is no row.
-    private var nothing: String {
-        let isConfined = table != nil || client != nil || answer.node != nil
+    private var emptyMessage: String {
+        let isConfined = table != nil || client != nil || view.node != nil
         if isOfSlow { return "no \(isConfined ? "matching " : "")slow requests in this period" }
         return isConfined ? "no matching requests in this period" : "no requests in this period"
     }
 
     // MARK: Time
 
-    private var stepMinutes: Int { Int(answer.stepSeconds / 60) }
+    private var stepMinutes: Int { Int(view.stepSeconds / 60) }
     private var isLong: Bool { columns.count * stepMinutes > 24 * 60 }
 
     private func time(_ milliseconds: UInt64) -> LocalTime {
@@ -158,7 +158,7 @@ struct HeatReport {
 
     private var title: String {
         let first = columns.first.map { time($0.at).day } ?? ""
-        let measure = isOfSlow ? "slow requests" : answer.by
+        let measure = isOfSlow ? "slow requests" : view.by
         let what = "\(measure) of \(client.map { "\($0) to " } ?? "")\(table ?? "all tables")"
         let step = Quantity.duration(seconds: Double(stepMinutes * 60))
         return "\(what), a column is \(step); from \(first)"
@@ -167,13 +167,13 @@ struct HeatReport {
     /// When some of the columns begin, above them.
     private var timeAxis: String {
         var axis = ""
-        for (place, column) in columns.enumerated() where axis.isEmpty || axis.count + 2 <= place {
+        for (index, column) in columns.enumerated() where axis.isEmpty || axis.count + 2 <= index {
             let time = time(column.at)
             let clock = String(time.clock.prefix(5))
             let day = String(time.day.dropFirst(5).prefix(5))
             let text = "|" + (isLong ? "\(day) \(clock)" : clock)
-            guard place + text.count <= columns.count || place == 0 else { break }
-            axis += String(repeating: " ", count: place - axis.count) + text
+            guard index + text.count <= columns.count || index == 0 else { break }
+            axis += String(repeating: " ", count: index - axis.count) + text
         }
         return axis
     }
@@ -181,7 +181,7 @@ struct HeatReport {
     // MARK: Rows
 
     private var labels: [String] {
-        let isOfPart = client != nil || answer.node != nil
+        let isOfPart = client != nil || view.node != nil
         let rest = isOfSlow || isOfPart ? "(the rest)" : "(small tables)"
         let cells = rows.map { row -> [String] in
             if table != nil, row.table.value == nil { return [rest, ""] }
@@ -203,11 +203,11 @@ struct HeatReport {
         text.count > labelWidth ? "\(text.prefix(6))..\(text.suffix(labelWidth - 8))" : text
     }
 
-    private func picture(of row: HeatView.Row, at place: Int, _ palette: Palette) -> String {
+    private func picture(of row: HeatView.Row, at index: Int, _ palette: Palette) -> String {
         var picture = ""
         for (column, (amount, about)) in zip(row.amounts, columns).enumerated() {
             let mark = marks.last {
-                $0.mark.row.value == place && $0.mark.column == column
+                $0.mark.row.value == index && $0.mark.column == column
             }
             if let mark {
                 picture += palette.strong(String(mark.letter))
@@ -240,13 +240,13 @@ struct HeatReport {
 
     private func amount(_ rate: Double) -> String {
         let count = rate < 10 ? Quantity.fine(rate) : Quantity.count(Int(min(rate, 1e15)))
-        return switch answer.by {
+        return switch view.by {
         case "bytes" where rate < 10: "\(count) B/s"
         case "bytes": "\(Quantity.bytes(Int(min(rate, 1e15))))/s"
         case "slow": "\(Int((min(rate, 1e6) * Double(stepMinutes) * 60).rounded())) in a column"
         // Microseconds in a second.
         case "time": "\(Quantity.fine(min(rate, 1e12) / 10_000)) % of a node's time"
-        default: "\(count) \(answer.by)/s"
+        default: "\(count) \(view.by)/s"
         }
     }
 
@@ -261,10 +261,10 @@ struct HeatReport {
         return line.allSatisfy { $0 == " " } ? "" : String(line)
     }
 
-    private func told(_ palette: Palette) -> [String] {
+    private func legend(_ palette: Palette) -> [String] {
         guard !marks.isEmpty else { return [] }
         var lines = [""]
-        let omitted = answer.omitted + answer.marks.count - marks.count
+        let omitted = view.omitted + view.marks.count - marks.count
         if omitted > 0 {
             lines.append("\(Quantity.grouped(omitted)) earlier events: kvctl cluster events")
         }

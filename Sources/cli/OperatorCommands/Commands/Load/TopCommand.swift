@@ -35,21 +35,21 @@ enum TopCommand {
         }
         let cluster = try Cluster(invocation)
         let palette = Palette(invocation)
-        var answer = try cluster.call(request).body
-        var trouble = ""
+        var view = try cluster.call(request).body
+        var refreshError = ""
         let signals = SignalWatch()
         // Another screen without a cursor, so that what was there before comes back.
         Terminal.enterFullScreen()
         defer { Terminal.leaveFullScreen() }
         repeat {
-            let lines = LoadReport.lines(answer, palette) + [""]
-            Terminal.redraw(lines + [palette.strong("Ctrl-C to quit") + trouble])
+            let lines = LoadReport.lines(view, palette) + [""]
+            Terminal.redraw(lines + [palette.strong("Ctrl-C to quit") + refreshError])
             if signals.waitForStop(milliseconds: Int(interval * 1000)) { return .ok }
             do throws(Failure) {
-                answer = try cluster.call(request).body
-                trouble = ""
+                view = try cluster.call(request).body
+                refreshError = ""
             } catch {
-                trouble = "  " + palette.bad("refresh failed: \(error.message)")
+                refreshError = "  " + palette.bad("refresh failed: \(error.message)")
             }
         } while true
     }

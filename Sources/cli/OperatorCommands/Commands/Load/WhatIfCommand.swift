@@ -1,5 +1,4 @@
-// `cluster whatif`: what the cluster would do if something happened. The controller hands out a copy of what it knows; the real
-// decisions are made about it here.
+// `cluster whatif`: runs the controller's rules here, on a copy of its state.
 
 import AdminAPI
 import Compression

@@ -1,4 +1,4 @@
-// `load who|slow`: who takes up the cluster's time, and what took long. Routers and nodes are asked themselves.
+// `load who|slow`, which query routers and nodes directly.
 
 import AdminAPI
 import KVBase
@@ -120,7 +120,7 @@ extension WhoReport {
             clientLines.add(
                 name + [Self.percent(line.routers), Self.percent(line.nodes)] + Self.figures(line))
         }
-        return ["over the last \(Quantity.duration(seconds: seconds))", answerLine]
+        return ["over the last \(Quantity.duration(seconds: seconds))", summaryLine]
             + tableLines.lines(palette)
             + [""] + clientLines.lines(palette) + commandLines(palette) + keyLines(palette)
             + troubleLines
@@ -167,7 +167,7 @@ extension WhoReport {
             ? "\(Quantity.decimal(milliseconds)) ms" : Quantity.milliseconds(Int(milliseconds))
     }
 
-    private var answerLine: String {
+    private var summaryLine: String {
         var parts = ["\(Quantity.rate(operations)) requests/s"]
         guard let answers else { return parts[0] }
         if let time = answers.slowestPercentMs {

@@ -43,7 +43,8 @@ enum ControllerCommands {
     private static func listControllers(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let timeout = try invocation.requestTimeout()
-        let responses = cluster.controllers.askEach(API.ListControllers(), seconds: min(timeout, 2))
+        let responses = cluster.controllers.queryEach(
+            API.ListControllers(), seconds: min(timeout, 2))
         let replies = responses.compactMap(\.reply)
         let acting = replies.filter(\.body.acting).max {
             ($0.activeTerm ?? 0) < ($1.activeTerm ?? 0)
@@ -63,17 +64,17 @@ enum ControllerCommands {
                 Terminal.data(line)
             }
             for response in responses {
-                guard let answer = response.reply else {
+                guard let status = response.reply else {
                     let known = controllers.first { $0.rpc == response.address }
                     Terminal.data(
                         "\(known?.name ?? response.address) does not answer: \(response.error)")
                     continue
                 }
-                if acting == nil || answer.obstacle != nil {
+                if acting == nil || status.obstacle != nil {
                     Terminal.data(
-                        "\(answer.name): \(answer.role) in term "
-                            + "\(answer.term), leader \(answer.leader.value ?? "unknown")"
-                            + (answer.obstacle.map { ": \($0)" } ?? "")
+                        "\(status.name): \(status.role) in term "
+                            + "\(status.term), leader \(status.leader.value ?? "unknown")"
+                            + (status.obstacle.map { ": \($0)" } ?? "")
                     )
                 }
             }
@@ -122,10 +123,10 @@ enum ControllerCommands {
         let cluster = try Cluster(invocation)
         var controllers = try cluster.call(request).elements(\.controllers, "controllers")
         let signals = SignalWatch()
-        let patience = Deadline(seconds: 30)
+        let deadline = Deadline(seconds: 30)
         while !isDone(controllers.map(\.body)), !invocation.has("no-wait") {
             let isInterrupted = signals.waitForStop(milliseconds: 100)
-            if isInterrupted || patience.hasPassed {
+            if isInterrupted || deadline.hasPassed {
                 let problem = controllers.first { $0.name == name }?.problem
                 throw Failure(
                     isInterrupted ? .interrupted : .timeout,
@@ -134,8 +135,8 @@ enum ControllerCommands {
                         + (problem.map { ": \($0)" } ?? "") + "\n" + advice())
             }
             // The active one may be the one that leaves.
-            if let answer = try? cluster.call(API.Status()) {
-                controllers = answer.elements(\.controllers, "controllers")
+            if let status = try? cluster.call(API.Status()) {
+                controllers = status.elements(\.controllers, "controllers")
             }
         }
         let document: JSONValue = ["controllers": .array(controllers.map(\.json))]

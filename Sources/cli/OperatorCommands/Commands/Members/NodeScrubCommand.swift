@@ -35,20 +35,20 @@ enum NodeScrubCommand {
         guard let node = nodes.first(where: { $0.name == name || String($0.id) == name })
         else { throw Failure(.refused, "there is no node \(name); see: kvctl node list") }
         let address = node.rpc
-        func ask(starts: Bool) throws(Failure) -> [ScrubStatus] {
+        func query(starts: Bool) throws(Failure) -> [ScrubStatus] {
             try failing { () throws(ClientError) in
                 try NodeConnection.scrub(
                     address: address, starts: starts, identity: cluster.controllers.identity,
                     deadline: cluster.deadline)
             }
         }
-        var disks = try ask(starts: !invocation.has("status"))
+        var disks = try query(starts: !invocation.has("status"))
         while !invocation.has("status"), !invocation.has("no-wait"),
             disks.contains(where: { $0.state == .running })
         {
             ProgressLine.show(ScrubReport.progress(name, disks))
             usleep(200_000)
-            disks = try ask(starts: false)
+            disks = try query(starts: false)
         }
         ProgressLine.clear()
         invocation.output.print(ScrubReport.json(name, disks)) { palette in

@@ -1,4 +1,4 @@
-// etcd as the place of metadata, as the flags of a command name it.
+// The flags that select etcd as the metadata backend.
 
 import EtcdMetadata
 import FoundationEssentials

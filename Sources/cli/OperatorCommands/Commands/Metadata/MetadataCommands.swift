@@ -14,7 +14,7 @@ enum MetadataCommands {
                 Exits 5 if no controller is active.
                 """,
             examples: ["metadata show --dir /tmp/rk"],
-            run: { (invocation) throws(Failure) in try showHomes(invocation) }),
+            run: { (invocation) throws(Failure) in try showBackends(invocation) }),
         Command(
             path: ["metadata", "migrate"],
             summary: "migrate the metadata of a running cluster to or from etcd",
@@ -42,12 +42,12 @@ enum MetadataCommands {
             ], run: { (invocation) throws(Failure) in try migrate(invocation) }),
     ]
 
-    private static func showHomes(_ invocation: Invocation) throws(Failure) -> ExitCode {
+    private static func showBackends(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        let answers = cluster.controllers.askEach(
+        let responses = cluster.controllers.queryEach(
             API.ShowMetadataBackend(), seconds: min(2, try invocation.requestTimeout()))
         if invocation.wantsJSON {
-            let document: JSONValue = ["controllers": .array(answers.map(\.json))]
+            let document: JSONValue = ["controllers": .array(responses.map(\.json))]
             Terminal.data(document.encoded(pretty: true))
         } else {
             let palette = Palette(invocation)
@@ -55,28 +55,28 @@ enum MetadataCommands {
                 .text("CONTROLLER"), .text("BACKEND"), .text("CONFIGURED"), .text("ACTIVE"),
                 .number("REVISION"),
             ])
-            for answer in answers.compactMap(\.reply) {
+            for report in responses.compactMap(\.reply) {
                 table.add([
-                    answer.name, answer.form, answer.configured,
-                    answer.acting ? "yes" : "no", "\(answer.revision)",
+                    report.name, report.form, report.configured,
+                    report.acting ? "yes" : "no", "\(report.revision)",
                 ])
             }
             for line in table.lines(palette) { Terminal.data(line) }
-            for response in answers {
-                guard let answer = response.reply else {
+            for response in responses {
+                guard let report = response.reply else {
                     Terminal.data("\(response.address): \(response.error)")
                     continue
                 }
-                if let obstacle = answer.obstacle {
+                if let obstacle = report.obstacle {
                     Terminal.data(
-                        "\(palette.warning(answer.name)): not active: \(obstacle)")
+                        "\(palette.warning(report.name)): not active: \(obstacle)")
                 }
-                if let staleness = answer.staleness {
-                    Terminal.data("\(palette.warning(answer.name)): \(staleness)")
+                if let staleness = report.staleness {
+                    Terminal.data("\(palette.warning(report.name)): \(staleness)")
                 }
             }
         }
-        return answers.contains { $0.reply?.acting == true } ? .ok : .unhealthy
+        return responses.contains { $0.reply?.acting == true } ? .ok : .unhealthy
     }
 
     private static func migrate(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -124,64 +124,64 @@ enum MetadataCommands {
                     + plan.controllers.joined(separator: ", "))
             return .ok
         }
-        let everybody = ControllerClient(
+        let allControllers = ControllerClient(
             addresses: addresses, identity: cluster.controllers.identity)
-        let home = try wait(for: plan.id, to, everybody)
+        let backend = try wait(for: plan.id, to, allControllers)
         if invocation.wantsJSON {
-            Terminal.data(home.json.encoded(pretty: true))
+            Terminal.data(backend.json.encoded(pretty: true))
         } else {
             Terminal.data(
-                "moved to \(to) at revision \(home.move?.revision ?? 0); \(home.name) is active"
+                "moved to \(to) at revision \(backend.move?.revision ?? 0); \(backend.name) is active"
             )
-            if let staleness = home.staleness {
+            if let staleness = backend.staleness {
                 Terminal.data("on every controller: " + staleness)
             }
         }
         return .ok
     }
 
-    /// How long nothing may be heard of a move.
-    private static let patienceSeconds = 120.0
+    /// A migration that reports no progress for this long times out.
+    private static let stallSecondsMax = 120.0
 
-    /// Waits until a controller acts on the new store, or on the old one; what the former says of itself.
+    /// Waits until a controller is active on the new backend, and returns its report. Throws if the old one stays.
     private static func wait(
         for id: String, _ to: String, _ controllers: ControllerClient
     ) throws(Failure) -> APIReply<HomeView> {
-        var told = ""
-        var patience = Deadline(seconds: patienceSeconds)
-        while !patience.hasPassed {
+        var lastLine = ""
+        var progressDeadline = Deadline(seconds: stallSecondsMax)
+        while !progressDeadline.hasPassed {
             usleep(200_000)
-            for home in controllers.askEach(API.ShowMetadataBackend(), seconds: 2).compactMap(
+            for backend in controllers.queryEach(API.ShowMetadataBackend(), seconds: 2).compactMap(
                 \.reply)
             {
-                let migration = home.migration
-                if home.acting {
-                    if home.form == to, home.move?.id == id { return home }
+                let migration = backend.migration
+                if backend.acting {
+                    if backend.form == to, backend.move?.id == id { return backend }
                     let isSame = migration?.id == id
                     let failure = migration?.failure
-                    guard home.form == to || isSame && failure == nil else {
+                    guard backend.form == to || isSame && failure == nil else {
                         throw Failure(
                             .refused,
                             "nothing was moved: "
                                 + (isSame
                                     ? failure ?? ""
-                                    : "\(home.name) is now the active controller; retry the migration")
+                                    : "\(backend.name) is now the active controller; retry the migration")
                         )
                     }
                 } else if let migration, migration.id == id, migration.failure == nil {
                     let line =
                         "\(migration.phase): \(migration.copied) of "
                         + "\(migration.records) records"
-                    guard line != told else { continue }
-                    told = line
+                    guard line != lastLine else { continue }
+                    lastLine = line
                     Terminal.say(line)
-                    patience = Deadline(seconds: patienceSeconds)
+                    progressDeadline = Deadline(seconds: stallSecondsMax)
                 }
             }
         }
         throw Failure(
             .timeout,
             "no active controller, and no migration progress "
-                + "for \(Int(patienceSeconds)) s; see: kvctl metadata show")
+                + "for \(Int(stallSecondsMax)) s; see: kvctl metadata show")
     }
 }

@@ -120,7 +120,7 @@ enum MetadataRestoreCommands {
 
     private static func recover(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let target = try RestoreTarget(invocation)
-        // Above what a backup may hold that nobody looked at: the metadata can be backed up there again.
+        // This exceeds any revision in an unread backup, so the same destination can be used again.
         let newest = Revision(UInt64(Date.now.timeIntervalSince1970))
         return try rebuild(
             older: [], newest: newest, addresses: [], damaged: [], doubt: nil, target, invocation,
@@ -143,7 +143,7 @@ enum MetadataRestoreCommands {
             version: BuildInfo.version, hash: SHA256.digest)
     }
 
-    private static let lackOfProof =
+    private static let missingCertificate =
         "the nodes require a certificate from the current CA. Put the controller's "
         + "old files back in its security directory, or the CA root secret (file seal) "
         + "and a node's current state file; see Runbooks/restore.md"
@@ -152,17 +152,17 @@ enum MetadataRestoreCommands {
         older: [MetadataRecord], newest: Revision, addresses: [String], damaged: [String],
         doubt: String?, _ target: RestoreTarget, _ invocation: Invocation, origin: String
     ) throws(Failure) -> ExitCode {
-        let asked = addresses + target.nodes
-        guard !asked.isEmpty else {
+        let queried = addresses + target.nodes
+        guard !queried.isEmpty else {
             throw invocation.usage("no node addresses are known: pass some with --nodes")
         }
         let isDry = invocation.has("dry-run")
         let objection = try target.objection()
         if let objection, !isDry { throw objection }
         let census = NodeCensus.settled(
-            asked, as: try target.identity(invocation), timeout: try invocation.requestTimeout())
+            queried, as: try target.identity(invocation), timeout: try invocation.requestTimeout())
         if census.lacksProof, census.holdings.isEmpty, older.isEmpty {
-            throw Failure(.refused, "nothing is restored: \(lackOfProof)")
+            throw Failure(.refused, "nothing is restored: \(missingCertificate)")
         }
         let clock = Clock.now
         ProgressLine.show("rebuilding the metadata")
@@ -218,7 +218,7 @@ enum MetadataRestoreCommands {
         if mayWrite { return .ok }
         let reason =
             if census.lacksProof, census.holdings.isEmpty {
-                lackOfProof
+                missingCertificate
             } else if isRefused {
                 "the problems listed above prevent a safe restore"
             } else if census.failures.isEmpty {

@@ -21,7 +21,7 @@ struct RestoreTarget {
     private(set) var directory: String
     private(set) var name: String
     private(set) var peers: [(name: String, address: String)]
-    /// To be asked.
+    /// The RPC addresses of the nodes to query.
     private(set) var nodes: [String]
     /// The data directories of the playground's other controllers, which must not act on what they have.
     private var others: [(name: String, data: String)] = []
@@ -40,18 +40,18 @@ struct RestoreTarget {
             etcd = nil
         }
         if let playground = invocation.string("dir") {
-            let place = try PlaygroundDirectory(playground)
-            guard let state = try place.state() else {
+            let playgroundDirectory = try PlaygroundDirectory(playground)
+            guard let state = try playgroundDirectory.state() else {
                 throw Failure(.refused, "there is no playground in \(playground)")
             }
-            let daemons = place.daemons(state)
+            let daemons = playgroundDirectory.daemons(state)
             peers = daemons.filter { $0.kind == .controller }.map { ($0.name, $0.address) }
             nodes += daemons.filter { $0.kind == .node }.map(\.address)
             guard let first = daemons.first(where: { $0.kind == .controller }) else {
                 throw Failure(.refused, "the playground in \(playground) has no controller")
             }
-            playgroundIdentity = place.publicFile(state).identity
-            sealCopy = place.authority
+            playgroundIdentity = playgroundDirectory.publicFile(state).identity
+            sealCopy = playgroundDirectory.authority
             directory = first.data[0]
             name = first.name
             others = daemons.filter { $0.kind == .controller }.map { ($0.name, $0.data[0]) }
@@ -86,7 +86,7 @@ struct RestoreTarget {
 
     private var quorum: String { directory + "/quorum" }
 
-    /// Who asks the nodes: as told, or else the controller whose directory this is.
+    /// The certificate for querying the nodes: the one given, or else that of the target controller.
     func identity(_ invocation: Invocation) throws(Failure) -> ClientIdentity? {
         if let directory = ClusterAddress.identity(invocation) ?? playgroundIdentity {
             return try ClusterAddress.clientIdentity(in: directory)
@@ -103,7 +103,7 @@ struct RestoreTarget {
 
     private var security: String { directory + "/security" }
 
-    /// What the controller lacks that goes on with the restored metadata; nil when it can give certificates.
+    /// Explains that the target lacks the CA root secret; nil if it can issue certificates.
     func lack(of state: SecurityState?) -> String? {
         // An authority of the operator's own has no seal.
         guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
@@ -124,10 +124,10 @@ struct RestoreTarget {
         let beside = others.filter { Self.metadata(in: $0.data) != nil }
         guard beside.isEmpty else {
             let names = beside.map(\.name).joined(separator: ", ")
-            let places = beside.map(\.data).joined(separator: ", ")
+            let directories = beside.map(\.data).joined(separator: ", ")
             return Failure(
                 .refused,
-                "\(names): metadata in \(places) could make a second controller active; stop all "
+                "\(names): metadata in \(directories) could make a second controller active; stop all "
                     + "controllers, move these directories away and keep them")
         }
         if let etcd {

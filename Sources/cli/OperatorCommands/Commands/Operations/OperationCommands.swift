@@ -58,8 +58,8 @@ enum OperationCommands {
 
     private static func pauseOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let id = try invocation.id(invocation.positionals[0], "ID")
-        let answer = try Cluster(invocation).call(API.PauseOperation(operation: id))
-        return OperationLauncher(invocation).report(answer.started, succeeds: true)
+        let response = try Cluster(invocation).call(API.PauseOperation(operation: id))
+        return OperationLauncher(invocation).report(response.started, succeeds: true)
     }
 
     private static func resumeOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {

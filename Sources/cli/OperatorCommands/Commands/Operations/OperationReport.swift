@@ -26,7 +26,7 @@ enum OperationReport {
         return table.lines(palette)
     }
 
-    /// Without being done: how far it was is not known any more.
+    /// Whether it ended without succeeding, so that its progress is no longer known.
     private static func isOver(_ entry: OperationView) -> Bool {
         entry.finished && entry.step != "done"
     }
@@ -106,10 +106,10 @@ enum OperationReport {
                 + (restore.name.map { " as \($0)" } ?? "")
         }
         guard let work = entry.work else {
-            let places = [entry.from, entry.to].compactMap { $0 }
+            let nodeNames = [entry.from, entry.to].compactMap { $0 }
                 .joined(separator: " to ")
-            guard let group = entry.group else { return places }
-            return "group \(group)" + (places.isEmpty ? "" : ": \(places)")
+            guard let group = entry.group else { return nodeNames }
+            return "group \(group)" + (nodeNames.isEmpty ? "" : ": \(nodeNames)")
         }
         var text = "shard \(work.shard) of \(work.table)"
         if let cut = work.cut { text += " at \(TextTable.shortened(cut))" }

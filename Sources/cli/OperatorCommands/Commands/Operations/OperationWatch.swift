@@ -11,7 +11,7 @@ struct OperationWatch {
     /// A controller that restarts is waited for this long.
     private static let absenceSecondsMax = 60.0
     private static let barWidth = 20
-    /// A shorter bar tells less than what stands beside it.
+    /// A shorter bar is omitted.
     private static let barWidthMin = 3
 
     let cluster: Cluster
@@ -43,11 +43,11 @@ struct OperationWatch {
                     ProgressLine.clear()
                     return reply
                 }
-                // Only there does it pause by itself.
+                // An operation pauses by itself only while it is verifying.
                 let isStopped =
                     operation.paused && operation.step == "verifying"
                 let cause = isStopped ? operation.outcome : ""
-                if !cause.isEmpty, cause != lastCause { tellOfStop(cause) }
+                if !cause.isEmpty, cause != lastCause { reportPause(cause) }
                 lastCause = cause
                 if Terminal.errorIsTTY {
                     Terminal.redrawMessage(line(operation))
@@ -75,7 +75,7 @@ struct OperationWatch {
         }
     }
 
-    private func tellOfStop(_ cause: String) {
+    private func reportPause(_ cause: String) {
         ProgressLine.clear()
         Terminal.say("operation \(id) is paused: \(cause)")
         Terminal.say("it needs operator action: see kvctl doctor")

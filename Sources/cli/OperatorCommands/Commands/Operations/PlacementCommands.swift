@@ -150,9 +150,9 @@ enum PlacementCommands {
         try invocation.confirmation.require(
             "data that exists only on the excluded replicas will be deleted",
             word: "group \(group)")
-        let answer = try Cluster(invocation).document(API.ReleaseGroup(group: group))
+        let response = try Cluster(invocation).document(API.ReleaseGroup(group: group))
         return invocation.output.acknowledge(
-            "the excluded replicas of group \(group) will be deleted", answer)
+            "the excluded replicas of group \(group) will be deleted", response)
     }
 
     private static func addReplica(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -171,9 +171,10 @@ enum PlacementCommands {
                 "--end does not support --dry-run: it only lets the node hold replicas again")
         }
         let cluster = try Cluster(invocation)
-        let answer = try cluster.document(API.EndDrain(node: node))
+        let response = try cluster.document(API.EndDrain(node: node))
         return invocation.output.acknowledge(
-            "\(node) is no longer drained" + NodeAdvice.weightCaveat(for: node, in: cluster), answer
+            "\(node) is no longer drained" + NodeAdvice.weightCaveat(for: node, in: cluster),
+            response
         )
     }
 

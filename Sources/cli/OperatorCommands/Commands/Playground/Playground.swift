@@ -23,7 +23,7 @@ struct Playground {
 
     var daemons: [DaemonPlan] { directory.daemons(state) }
 
-    /// The directory of who asks the cluster; nil where nobody needs to be anybody.
+    /// The directory of the client certificate; nil if the cluster needs no authentication.
     var identityDirectory: String? { directory.publicFile(state).identity(in: directory.path) }
     var identity: ClientIdentity? {
         identityDirectory.flatMap { try? ClientIdentity(directory: $0) }

@@ -111,10 +111,10 @@ enum PlaygroundCommands {
     private static func up(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let began = Deadline.now()
         let directory = try directory(invocation)
-        let asked = try plan(invocation, binaries: directory.binaries)
+        let requested = try plan(invocation, binaries: directory.binaries)
         let timeout = try invocation.seconds("timeout") ?? 60
         if let state = try directory.state() {
-            try refuseContradiction(invocation, state.plan, asked, directory)
+            try refuseContradiction(invocation, state.plan, requested, directory)
         }
         if let refusal = directory.ownershipRefusal { throw refusal }
         try directory.create(directory.path)
@@ -124,9 +124,9 @@ enum PlaygroundCommands {
             defer { withExtendedLifetime(lock) {} }
             let old = try directory.state()
             playground = Playground(
-                directory, old ?? PlaygroundState(plan: asked), SignalWatch())
-            if let prometheus = asked.prometheus { playground.use(prometheus) }
-            try useBackups(of: asked, in: &playground)
+                directory, old ?? PlaygroundState(plan: requested), SignalWatch())
+            if let prometheus = requested.prometheus { playground.use(prometheus) }
+            try useBackups(of: requested, in: &playground)
             try playground.awaitEnding()
             let missing = playground.daemons.filter { !playground.isRunning($0) }
             if missing.isEmpty {
@@ -168,34 +168,35 @@ enum PlaygroundCommands {
 
     /// Backup flags also apply to an existing playground. A shared destination replaces separate
     /// ones, and vice versa.
-    private static func useBackups(of asked: PlaygroundPlan, in playground: inout Playground)
+    private static func useBackups(of requested: PlaygroundPlan, in playground: inout Playground)
         throws(Failure)
     {
         let both: [DaemonPlan.Kind] = [.controller, .node]
-        let isShared = asked.backupDestination != nil
-        if isShared || asked.backup != nil {
-            try playground.use(asked.backup, for: \.backup, by: [.controller])
+        let isShared = requested.backupDestination != nil
+        if isShared || requested.backup != nil {
+            try playground.use(requested.backup, for: \.backup, by: [.controller])
         }
-        if isShared || asked.dataBackup != nil {
-            try playground.use(asked.dataBackup, for: \.dataBackup, by: both)
+        if isShared || requested.dataBackup != nil {
+            try playground.use(requested.dataBackup, for: \.dataBackup, by: both)
         }
-        if isShared || asked.backup != nil || asked.dataBackup != nil {
-            try playground.use(asked.backupDestination, for: \.backupDestination, by: both)
+        if isShared || requested.backup != nil || requested.dataBackup != nil {
+            try playground.use(requested.backupDestination, for: \.backupDestination, by: both)
         }
-        if let key = asked.backupKey { try playground.use(key, for: \.backupKey, by: both) }
-        if let path = asked.backupDestination, !path.hasPrefix("s3://") {
+        if let key = requested.backupKey { try playground.use(key, for: \.backupKey, by: both) }
+        if let path = requested.backupDestination, !path.hasPrefix("s3://") {
             try playground.directory.create(path)
         }
     }
 
-    private static func backupPlace(
+    private static func backupLocation(
         _ invocation: Invocation, _ flag: String
     ) throws(Failure) -> String? {
-        guard let place = invocation.string(flag) else { return nil }
+        guard let location = invocation.string(flag) else { return nil }
         // The daemons' working directory is another one.
-        let isRelative = !place.isEmpty && !place.hasPrefix("/") && !place.contains("://")
-        let whole = isRelative ? FileManager.default.currentDirectoryPath + "/" + place : place
-        if !place.hasPrefix("s3://") {
+        let isRelative = !location.isEmpty && !location.hasPrefix("/") && !location.contains("://")
+        let whole =
+            isRelative ? FileManager.default.currentDirectoryPath + "/" + location : location
+        if !location.hasPrefix("s3://") {
             _ = try failing { () throws(DatabaseError) in try ObjectStoreLocation.open(whole) }
         }
         return whole
@@ -231,9 +232,9 @@ enum PlaygroundCommands {
             }
             plan.metadata = metadata == "etcd" ? metadata : nil
         }
-        plan.backup = try backupPlace(invocation, "backup-to")
-        plan.dataBackup = try backupPlace(invocation, "data-backup-to")
-        plan.backupDestination = try backupPlace(invocation, "backup-destination")
+        plan.backup = try backupLocation(invocation, "backup-to")
+        plan.dataBackup = try backupLocation(invocation, "data-backup-to")
+        plan.backupDestination = try backupLocation(invocation, "backup-destination")
         guard plan.backupDestination == nil || (plan.backup == nil && plan.dataBackup == nil) else {
             throw invocation.usage(
                 "--backup-destination cannot be used with --backup-to or --data-backup-to")
@@ -283,35 +284,36 @@ enum PlaygroundCommands {
 
     /// A playground keeps its numbers: flags that say otherwise are refused, not ignored.
     private static func refuseContradiction(
-        _ invocation: Invocation, _ old: PlaygroundPlan, _ asked: PlaygroundPlan,
+        _ invocation: Invocation, _ old: PlaygroundPlan, _ requested: PlaygroundPlan,
         _ directory: PlaygroundDirectory
     ) throws(Failure) {
         let numbers: [(String, Int, Int)] = [
-            ("nodes", old.nodes, asked.nodes), ("spares", old.spares, asked.spares),
-            ("routers", old.routers, asked.routers),
-            ("controllers", old.controllers, asked.controllers),
-            ("replicas", old.replicas, asked.replicas), ("groups", old.groups, asked.groups),
-            ("disks", old.disks, asked.disks), ("zones", old.zones ?? 0, asked.zones ?? 0),
-            ("port-base", old.portBase, asked.portBase),
+            ("nodes", old.nodes, requested.nodes), ("spares", old.spares, requested.spares),
+            ("routers", old.routers, requested.routers),
+            ("controllers", old.controllers, requested.controllers),
+            ("replicas", old.replicas, requested.replicas),
+            ("groups", old.groups, requested.groups),
+            ("disks", old.disks, requested.disks), ("zones", old.zones ?? 0, requested.zones ?? 0),
+            ("port-base", old.portBase, requested.portBase),
         ]
-        if invocation.has("metadata"), old.metadata != asked.metadata {
+        if invocation.has("metadata"), old.metadata != requested.metadata {
             throw Failure(
                 .refused,
                 "the playground in \(directory.path) was made with --metadata "
                     + "\(old.metadata ?? "embedded"); leave the flag out, or use another --dir")
         }
-        for flag in ["secure", "open"] where invocation.has(flag) && old.security != asked.security
-        {
+        for flag in ["secure", "open"]
+        where invocation.has(flag) && old.security != requested.security {
             throw Failure(
                 .refused,
                 "the playground in \(directory.path) was made without --\(flag). Change a running "
                     + "cluster with kvctl security, or use another --dir")
         }
-        for (flag, old, asked) in numbers where invocation.has(flag) && old != asked {
+        for (flag, old, requested) in numbers where invocation.has(flag) && old != requested {
             throw Failure(
                 .refused,
                 "the playground in \(directory.path) was made with --\(flag) \(old);"
-                    + " --\(flag) \(asked) contradicts that. Leave the flag out, or use another --dir"
+                    + " --\(flag) \(requested) contradicts that. Leave the flag out, or use another --dir"
             )
         }
     }
@@ -380,10 +382,10 @@ enum PlaygroundCommands {
         guard !daemons.isEmpty else { return }
         try playground.start(daemons)
         for daemon in daemons {
-            let lack = try playground.waitUntilStarted(daemon, seconds: timeout)
+            let obstacle = try playground.waitUntilStarted(daemon, seconds: timeout)
             Terminal.say(
                 "\(daemon.name) runs"
-                    + (lack.map { "; the cluster does not serve yet: \($0)" } ?? ""))
+                    + (obstacle.map { "; the cluster does not serve yet: \($0)" } ?? ""))
         }
     }
 

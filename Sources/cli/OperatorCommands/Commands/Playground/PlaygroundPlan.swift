@@ -29,7 +29,7 @@ struct PlaygroundPlan: Codable, Hashable {
     var backupDestination: String?
     /// The path of the encryption key file.
     var backupKey: String?
-    /// Nil: nobody proves anything, as in playgrounds of before there were certificates.
+    /// Nil disables authentication, as in playgrounds created before certificates existed.
     var security: PlaygroundSecurity?
     /// Nil when there is none beside the cluster.
     var prometheus: PrometheusPlan?
@@ -137,7 +137,7 @@ struct DaemonPlan {
     var isSpare: Bool
     /// How many data directories it has.
     var disks: Int
-    /// Of a node.
+    /// Only nodes have a zone.
     var zone: String?
     /// Without the program's name.
     private(set) var arguments: [String] = []

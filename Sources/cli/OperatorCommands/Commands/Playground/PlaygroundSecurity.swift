@@ -63,8 +63,8 @@ struct PlaygroundCA {
         if kept != seal { Self.keep(seal, in: copy) }
     }
 
-    /// As the controller has it that heard the most. When all have lost their directories: what the others know, with one of
-    /// `secrets`. Nil when nobody knows of any.
+    /// The newest security state of any controller. If all have lost their directories, that of the other daemons which
+    /// matches one of `secrets`. Nil if no daemon has one.
     private static func find(_ daemons: [DaemonPlan], _ secrets: [Bytes]) throws(Failure) -> Known?
     {
         if let known = try newest(daemons.filter { $0.kind == .controller }, nil) { return known }

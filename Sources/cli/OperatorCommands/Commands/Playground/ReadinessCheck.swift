@@ -10,7 +10,7 @@ struct ReadinessCheck {
     struct Obstacle {
         var reason: String
         var daemon: DaemonPlan
-        /// Of the cluster: no daemon can be blamed for it alone.
+        /// Whether the obstacle concerns the whole cluster rather than one daemon.
         var isOfCluster = true
     }
 
@@ -120,7 +120,7 @@ struct ReadinessCheck {
         return (nil, ids)
     }
 
-    /// Of one that is not registered.
+    /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
     private mutating func isSkipped(_ name: String) -> Bool {
         guard let forgotten else { return false }
         if forgotten.contains(name) { return true }

@@ -80,8 +80,8 @@ enum LoginCommands {
             }
             return .fingerprint(fingerprint)
         }
-        let place = ClusterAddress.identity(invocation) ?? directory
-        let known = try? SecurityDirectory([place]).read().content.state
+        let identityDirectory = ClusterAddress.identity(invocation) ?? directory
+        let known = try? SecurityDirectory([identityDirectory]).read().content.state
         let authorities = (known?.authorities ?? []).compactMap { Certificate(der: $0.certificate) }
         guard authorities.isEmpty else { return .authorities(authorities) }
         let deadline = Deadline(seconds: try invocation.requestTimeout())

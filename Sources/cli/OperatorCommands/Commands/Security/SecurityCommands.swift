@@ -70,7 +70,7 @@ enum SecurityCommands {
         let cluster = try Cluster(invocation)
         try cluster.call(API.EnableAuthentication())
         var status = try cluster.call(API.SecurityStatus())
-        let patience = Deadline(seconds: 120)
+        let deadline = Deadline(seconds: 120)
         // Daemons that can get a certificate have it by then.
         var hintAt: Deadline? = Deadline(seconds: 5)
         let signals = SignalWatch()
@@ -79,7 +79,7 @@ enum SecurityCommands {
             let waiting = status.obstacles
                 .map { "\($0.name) \($0.reason)" }.joined(separator: ", ")
             if hintAt?.hasPassed == true,
-                let hint = SecurityReport.lackOfDirectory(status.body).first
+                let hint = SecurityReport.missingDirectoryHint(status.body).first
             {
                 ProgressLine.clear()
                 Terminal.say(hint)
@@ -87,7 +87,7 @@ enum SecurityCommands {
             }
             ProgressLine.show("waiting: \(waiting)")
             let isInterrupted = signals.waitForStop(milliseconds: 500)
-            guard !isInterrupted, !patience.hasPassed else {
+            guard !isInterrupted, !deadline.hasPassed else {
                 throw Failure(
                     isInterrupted ? .interrupted : .timeout,
                     "not all daemons are ready" + (waiting.isEmpty ? "" : ": \(waiting)")
@@ -126,9 +126,9 @@ enum SecurityCommands {
         try cluster.call(request)
         // Our own connection may have been cut off. A playground issues its owner a certificate once
         // a controller has stored the new mode.
-        let patience = Deadline(seconds: invocation.has("dir") ? 5 : 0)
+        let deadline = Deadline(seconds: invocation.has("dir") ? 5 : 0)
         var status = try? settledStatus(Cluster(invocation))
-        while status == nil, !patience.hasPassed {
+        while status == nil, !deadline.hasPassed {
             usleep(50_000)
             status = try? settledStatus(Cluster(invocation))
         }
@@ -147,13 +147,13 @@ enum SecurityCommands {
     private static func settledStatus(
         _ cluster: Cluster, planning request: API.RequireAuthentication? = nil
     ) throws(Failure) -> APIReply<SecurityView> {
-        let patience = Deadline(seconds: 2)
+        let deadline = Deadline(seconds: 2)
         while true {
             let status =
                 if let request { try cluster.plan(request) } else {
                     try cluster.call(API.SecurityStatus())
                 }
-            if status.obstacles.isEmpty || patience.hasPassed { return status }
+            if status.obstacles.isEmpty || deadline.hasPassed { return status }
             usleep(200_000)
         }
     }
@@ -165,7 +165,7 @@ enum SecurityCommands {
         struct Page: Decodable { var clients: [UnauthenticatedClient] }
         let routers = try cluster.call(API.Status()).routers
         let (timeout, identity) = (cluster.timeout, cluster.controllers.identity)
-        let answers = inParallel(routers, atOnce: 16) { router -> [UnauthenticatedClient]? in
+        let responses = inParallel(routers, atOnce: 16) { router -> [UnauthenticatedClient]? in
             let page = try? AdminPage.get(
                 "/debug/unproven", from: router.admin, identity: identity,
                 deadline: Deadline(seconds: min(timeout, 2)))
@@ -177,8 +177,8 @@ enum SecurityCommands {
                 return client
             }
         }
-        let silent = zip(routers, answers).filter { $0.1 == nil }.map { $0.0.name }
-        return (answers.flatMap { $0 ?? [] }, silent)
+        let silent = zip(routers, responses).filter { $0.1 == nil }.map { $0.0.name }
+        return (responses.flatMap { $0 ?? [] }, silent)
     }
 
     private static func openConnections(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -226,13 +226,13 @@ enum SecurityReport {
                 "  \(obstacle.kind) \(obstacle.name) "
                     + palette.warning(obstacle.reason))
         }
-        lines += lackOfDirectory(status)
+        lines += missingDirectoryHint(status)
         for authority in status.authorities {
             lines.append(
                 "CA \(authority.number) (\(authority.phase)): "
                     + authority.fingerprint)
         }
-        if status.mode != "open" { lines += lackOfAdmins(status) }
+        if status.mode != "open" { lines += missingAdminHint(status) }
         if let next = status.next.value, next != "kvctl security status" {
             lines.append("next: \(next)")
         }
@@ -240,7 +240,7 @@ enum SecurityReport {
     }
 
     /// Only the router knows why, and tells its log. Nodes and controllers have their data directories.
-    static func lackOfDirectory(_ status: SecurityView) -> [String] {
+    static func missingDirectoryHint(_ status: SecurityView) -> [String] {
         let names = status.obstacles.filter {
             $0.kind == "router" && LegacyText.isMissingCertificate($0.reason)
         }.map { TextTable.plain($0.name) }
@@ -251,7 +251,7 @@ enum SecurityReport {
         ]
     }
 
-    private static func lackOfAdmins(_ status: SecurityView) -> [String] {
+    private static func missingAdminHint(_ status: SecurityView) -> [String] {
         guard status.admins.isEmpty else { return [] }
         return [
             "no admin has a password: run kvctl security admin NAME, or only root on a controller's machine has admin access"
@@ -284,7 +284,7 @@ enum SecurityReport {
             ])
         }
         return (table.rows.isEmpty ? ["nothing would be cut off"] : table.lines(palette))
-            + silent.map { "\($0) does not report its clients" } + lackOfDirectory(plan)
-            + lackOfAdmins(plan)
+            + silent.map { "\($0) does not report its clients" } + missingDirectoryHint(plan)
+            + missingAdminHint(plan)
     }
 }

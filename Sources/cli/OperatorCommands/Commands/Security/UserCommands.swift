@@ -84,13 +84,15 @@ enum UserCommands {
         var rules: [[String]] = []
         for text in invocation.strings("allow") {
             // Patterns may have the sign too.
-            guard let place = text.lastIndex(of: "="),
-                TablePermissions(text[text.index(after: place)...]) != nil
+            guard let separatorIndex = text.lastIndex(of: "="),
+                TablePermissions(text[text.index(after: separatorIndex)...]) != nil
             else {
                 throw invocation.usage(
                     "--allow takes PATTERN=PERMS, such as 'shop:*=read,write', not '\(text)'")
             }
-            rules.append([String(text[..<place]), String(text[text.index(after: place)...])])
+            rules.append([
+                String(text[..<separatorIndex]), String(text[text.index(after: separatorIndex)...]),
+            ])
         }
         for pattern in invocation.strings("deny") { rules.append([pattern, ""]) }
         return rules

@@ -65,7 +65,9 @@ enum UpgradeCommands {
         let names = (invocation.string("without") ?? "").split(separator: ",")
         var status = try upgradeStatus(cluster)
         var isFirst = true
-        while let next = status.next.value, isFirst || knowsAll(status.body, next, without: names) {
+        while let next = status.next.value,
+            isFirst || isSupportedByAll(status.body, next, without: names)
+        {
             if isFirst {
                 try invocation.confirmation.require(
                     "once format version \(next) is finalized, no daemon can roll back to the previous release",
@@ -79,7 +81,9 @@ enum UpgradeCommands {
         return .ok
     }
 
-    private static func knowsAll(_ status: UpgradeView, _ level: UInt8, without names: [Substring])
+    private static func isSupportedByAll(
+        _ status: UpgradeView, _ level: UInt8, without names: [Substring]
+    )
         -> Bool
     {
         status.daemons.allSatisfy {
@@ -89,13 +93,13 @@ enum UpgradeCommands {
 
     /// Asks again while the controller takes a step of its own.
     private static func finish(_ cluster: Cluster, _ request: API.FinishUpgrade) throws(Failure) {
-        let patience = Deadline(seconds: 5)
+        let deadline = Deadline(seconds: 5)
         while true {
             do throws(Failure) {
                 try cluster.call(request)
                 return
             } catch {
-                guard error.code == .unhealthy, !patience.hasPassed else { throw error }
+                guard error.code == .unhealthy, !deadline.hasPassed else { throw error }
                 usleep(100_000)
             }
         }
@@ -126,13 +130,13 @@ enum UpgradeCommands {
     private static func wait(
         _ cluster: Cluster, _ problem: String, until isDone: (UpgradeView) -> Bool
     ) throws(Failure) -> APIReply<UpgradeView> {
-        let patience = Deadline(seconds: 30)
+        let deadline = Deadline(seconds: 30)
         let signals = SignalWatch()
         while true {
             let status = try upgradeStatus(cluster)
             if isDone(status.body) { return status }
             let isInterrupted = signals.waitForStop(milliseconds: 100)
-            guard isInterrupted || patience.hasPassed else { continue }
+            guard isInterrupted || deadline.hasPassed else { continue }
             throw Failure(
                 isInterrupted ? .interrupted : .timeout,
                 "format version \(status.next.value ?? status.level) \(problem); the request stays in effect, see: kvctl upgrade status"

@@ -13,21 +13,23 @@ enum ControllerOutage {
         guard failure.isOfNoController else { return nil }
         var names = cluster.controllerNames
         var addresses = cluster.controllers.addresses
-        var answers = probe(addresses, cluster)
+        var responses = probe(addresses, cluster)
         // A standby knows the names of its peers, and those that the command line omits.
-        let responding = answers.compactMap { $0?.name }
-        let peers = answers.flatMap { $0?.controllers ?? [] }.filter {
+        let responding = responses.compactMap { $0?.name }
+        let peers = responses.flatMap { $0?.controllers ?? [] }.filter {
             !responding.contains($0.name)
         }
         for peer in peers { names[peer.rpc] = peer.name }
         let omitted = Set(peers.map(\.rpc)).subtracting(addresses).sorted()
         addresses += omitted
-        answers += probe(omitted, cluster)
-        guard !answers.contains(where: { $0?.acting == true }) else { return nil }
+        responses += probe(omitted, cluster)
+        guard !responses.contains(where: { $0?.acting == true }) else { return nil }
 
         let finding = Finding.noActiveController(
-            unreachable: zip(addresses, answers).filter { $0.1 == nil }.map { names[$0.0] ?? $0.0 },
-            standing: answers.compactMap { $0?.name })
+            unreachable: zip(addresses, responses).filter { $0.1 == nil }.map {
+                names[$0.0] ?? $0.0
+            },
+            standing: responses.compactMap { $0?.name })
         var view = DoctorView(
             verdict: "uncontrolled",
             findings: [

@@ -26,7 +26,9 @@ struct NodesStatus {
     private var json: JSONValue {
         let groups = self.groups
         var findings = [reason + "; queried the nodes directly"]
-        findings += nodes.filter { answer(of: $0.id) == nil }.map { "\($0.name) does not respond" }
+        findings += nodes.filter { inventory(of: $0.id) == nil }.map {
+            "\($0.name) does not respond"
+        }
         findings += groups.filter { $0["leader"] == .null && $0["leaderless"] != true }.map {
             "group \($0["id"].text) has no leader"
         }
@@ -41,26 +43,26 @@ struct NodesStatus {
         ]
     }
 
-    /// The answer with the newest map.
+    /// The inventory with the newest map.
     private var newest: NodeHoldings {
         census.holdings.max { $0.mapRevision < $1.mapRevision }!
     }
 
     private var nodes: [Node] { newest.nodes.sorted { $0.id < $1.id } }
 
-    private func answer(of node: NodeID) -> NodeHoldings? {
+    private func inventory(of node: NodeID) -> NodeHoldings? {
         census.holdings.first { $0.node.id == node }
     }
 
     private func describe(_ node: Node) -> JSONValue {
-        let answer = answer(of: node.id)
-        let state = answer == nil ? "unreachable" : node.isSpare ? "spare" : "up"
+        let inventory = inventory(of: node.id)
+        let state = inventory == nil ? "unreachable" : node.isSpare ? "spare" : "up"
         return [
             "name": .string(node.name), "id": .integer(Int64(node.id.rawValue)),
             "state": .string(state), "zone": .string(node.zone),
             "rpc": .string(node.rpcAddress), "admin": .string(node.adminAddress),
-            "replicas": Self.count(answer?.replicas.count),
-            "leaders": Self.count(answer?.replicas.count { $0.isServing }),
+            "replicas": Self.count(inventory?.replicas.count),
+            "leaders": Self.count(inventory?.replicas.count { $0.isServing }),
         ]
     }
 
@@ -71,8 +73,8 @@ struct NodesStatus {
     /// Every group of which a replica answered, as its leader has it, or else the replica that has
     /// applied most.
     private var groups: [JSONValue] {
-        let replicas = census.holdings.flatMap { answer in
-            answer.replicas.map { (node: answer.node, holding: $0) }
+        let replicas = census.holdings.flatMap { inventory in
+            inventory.replicas.map { (node: inventory.node, holding: $0) }
         }
         return Set(replicas.map(\.holding.group)).sorted().map { group in
             let members = replicas.filter { $0.holding.group == group }

@@ -49,7 +49,7 @@ enum StatusCommands {
     ]
 
     private static func status(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try askStatus(invocation)
+        let status = try fetchStatus(invocation)
         if invocation.wantsJSON {
             Terminal.data(status.json.encoded(pretty: true))
         } else {
@@ -73,9 +73,10 @@ enum StatusCommands {
     }
 
     /// The controller's answer; while none acts, what the nodes say.
-    private static func askStatus(_ invocation: Invocation) throws(Failure) -> APIReply<StatusView>
-    {
-        if let ofNodes = try askNodesAlone(invocation) { return ofNodes }
+    private static func fetchStatus(_ invocation: Invocation) throws(Failure) -> APIReply<
+        StatusView
+    > {
+        if let fromNodes = try statusFromNodesOnly(invocation) { return fromNodes }
         let cluster = try Cluster(invocation)
         do throws(Failure) {
             return try cluster.call(API.Status())
@@ -96,7 +97,7 @@ enum StatusCommands {
     }
 
     /// Nil unless nodes are named, and no controller is.
-    private static func askNodesAlone(_ invocation: Invocation) throws(Failure) -> APIReply<
+    private static func statusFromNodesOnly(_ invocation: Invocation) throws(Failure) -> APIReply<
         StatusView
     >? {
         let addresses = ClusterAddress.list("nodes", "KVCTL_NODES", invocation)

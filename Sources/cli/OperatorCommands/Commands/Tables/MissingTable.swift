@@ -14,7 +14,7 @@ struct MissingTable {
 
     /// Nil if records can be stored under the name.
     init?(_ name: String, at router: RouterConnection, deadline: Deadline) throws(Failure) {
-        func ask(_ words: String...) throws(Failure) -> RESPReply {
+        func query(_ words: String...) throws(Failure) -> RESPReply {
             try failing { () throws(ClientError) in
                 try router.call(words.map { Bytes($0.utf8) }, deadline: deadline)
             }
@@ -26,14 +26,14 @@ struct MissingTable {
         }
         let table = try TableDescription(
             of: Bytes(name.utf8), at: router, deadline: deadline, includesHashes: true)
-        guard table == nil, let type = try ask("TYPE", name).text, type != "hash" else {
+        guard table == nil, let type = try query("TYPE", name).text, type != "hash" else {
             return nil
         }
         guard type == "none" else {
             advice = "; that name is a Redis key of type \(type)"
             return
         }
-        let tables = try ask("KV.TABLES").elements?.compactMap(\.text) ?? []
+        let tables = try query("KV.TABLES").elements?.compactMap(\.text) ?? []
         advice = Suggestion.text(for: name, in: tables)
     }
 

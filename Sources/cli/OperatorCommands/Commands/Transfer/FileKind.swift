@@ -21,7 +21,7 @@ struct FileKind {
     /// Nil: none.
     let packing: Packing?
 
-    /// Of `stocks.csv.gz` CSV and gzip.
+    /// For example, `stocks.csv.gz` means CSV and gzip.
     init(name: String) {
         var words = name.lowercased().split(separator: ".")
         packing = words.last.flatMap { Packing(rawValue: String($0)) }

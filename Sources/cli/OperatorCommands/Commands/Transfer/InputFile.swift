@@ -1,4 +1,4 @@
-// A file that somebody brings, or standard input: read in pieces, and unpacked where it is compressed.
+// Reads a file or standard input in pieces, and decompresses it if necessary.
 
 import Compression
 import Glibc
@@ -18,9 +18,9 @@ final class InputFile {
     private let start: off_t
     private let signals = SignalWatch()
     private var hasBegun = false
-    /// Of the file; `place`: up to where it is unpacked.
+    /// The last piece read from the file, which is decompressed up to `offset`.
     private var piece: Bytes = []
-    private var place = 0
+    private var offset = 0
     /// Nil where the file is not compressed.
     private var unpacker: (any Unpacker)?
 
@@ -42,7 +42,7 @@ final class InputFile {
         lseek(descriptor, start, SEEK_SET)
         hasBegun = false
         bytesRead = 0
-        (piece, place) = ([], 0)
+        (piece, offset) = ([], 0)
     }
 
     /// What comes next, unpacked; nil at the end.
@@ -54,18 +54,18 @@ final class InputFile {
             return piece
         }
         while true {
-            if place == piece.count, !unpacker.hasMore {
+            if offset == piece.count, !unpacker.hasMore {
                 guard let next = try nextPiece() else {
                     guard unpacker.isComplete else {
                         throw Failure(.failure, "\(name) is truncated: it ends too early")
                     }
                     return nil
                 }
-                (piece, place) = (next, 0)
+                (piece, offset) = (next, 0)
             }
             var plain: Bytes = []
             do throws(DatabaseError) {
-                try unpacker.unpack(piece, from: &place, into: &plain)
+                try unpacker.unpack(piece, from: &offset, into: &plain)
             } catch {
                 throw Failure(.failure, "\(name) is damaged: \(error.message)")
             }
@@ -100,7 +100,7 @@ final class InputFile {
         }
     }
 
-    /// Whoever feeds a pipe may take any time, and Ctrl-C is to be heard meanwhile.
+    /// A pipe may stay empty indefinitely, and Ctrl-C must work meanwhile.
     private func waitForInput() throws(Failure) {
         var entry = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
         while poll(&entry, 1, 200) == 0 {

@@ -70,7 +70,7 @@ final class OutputFile {
 
     deinit { if descriptor > 1 { close(descriptor) } }
 
-    /// False when whoever read it went away.
+    /// Returns false if the reader has closed the pipe.
     func write(_ plain: Bytes) throws(Failure) -> Bool {
         guard let packer else { return try put(plain) }
         var packed: Bytes = []

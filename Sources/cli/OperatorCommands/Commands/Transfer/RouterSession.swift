@@ -8,7 +8,7 @@ import RESP
 /// It reconnects and retries after transient errors: a transfer can take hours, and daemons restart.
 final class RouterSession {
     /// How long transient errors are retried.
-    private static let patienceSeconds = 60.0
+    private static let retrySecondsMax = 60.0
     private static let pauseMilliseconds = 200
 
     private let cluster: Cluster
@@ -42,7 +42,7 @@ final class RouterSession {
     func call<Result>(
         _ body: (RouterConnection) throws(ClientError) -> Result
     ) throws(Failure) -> Result {
-        var troubledSince: UInt64?
+        var failingSince: UInt64?
         while true {
             let failure: Failure
             do throws(Failure) {
@@ -54,7 +54,7 @@ final class RouterSession {
                     guard error.isOverQuota else { throw Failure(error) }
                     try waitForQuota(error)
                     try verify(router)
-                    troubledSince = nil
+                    failingSince = nil
                     continue
                 }
                 try verify(router)
@@ -69,10 +69,10 @@ final class RouterSession {
             // The connection may have unread replies.
             router = nil
             let now = Deadline.now()
-            let since = troubledSince ?? now
-            troubledSince = since
+            let since = failingSince ?? now
+            failingSince = since
             guard [.unreachable, .unhealthy, .timeout].contains(failure.code),
-                Double(now - since) / 1e9 < Self.patienceSeconds
+                Double(now - since) / 1e9 < Self.retrySecondsMax
             else { throw failure }
             if signals.waitForStop(milliseconds: pause) {
                 throw Failure(.interrupted, "interrupted while retrying: \(failure.message)")

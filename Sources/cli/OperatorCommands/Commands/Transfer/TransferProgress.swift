@@ -1,10 +1,10 @@
-// How far a file is, for who watches, and whether they want it to go on.
+// Shows the progress of an import or export, and stops it after Ctrl-C.
 
 import OperatorClient
 import Quantities
 
 struct TransferProgress {
-    /// Nanoseconds between two messages: on a terminal, where the last one is written over, and elsewhere.
+    /// The time between two messages, in nanoseconds. It is short on a terminal, where each replaces the last.
     private static let interval: UInt64 = Terminal.errorIsTTY ? 200_000_000 : 30_000_000_000
 
     private let verb: String
@@ -13,14 +13,13 @@ struct TransferProgress {
     private let began = Deadline.now()
     private var shownAt = Deadline.now()
 
-    /// `verb`: `reads`.
+    /// `verb` begins each message, such as `reads`.
     init(_ verb: String, isShown: Bool = true) {
         self.verb = verb
         self.isShown = isShown
     }
 
-    /// To be called often. `bytes`: those of this run; `part`: of the whole, from 0 to 1; nil when it is not known.
-    /// Throws after Ctrl-C.
+    /// Call it often: it throws after Ctrl-C. `bytes` counts this run, and `part` is the fraction done, if known.
     mutating func show(records: Int, bytes: Int, part: Double?) throws(Failure) {
         guard !signals.waitForStop(milliseconds: 0) else {
             end()
@@ -39,7 +38,7 @@ struct TransferProgress {
         if Terminal.errorIsTTY { Terminal.redrawMessage(line) } else { Terminal.say(line) }
     }
 
-    /// Takes the last message from the terminal.
+    /// Erases the last message from the terminal.
     func end() {
         if isShown { ProgressLine.clear() }
     }

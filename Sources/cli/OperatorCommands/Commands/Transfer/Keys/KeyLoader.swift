@@ -15,7 +15,7 @@ final class KeyLoader {
         var kept = 0
         var keptNames = KeyFindings()
         var expired = 0
-        /// Of hashes that were written.
+        /// The number of expired fields in the hashes that were written.
         var expiredFields = 0
     }
 
@@ -390,7 +390,7 @@ final class KeyLoader {
         case .skip: counts.expired += 1
         case .keep:
             counts.kept += 1
-            // A flush leaves tables, so whoever undoes one rarely wants them replaced.
+            // A flush leaves tables in place, so undoing one should rarely replace them.
             let (code, text) =
                 write.isTable
                 ? (

@@ -26,7 +26,7 @@ protocol KeySource: AnyObject {
 final class FileKeys: KeySource {
     private let file: InputFile
     private let pattern: GlobPattern?
-    /// Of the file's content, once it has been read.
+    /// A digest of the file's content, once it has been read.
     private var digest: UInt64?
 
     init(_ path: String, matching pattern: GlobPattern?) throws(Failure) {

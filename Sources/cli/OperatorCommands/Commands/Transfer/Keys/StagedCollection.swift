@@ -18,7 +18,7 @@ struct StagedCollection {
     private let key: Bytes
     private let type: KeyType
     private let staging: Bytes
-    /// Of the temporary key; nil before the first step.
+    /// The length of the temporary key; nil before the first step.
     private var length: Int64?
 
     init(_ entry: KeyEntry, isSharded: Bool, _ connection: KeyspaceConnection) {

@@ -8,7 +8,7 @@ import ShardCore
 
 /// Each pass returns the lines that report it.
 final class DatabaseImport {
-    /// Of the dry run, and later of the writes.
+    /// The counts of the dry run, and later those of the writes.
     private(set) var counts = KeyLoader.Counts()
 
     let number: Int

@@ -7,7 +7,7 @@ import ShardCore
 /// The first read is a survey, which decides what to leave out. Later reads fail on any further such key.
 final class RedisKeys: KeySource {
     struct Survey {
-        /// Of the keys that can be copied.
+        /// The number of keys of each type that can be copied.
         var types: [KeyType: Int] = [:]
         var bytes = 0
         /// Keys that cannot be copied, and streams that would lose their consumer groups.
@@ -26,7 +26,7 @@ final class RedisKeys: KeySource {
 
     private let target: KeyspaceConnection
     private var hasSurveyed = false
-    /// Of the current key's earlier parts; nil between keys.
+    /// The size of the current key's earlier parts; nil between keys.
     private var openBytes: Int?
 
     init(_ source: RedisSource, for target: KeyspaceConnection) {

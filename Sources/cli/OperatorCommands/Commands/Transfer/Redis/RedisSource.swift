@@ -73,7 +73,7 @@ final class RedisSource: KeyServer {
         return SourceStatus(info: info, hello: hello)
     }
 
-    /// Of the databases that have keys; nil if the server does not say.
+    /// The key count of each database that has keys; nil if the server does not report it.
     func keyCounts() throws(Failure) -> [Int: SourceStatus.KeyCount]? {
         try info("keyspace").map(SourceStatus.keyCounts(in:))
     }

@@ -25,7 +25,7 @@ struct ExportCheckpoint: Codable {
     var records: Int
     /// Those of the file that have these records.
     var bytes: Int
-    /// Of the page that comes next.
+    /// The cursor of the next page.
     var cursor: Data
     /// Absent in checkpoints of 0.3.
     var warnings: ExportWarnings?

@@ -1,4 +1,4 @@
-// A table at any of the cluster's routers, for calls that may be made twice.
+// A connection to one table through any router, for idempotent calls.
 
 import KVBase
 import OperatorClient
@@ -11,7 +11,7 @@ final class TableConnection {
     private static let pagedHash = "0"
 
     let cluster: Cluster
-    /// Its name.
+    /// The table's name.
     let table: Bytes
     /// Number of the table in its cluster, which no later one of the same name has.
     private(set) var number = ""
@@ -81,11 +81,11 @@ final class TableConnection {
 
     /// Such a hash supports the commands of a table, and was one in earlier releases.
     private func isPagedHash(at router: RouterConnection) -> Bool {
-        func ask(_ words: String...) -> String? {
+        func query(_ words: String...) -> String? {
             try? router.call(words.map { Bytes($0.utf8) } + [table], deadline: cluster.deadline)
                 .text
         }
-        return ask("TYPE") == "hash" && ask("OBJECT", "ENCODING") == "hashtable"
+        return query("TYPE") == "hash" && query("OBJECT", "ENCODING") == "hashtable"
     }
 
     private func tableGone(_ cause: String) -> Failure {

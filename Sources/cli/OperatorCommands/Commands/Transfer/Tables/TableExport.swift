@@ -9,18 +9,18 @@ import RESP
 import RecordFiles
 
 struct TableExport {
-    /// Nanoseconds between two notes.
-    private static let noteInterval: UInt64 = 5_000_000_000
+    /// The time between two checkpoints, in nanoseconds.
+    private static let checkpointInterval: UInt64 = 5_000_000_000
 
     private let invocation: Invocation
     private let connection: TableConnection
     private let writer: RecordFileWriter
     private let file: OutputFile
-    /// Nil for what cannot be continued.
-    private let note: CheckpointFile<ExportCheckpoint>?
-    /// Up to the last page that was written; without a cursor before the first one and behind the last.
-    private var noted: ExportCheckpoint
-    private var notedAt = Deadline.now()
+    /// Nil if the output is not a regular file, and so cannot be resumed.
+    private let checkpointFile: CheckpointFile<ExportCheckpoint>?
+    /// The progress up to the last page written. It has no cursor before the first page and after the last.
+    private var checkpoint: ExportCheckpoint
+    private var savedAt = Deadline.now()
     private var warnings = ExportWarnings()
 
     init(_ invocation: Invocation) throws(Failure) {
@@ -43,38 +43,40 @@ struct TableExport {
         }
         try destination.checkOverwrite(isAllowed: invocation.has("replace"))
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
-        note = destination.target.map { CheckpointFile(path: OutputFile.partial(of: $0) + ".json") }
+        checkpointFile = destination.target.map {
+            CheckpointFile(path: OutputFile.partial(of: $0) + ".json")
+        }
         var form = [
             "format", "key", "value", "ttl", "key-as", "value-as", "from", "to",
         ].map { invocation.string($0) ?? "" }
         if writer.isForSpreadsheet { form.append("spreadsheet") }
-        noted = ExportCheckpoint(
+        checkpoint = ExportCheckpoint(
             cluster: (try? connection.cluster.call(API.Status()))?.cluster ?? "",
             table: connection.number, form: form, records: 0, bytes: 0, cursor: Data())
         if invocation.has("continue") {
-            guard let earlier = note?.read(), earlier.cluster == noted.cluster,
-                earlier.table == noted.table, earlier.form == form
+            guard let earlier = checkpointFile?.read(), earlier.cluster == checkpoint.cluster,
+                earlier.table == checkpoint.table, earlier.form == form
             else {
                 throw Failure(
                     .refused, "no matching export to resume: retry without --continue")
             }
-            noted = earlier
+            checkpoint = earlier
             warnings = earlier.warnings ?? warnings
         }
-        file = try destination.open(keeping: noted.bytes)
-        // It is about what the file had before.
-        if noted.cursor.isEmpty { note?.remove() }
+        file = try destination.open(keeping: checkpoint.bytes)
+        // An old checkpoint describes the file's previous content.
+        if checkpoint.cursor.isEmpty { checkpointFile?.remove() }
     }
 
     mutating func run() throws(Failure) -> ExitCode {
-        let earlier = noted.records
+        let earlier = checkpoint.records
         do throws(Failure) {
             guard try writeAll() else { return .ok }
             try file.finish()
         } catch {
             throw explained(error)
         }
-        note?.remove()
+        checkpointFile?.remove()
         var notes = warnings.sentences
         if connection.keepsConflicts {
             notes.append(
@@ -82,26 +84,28 @@ struct TableExport {
             )
         }
         for sentence in notes { Terminal.say(sentence) }
-        if note != nil {
+        if checkpointFile != nil {
             let json: JSONValue = [
-                "records": .integer(Int64(noted.records)), "before": .integer(Int64(earlier)),
+                "records": .integer(Int64(checkpoint.records)), "before": .integer(Int64(earlier)),
                 "bytes": .integer(Int64(file.bytes)), "notes": .array(notes.map { .string($0) }),
             ]
             invocation.output.print(
                 json,
-                line: "\(Quantity.grouped(noted.records)) record\(noted.records == 1 ? "" : "s"), "
+                line:
+                    "\(Quantity.grouped(checkpoint.records)) record\(checkpoint.records == 1 ? "" : "s"), "
                     + Quantity.bytes(file.bytes))
         }
         return .ok
     }
 
-    /// False when whoever read it went away.
+    /// Returns false if the reader has closed the pipe.
     private mutating func writeAll() throws(Failure) -> Bool {
-        var progress = TransferProgress("exports", isShown: note != nil || !Terminal.outputIsTTY)
+        var progress = TransferProgress(
+            "exports", isShown: checkpointFile != nil || !Terminal.outputIsTTY)
         defer { progress.end() }
         let total = recordsInTable()
-        let (recordsBefore, bytesBefore) = (noted.records, noted.bytes)
-        var cursor = Bytes(noted.cursor)
+        let (recordsBefore, bytesBefore) = (checkpoint.records, checkpoint.bytes)
+        var cursor = Bytes(checkpoint.cursor)
         if cursor.isEmpty {
             let wantsMark = invocation.has("bom") || writer.isForSpreadsheet
             let mark: Bytes = wantsMark && writer.format != .jsonl ? [0xEF, 0xBB, 0xBF] : []
@@ -121,18 +125,19 @@ struct TableExport {
             }
             guard try file.write(text) else { return false }
             warnings.checkFormulas(in: page.records, writer)
-            noted.records += page.records.count
-            noted.cursor = Data(page.cursor)
+            checkpoint.records += page.records.count
+            checkpoint.cursor = Data(page.cursor)
             guard !page.cursor.isEmpty else { return true }
             cursor = page.cursor
             let now = Deadline.now()
-            if now - notedAt >= Self.noteInterval {
-                notedAt = now
-                try takeNote()
+            if now - savedAt >= Self.checkpointInterval {
+                savedAt = now
+                try saveCheckpoint()
             }
-            let part = total.map { Double(noted.records) / Double(max(1, $0)) }
+            let part = total.map { Double(checkpoint.records) / Double(max(1, $0)) }
             try progress.show(
-                records: noted.records - recordsBefore, bytes: file.bytes - bytesBefore, part: part)
+                records: checkpoint.records - recordsBefore, bytes: file.bytes - bytesBefore,
+                part: part)
         }
     }
 
@@ -168,20 +173,20 @@ struct TableExport {
         }
         // A lookup per record makes an export several times slower: for a warning, sample the first page.
         guard wantsDeadlines || cursor.isEmpty,
-            let moments = try deadlines(of: page.records, areRequired: wantsDeadlines)
+            let expiries = try deadlines(of: page.records, areRequired: wantsDeadlines)
         else {
             warnings.mayHaveDroppedTTL = true
             return (page.records, page.cursor)
         }
         guard wantsDeadlines else {
-            warnings.hasDroppedTTL = moments.contains { $0 >= 0 }
+            warnings.hasDroppedTTL = expiries.contains { $0 >= 0 }
             return (page.records, page.cursor)
         }
         var records: [FileRecord] = []
-        for (var record, moment) in zip(page.records, moments) {
-            record.deadline = UInt64(exactly: moment)
+        for (var record, expiry) in zip(page.records, expiries) {
+            record.deadline = UInt64(exactly: expiry)
             // -2: it has expired, or was deleted, since it was listed.
-            if moment != -2 { records.append(record) }
+            if expiry != -2 { records.append(record) }
         }
         return (records, page.cursor)
     }
@@ -255,26 +260,26 @@ struct TableExport {
 
     // MARK: Notes
 
-    private mutating func takeNote() throws(Failure) {
-        guard let note else { return }
+    private mutating func saveCheckpoint() throws(Failure) {
+        guard let checkpointFile else { return }
         try file.settle()
-        noted.bytes = file.bytes
-        noted.warnings = warnings
-        // Without a note the next export starts over.
-        _ = note.write(noted)
+        checkpoint.bytes = file.bytes
+        checkpoint.warnings = warnings
+        // Without a checkpoint the next export starts over.
+        _ = checkpointFile.write(checkpoint)
     }
 
-    /// The failure, how far the export came, and how it goes on. Of a file that cannot be continued nothing stays.
+    /// Adds the progress and how to resume to `failure`. A file that cannot be resumed is deleted.
     private mutating func explained(_ failure: Failure) -> Failure {
-        guard let note else {
+        guard let checkpointFile else {
             return Failure(
                 failure.code,
                 "\(failure.message)\nthe output is incomplete: it ends after "
-                    + "\(Quantity.grouped(noted.records)) records")
+                    + "\(Quantity.grouped(checkpoint.records)) records")
         }
-        if failure.code != .refused, !noted.cursor.isEmpty { try? takeNote() }
-        guard failure.code != .refused, let kept = note.read() else {
-            note.remove()
+        if failure.code != .refused, !checkpoint.cursor.isEmpty { try? saveCheckpoint() }
+        guard failure.code != .refused, let kept = checkpointFile.read() else {
+            checkpointFile.remove()
             file.discard()
             return failure
         }

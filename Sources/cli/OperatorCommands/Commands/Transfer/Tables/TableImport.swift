@@ -71,14 +71,14 @@ extension FileRecord {
 
 /// Records on their way to the table.
 private struct WriteBatch {
-    /// Of which a router takes that many of a client, and a few of the largest records.
+    /// A router accepts this many pending commands from one client, or a few of the largest records.
     static let recordsMax = 512
     private static let bytesMax = 1 << 20
 
     private(set) var commands: Bytes = []
-    /// In the file, of each record.
+    /// The line number of each record.
     private(set) var lines: [Int] = []
-    /// In `commands`, of each record.
+    /// The offset of each record in `commands`.
     private(set) var offsets: [Int] = []
     /// What was read behind the last one.
     var end = ReadCheckpoint()
@@ -104,16 +104,16 @@ private struct WriteBatch {
 }
 
 struct TableImport {
-    /// Nanoseconds between two notes.
-    private static let noteInterval: UInt64 = 1_000_000_000
-    /// Of a dry run.
+    /// The time between two checkpoints, in nanoseconds.
+    private static let checkpointInterval: UInt64 = 1_000_000_000
+    /// The number of records that a dry run prints.
     private static let recordsShown = 5
 
     private let invocation: Invocation
     private let connection: TableConnection
     private var source: RecordSource
-    /// Nil: there is nowhere to note anything.
-    private var note: CheckpointFile<ImportCheckpoint>?
+    /// Nil if no checkpoint can be stored.
+    private var checkpointFile: CheckpointFile<ImportCheckpoint>?
     private let cluster: String
     /// What is in the table, as far as the replies tell.
     private var written = ReadCheckpoint()
@@ -121,7 +121,7 @@ struct TableImport {
     private var expired = Tally()
     /// The same for earlier runs.
     private var expiredBefore = 0
-    private var notedAt = Deadline.now()
+    private var savedAt = Deadline.now()
 
     init(_ invocation: Invocation) throws(Failure) {
         self.invocation = invocation
@@ -129,10 +129,12 @@ struct TableImport {
         let options = try invocation.readingOptions(name: path)
         source = RecordSource(try InputFile(path), options)
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
-        // Without a controller a note is good as long as there is none.
+        // Without a controller the cluster ID is empty, and matches only checkpoints written that way.
         cluster = (try? connection.cluster.call(API.Status()))?.cluster ?? ""
         let besideFile = path == "-" || source.file.size == nil ? nil : path + ".import"
-        note = (invocation.string("checkpoint") ?? besideFile).map { CheckpointFile(path: $0) }
+        checkpointFile = (invocation.string("checkpoint") ?? besideFile).map {
+            CheckpointFile(path: $0)
+        }
     }
 
     mutating func run() throws(Failure) -> ExitCode {
@@ -140,26 +142,26 @@ struct TableImport {
         let isDryRun = invocation.has("dry-run")
         // A real run finds out with its first write.
         if isDryRun { try connection.checkWritePermission() }
-        var survey: ReadCheckpoint?
+        var validated: ReadCheckpoint?
         if isDryRun || source.file.size != nil {
-            try look(isDryRun: isDryRun, earlier)
-            survey = source.mark
+            try validate(isDryRun: isDryRun, earlier)
+            validated = source.mark
         }
         guard !isDryRun else { return .ok }
-        if survey != nil { source.rewind() }
+        if validated != nil { source.rewind() }
         do throws(Failure) {
             try skip(earlier)
             try writeAll()
         } catch {
             throw explained(error)
         }
-        note?.remove()
-        guard survey == nil || survey == source.mark else {
+        checkpointFile?.remove()
+        guard validated == nil || validated == source.mark else {
             throw Failure(
                 .failure, "\(source.file.name) was changed while it was read: import it once more")
         }
-        if survey == nil { tell(source.notes) }
-        tell(expiryNotes)
+        if validated == nil { report(source.notes) }
+        report(expiryNotes)
         let count = written.records - earlier.records - expired.count
         let json: JSONValue = [
             "records": .integer(Int64(count)),
@@ -179,7 +181,7 @@ struct TableImport {
         ]
     }
 
-    private func tell(_ sentences: [String]) {
+    private func report(_ sentences: [String]) {
         for sentence in sentences { Terminal.say(sentence) }
     }
 
@@ -187,7 +189,8 @@ struct TableImport {
 
     /// What an earlier run has written of this file to this table.
     private mutating func earlierMark() -> ReadCheckpoint {
-        guard !invocation.has("restart"), let found = note?.read(), found.cluster == cluster,
+        guard !invocation.has("restart"), let found = checkpointFile?.read(),
+            found.cluster == cluster,
             found.table == connection.number
         else { return ReadCheckpoint() }
         expiredBefore = found.expired ?? 0
@@ -198,7 +201,7 @@ struct TableImport {
     }
 
     /// Reads all of the file, so that nothing is written of one with a fault.
-    private mutating func look(isDryRun: Bool, _ earlier: ReadCheckpoint) throws(Failure) {
+    private mutating func validate(isDryRun: Bool, _ earlier: ReadCheckpoint) throws(Failure) {
         var progress = TransferProgress("reads")
         var bytes = 0
         var shown: [FileRecord] = []
@@ -222,7 +225,7 @@ struct TableImport {
         progress.end()
         if hasTTLs { try connection.checkTTLSupport() }
         try check(resumePoint, matches: earlier)
-        tell(source.notes + expiryNotes)
+        report(source.notes + expiryNotes)
         guard isDryRun else { return }
         let count = source.mark.records
         let pending = count - earlier.records - expired.count
@@ -258,12 +261,12 @@ struct TableImport {
         return record
     }
 
-    /// Of the file that was read.
+    /// The fraction of the file that has been read; nil for a pipe.
     private var part: Double? {
         source.file.size.map { Double(source.file.bytesRead) / Double(max(1, $0)) }
     }
 
-    /// Passes what an earlier run has written, when that is what stands there.
+    /// Skips the records that an earlier run has written, and checks that they are unchanged.
     private mutating func skip(_ earlier: ReadCheckpoint) throws(Failure) {
         var progress = TransferProgress("passes")
         defer { progress.end() }
@@ -299,9 +302,9 @@ struct TableImport {
             written = batch.end
             for line in batch.expiredLines { expired.add(line) }
             let now = Deadline.now()
-            if now - notedAt >= Self.noteInterval {
-                notedAt = now
-                takeNote()
+            if now - savedAt >= Self.checkpointInterval {
+                savedAt = now
+                saveCheckpoint()
             }
             try progress.show(
                 records: written.records - before, bytes: source.file.bytesRead, part: part)
@@ -359,22 +362,22 @@ struct TableImport {
 
     // MARK: Notes
 
-    private mutating func takeNote() {
-        guard let file = note, written.records > 0 else { return }
+    private mutating func saveCheckpoint() {
+        guard let file = checkpointFile, written.records > 0 else { return }
         let content = ImportCheckpoint(
             cluster: cluster, table: connection.number, mark: written,
             expired: expiredBefore + expired.count)
         guard !file.write(content) else { return }
         Terminal.say(
             "cannot write \(file.path): if this run is interrupted, the next one starts over")
-        note = nil
+        checkpointFile = nil
     }
 
-    /// The failure, how far the import came, and how it goes on.
+    /// Adds the progress and how to resume to `failure`.
     private mutating func explained(_ failure: Failure) -> Failure {
         let count = Quantity.grouped(written.records - expiredBefore - expired.count)
         guard !connection.isTableGone else {
-            note?.remove()
+            checkpointFile?.remove()
             return Failure(
                 failure.code,
                 "\(failure.message)\nthe import is incomplete: \(count) records went to the former"
@@ -382,12 +385,12 @@ struct TableImport {
                     + " reached its replacement: check it, then import the whole file again")
         }
         guard written.records > 0 else { return failure }
-        takeNote()
+        saveCheckpoint()
         var message = failure.message
         message +=
             "\n\(count) records are written, up to the one in line "
         message += "\(written.line)"
-        message += note == nil ? "" : "; run the same command to resume"
+        message += checkpointFile == nil ? "" : "; run the same command to resume"
         return Failure(failure.code, message)
     }
 }
