@@ -9,6 +9,8 @@ public enum QuantityError: Error, Hashable, Sendable {
     case missingUnit
     case unknownUnit(String)
     case tooLarge
+    /// A size is followed by `/s`.
+    case perSecond
 }
 
 /// Durations such as `250ms`, `1.5h` and `1h30m`.
@@ -52,7 +54,7 @@ public enum DurationText {
 
     public static func explain(_ error: QuantityError) -> String {
         switch error {
-        case .notANumber: "not a duration such as 250ms, 10s or 1h30m"
+        case .notANumber, .perSecond: "not a duration such as 250ms, 10s or 1h30m"
         case .negative: "a duration cannot be negative"
         case .missingUnit: "a duration needs a unit, such as 250ms or 10s"
         case .unknownUnit(let unit):
@@ -99,6 +101,7 @@ public enum SizeText {
     public static func parse(_ text: String) throws(QuantityError) -> UInt64 {
         var rest = text[...]
         let term = try QuantityTerm(from: &rest)
+        guard rest != "/s" else { throw .perSecond }
         guard rest.isEmpty else { throw .notANumber }
         if term.unit.isEmpty, term.hasFraction { throw .missingUnit }
         let name = term.unit.lowercased()
@@ -130,6 +133,7 @@ public enum SizeText {
         switch error {
         case .notANumber: "not a size such as 64MiB or 1.5GB"
         case .negative: "a size cannot be negative"
+        case .perSecond: "leave out /s, even for a rate: write 8MiB for 8 MiB per second"
         case .missingUnit: "a size with a fraction needs a unit, such as 1.5GiB"
         case .unknownUnit(let unit):
             "'\(unit)' is not a unit of size; use B, kB, MB, GB, TB, KiB, MiB, GiB or TiB"

@@ -62,7 +62,7 @@ import Testing
         ("", .notANumber), ("NaN", .notANumber), ("1,000", .notANumber), ("1G5M", .notANumber),
         ("1e3", .notANumber), ("-1", .negative), ("1.5", .missingUnit),
         ("1XB", .unknownUnit("XB")), ("1iB", .unknownUnit("iB")), ("16384PiB", .tooLarge),
-        ("18446744073709551616", .tooLarge),
+        ("18446744073709551616", .tooLarge), ("8MiB/s", .perSecond), ("8MiB/h", .notANumber),
     ]
 
     @Test(arguments: badSizes)
