@@ -19,7 +19,7 @@ let settings: [SwiftSetting] = [
 
 /// Large targets that mostly format text. Their loops over records and shards are in other targets.
 let optimizationOfColdCode = [
-    "kvctl": "-Onone", "AdminAPI": "-Onone", "ControllerRuntime": "-Osize",
+    "OperatorCommands": "-Onone", "AdminAPI": "-Onone", "ControllerRuntime": "-Osize",
     "ClusterReports": "-Osize",
     "DeployCore": "-Onone", "TopologyFile": "-Onone", "Deployment": "-Onone",
 ]
@@ -368,6 +368,7 @@ package.targets += [
 
 // kvctl and kvbench.
 package.targets += [
+    part("cli/Quantities", []),
     part("cli/RecordFiles", ["KVBase"]),
     shell(
         "cli/OperatorClient",
@@ -375,21 +376,22 @@ package.targets += [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
             "WireProtocol", "RESP", "HTTPClient", "AdminAPI",
         ]),
-    program(
-        "cli/kvctl",
+    shell(
+        "cli/OperatorCommands",
         [
             "KVBase", "BuildInfo", "Threads", "Checksum", "ReplicationCore", "ShardCore",
             "ControllerCore", "FleetCore", "MetadataCore", "WireProtocol", "RESP", "MetadataStore",
             "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
             "OperatorClient", "SecurityCore", "SecurityFiles", "Compression", "RecordFiles",
             "AdminAPI", "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile",
-            "Deployment",
+            "Deployment", "Quantities",
         ]),
+    program("cli/kvctl", ["OperatorCommands"]),
     program(
         "cli/kvbench",
         [
             "KVBase", "BuildInfo", "Threads", "Cryptography", "Compression", "RESP", "EventLoop",
-            "Metrics", "SettingsCore",
+            "Metrics", "SettingsCore", "Quantities",
         ]),
 ]
 
@@ -546,7 +548,8 @@ package.targets += tests([
     ],
     "CommandLineTests": [
         "KVBase", "RESP", "TestKit", "Configuration", "Daemon", "ControllerCore",
-        "ControllerRuntime", "NodeRuntime", "RouterRuntime",
+        "ControllerRuntime", "NodeRuntime", "RouterRuntime", "AdminAPI", "OperatorClient",
+        "OperatorCommands", "Quantities",
     ],
     "ClusterSimulatorTests": [
         "Threads", "EventLoop", "QuorumCore", "RPC", "RouterRuntime",

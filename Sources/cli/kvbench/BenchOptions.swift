@@ -1,6 +1,7 @@
 // What kvbench is asked to do.
 
 import KVBase
+import Quantities
 import SettingsCore
 
 struct UsageError: Error {
@@ -115,7 +116,7 @@ struct BenchOptions {
             guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
                 throw UsageError("\(flag) needs a value")
             }
-            try take(flag, value)
+            try parseFlag(flag, value)
         }
         try check()
         if workload == .load {
@@ -201,7 +202,7 @@ struct BenchOptions {
         "--cert", "--key", "--user",
     ]
 
-    private mutating func take(_ flag: String, _ value: String) throws(UsageError) {
+    private mutating func parseFlag(_ flag: String, _ value: String) throws(UsageError) {
         switch flag {
         case "--host": host = value
         case "--port": port = UInt16(try Self.int(flag, value, 1...65_535))
@@ -310,7 +311,7 @@ struct BenchOptions {
         let unit = ["ms", "s", "m"].first(where: value.hasSuffix) ?? ""
         guard let number = Double(value.dropLast(unit.count)), number > 0, number < 1e6
         else { return value }
-        return BenchReport.decimal(number, 9) + unit
+        return Quantity.decimal(number, digits: 9) + unit
     }
 
     static let help = """

@@ -1,0 +1,141 @@
+// The declaration of a command: name, arguments, flags, examples and handler.
+
+/// A flag of a command. Without `value` it is a switch.
+struct Flag {
+    /// Without the dashes.
+    var name: String
+    /// What its value is called in the help text; nil for a switch.
+    var value: String?
+    /// One letter, when there is one.
+    var short: Character?
+    var help: String
+    /// The values it takes, when they are few; for errors and completion.
+    var choices: [String] = []
+    /// Set for a former name, which help omits: the name under which the handler reads the flag.
+    var replacedBy: String?
+
+    static func option(
+        _ name: String, _ value: String, short: Character? = nil, choices: [String] = [],
+        _ help: String
+    ) -> Flag {
+        Flag(name: name, value: value, short: short, help: help, choices: choices)
+    }
+
+    static func toggle(_ name: String, short: Character? = nil, _ help: String) -> Flag {
+        Flag(name: name, value: nil, short: short, help: help)
+    }
+
+    /// `word`: as `--name` or `-n`.
+    func isCalled(_ word: String) -> Bool {
+        word == "--" + name || short.map { word == "-\($0)" } ?? false
+    }
+}
+
+/// A positional argument.
+struct Positional {
+    /// What live values completion offers for it.
+    enum Kind: String {
+        case text
+        case table
+        /// A daemon of a local playground.
+        case daemon
+        case router
+        case controller
+        case node
+        case group
+        case shard
+        case operation
+        case setting
+        case shell
+        case user
+        case context
+    }
+
+    var name: String
+    var isRequired = true
+    var kind = Kind.text
+    /// Accepts several values. Only for the last argument.
+    var isRepeated = false
+}
+
+/// Describes one command for the parser, the help and completion. `CommandCatalog` lists them all.
+struct Command: Sendable {
+    /// `["table", "create"]`.
+    var path: [String]
+    var summary: String
+    /// More sentences for the help text.
+    var details = ""
+    var positionals: [Positional] = []
+    var flags: [Flag] = []
+    /// Complete command lines, without the leading `kvctl `.
+    var examples: [String]
+    /// A stray argument may be part of a password, so errors must not quote it.
+    var mayContainPassword = false
+    /// Advice for a usage error of a command that takes no arguments but was given one.
+    var strayArgumentHint: String?
+    /// Its other current names. This and the next three properties are set by `Spellings`.
+    var aliases: [String] = []
+    var isShortForm = false
+    /// Set for a former name, which help omits: the name of the command that it runs.
+    var replacedBy: String?
+    /// The values of flags that a former name stands for.
+    var impliedFlags: [String: String] = [:]
+    var run: @Sendable (Invocation) throws(Failure) -> ExitCode
+
+    var name: String { path.joined(separator: " ") }
+
+    var verb: String { path[path.count - 1] }
+
+    /// The name for help and messages.
+    var currentName: String { replacedBy ?? name }
+
+    /// `currentName`, and the implied flags.
+    var currentWords: [String] {
+        currentName.split(separator: " ").map(String.init)
+            + impliedFlags.sorted { $0.key < $1.key }.flatMap { ["--" + $0.key, $0.value] }
+    }
+
+    /// Lists show each command once, under its full current name.
+    var isListed: Bool { replacedBy == nil && !isShortForm }
+
+    var currentFlags: [Flag] { flags.filter { $0.replacedBy == nil } }
+
+    /// `table create NAME`: the words of the synopsis.
+    var synopsis: String {
+        let words = positionals.map {
+            ($0.isRequired ? $0.name : "[\($0.name)]") + ($0.isRepeated ? "..." : "")
+        }
+        return (path + words).joined(separator: " ")
+    }
+
+    /// The argument that takes the value at `index`; nil if the command takes fewer values.
+    func positional(at index: Int) -> Positional? {
+        index < positionals.count ? positionals[index] : positionals.last { $0.isRepeated }
+    }
+
+    /// The command with the longest name that `words` begin with.
+    static func named(_ words: [String], in commands: [Command]) -> Command? {
+        commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
+    }
+
+    /// Flags that every command takes.
+    static let globalFlags: [Flag] = [
+        .option(
+            "output", "FORMAT", short: "o", choices: ["table", "json"], "table (default) or json"),
+        .option("dir", "DIR", "connect to the playground in DIR"),
+        .option("controllers", "HOST:PORT,...", "connect to these controllers"),
+        .option("context", "NAME", "connect to a cluster saved by kvctl user login"),
+        .option("identity", "DIR", "authenticate with the client certificate in DIR"),
+        .option(
+            "request-timeout", "TIME", "timeout of each request, such as 500ms or 1m; default: 5s"),
+        .toggle("no-color", "disable color, as NO_COLOR does"),
+        .toggle("help", short: "h", "show this help"),
+    ]
+
+    /// The flag called `word`, as `--name` or `-n`; nil when there is none.
+    func flag(_ word: String) -> Flag? {
+        flags.first { $0.isCalled(word) } ?? Self.globalFlag(word)
+    }
+
+    static func globalFlag(_ word: String) -> Flag? { globalFlags.first { $0.isCalled(word) } }
+}

@@ -1,0 +1,142 @@
+// What to suggest for a command that does not exist.
+
+import SettingsCore
+
+enum CommandHints {
+    /// Terms that operators know from other systems, and the commands that do the job here.
+    private static let hints: [(terms: [String], text: String)] = [
+        (
+            ["cordon", "node cordon"],
+            """
+            to place no replicas on a node: kvctl node weight NODE 0
+            to prepare it for a restart: kvctl node maintenance NODE --for 30m
+            """
+        ),
+        (
+            ["uncordon", "node uncordon", "recommission", "node recommission"],
+            "to use a node again: kvctl node weight NODE 10, and after a drain: kvctl node drain NODE --end"
+        ),
+        (
+            ["node status", "node show", "node get"],
+            "for all nodes: kvctl node list\nfor one node: kvctl node describe NODE"
+        ),
+        (
+            ["pitr", "rpo", "snapshot", "data-backup restore", "undrop", "table undrop"],
+            """
+            for point-in-time recovery: kvctl table restore TABLE --at TIME --as NEW
+            for the available recovery points: kvctl backup points
+            for the backup lag (RPO): kvctl backup status
+            """
+        ),
+        (
+            ["mtls", "tls", "auth", "security enable"],
+            """
+            to enable mTLS: kvctl security accept, then kvctl security require
+            for the current mode: kvctl security status
+            """
+        ),
+        (
+            ["rollback", "downgrade", "upgrade rollback", "ops rollback"],
+            """
+            to roll back an upgrade that is not finalized: kvctl cluster rollback
+            to do that by hand: kvctl upgrade hold, then install the previous version
+            to undo an operation: kvctl ops reverse ID
+            to recover earlier data: kvctl table restore TABLE --at TIME --as NEW
+            """
+        ),
+        (
+            ["node add", "node create", "router add"],
+            """
+            to add it to a cluster: edit cluster.yaml, then kvctl cluster apply
+            to add it to a playground: kvctl playground add
+            """
+        ),
+        (
+            ["undo", "ops undo", "unsplit", "shard unsplit", "table unsplit"],
+            "to undo an operation: kvctl ops reverse ID\nto join two shards: kvctl shard merge SHARD"
+        ),
+        (["throttle", "ops throttle"], "to slow copies down: kvctl config set copy.rate SIZE"),
+        (["clients", "client list"], "for the load of each client: kvctl load who"),
+        (["join-token list"], "for the unused tokens: kvctl certs list"),
+        (["cas"], "for compare-and-set: kvctl record put TABLE KEY VALUE --if SEQUENCER"),
+    ]
+
+    /// For each noun, the commands that act on it but belong to another noun. A list, because the
+    /// verb alone would mislead: `user del` must not suggest deleting a record.
+    static let related: [String: [String]] = [
+        "backup": ["table restore", "keys restore", "metadata restore"],
+        "cluster": ["load top", "table verify", "backup restore", "metadata recover", "version"],
+        "group": ["node replace", "cluster rebalance"],
+        "node": ["cluster rebalance"],
+        "replica": ["node replace", "table verify"],
+        "table": ["shard list", "shard split", "shard move", "shard merge", "load heat"],
+    ]
+
+    /// Verbs that different families use for the same job.
+    private static let synonyms = [
+        ["create", "add", "new"], ["drop", "remove", "delete", "del", "rm"],
+        ["describe", "show", "get", "info", "status"], ["list", "ls"],
+    ]
+
+    /// The error for `words`: an unknown first word, or a family and an unknown verb.
+    static func unknown(_ words: [String], among commands: [Command]) -> Failure {
+        let isFamily = words.count > 1 && commands.contains { $0.path[0] == words[0] }
+        let meant = meant(by: words, among: commands)
+        let path = Array(words.prefix(isFamily || meant != nil ? 2 : 1))
+        let help = isFamily ? "kvctl \(Spellings.currentNoun(words[0])) --help" : "kvctl --help"
+        let hint = hint(path, meant: meant, commands)
+        return Failure(
+            .usage, "unknown command '\(path.joined(separator: " "))'\(hint)\nsee: \(help)")
+    }
+
+    /// The command for a noun and a verb in either order, of which the noun may be a plural and the
+    /// verb a synonym.
+    private static func meant(by words: [String], among commands: [Command]) -> String? {
+        guard words.count > 1 else { return nil }
+        let (first, second) = (words[0].lowercased(), words[1].lowercased())
+        for (word, verb) in [(first, second), (second, first)] {
+            let verbs = [verb] + (synonyms.first { $0.contains(verb) } ?? [])
+            let singular = word.hasSuffix("s") ? String(word.dropLast()) : word
+            let nouns = [word, singular, Spellings.currentNoun(word)]
+            for path in verbs.flatMap({ verb in nouns.map { [$0, verb] } }) {
+                if let own = commands.first(where: { $0.path == path }) { return own.currentName }
+            }
+            // A verb that was once a command, as in `table shards`, stands for its successor.
+            let successor = commands.first { $0.path == [verb] }?.currentName
+            for noun in nouns {
+                let other = related[noun]?.first { $0 == successor || $0.hasSuffix(" " + verb) }
+                if let other { return other }
+                if let successor, successor.hasPrefix(noun + " ") { return successor }
+            }
+        }
+        return nil
+    }
+
+    private static func hint(_ path: [String], meant: String?, _ commands: [Command]) -> String {
+        let term = path.joined(separator: " ").lowercased()
+        if let hint = hints.first(where: { $0.terms.contains(term) }) { return "\n" + hint.text }
+        if let meant { return "; did you mean kvctl \(meant)?" }
+        let withNoun = commands.filter { $0.isListed && $0.path.dropFirst().first == term }
+        if !withNoun.isEmpty {
+            return "; did you mean \(withNoun.map(\.name).joined(separator: " or "))?"
+        }
+        return spellingHint(path, commands)
+    }
+
+    /// Suggests the word that the last of `path` misspells, or its successor if it is a former name.
+    private static func spellingHint(_ path: [String], _ commands: [Command]) -> String {
+        let (index, noun) = (path.count - 1, path.dropLast().map(Spellings.currentNoun))
+        let siblings = commands.filter { $0.path.count > index && $0.path.starts(with: noun) }
+        guard let word = Suggestion.match(for: path[index], in: siblings.map { $0.path[index] })
+        else { return "" }
+        let found = siblings.filter { $0.path[index] == word }
+        guard let former = found.first, found.allSatisfy({ $0.replacedBy != nil }) else {
+            // The verb may not exist under the noun's former name.
+            let words = noun.elementsEqual(path.dropLast()) ? [word] : noun + [word]
+            return "; did you mean \(words.joined(separator: " "))?"
+        }
+        let isNoun = former.path.count > path.count
+        return
+            "; did you mean \(isNoun ? Spellings.currentNoun(former.path[0]) : former.currentName)?"
+    }
+}

@@ -1,0 +1,174 @@
+// Parses and validates the arguments and flags of a command.
+
+import Glibc
+import KVBase
+import Quantities
+import SettingsCore
+import Synchronization
+
+/// The words a command was called with.
+struct Invocation {
+    let command: Command
+    private(set) var positionals: [String] = []
+    private var flags: [String: [String]]
+    private static let warnings = Mutex<Set<String>>([])
+
+    /// Checks `words` (those after the command's name) against the command.
+    init(_ command: Command, _ words: [String]) throws(Failure) {
+        self.command = command
+        flags = command.impliedFlags.mapValues { [$0] }
+        var rest = words[...]
+        var flagsEnded = false
+        while let word = rest.popFirst() {
+            if flagsEnded || word == "-" || !word.hasPrefix("-") || Self.isNumber(word) {
+                positionals.append(word)
+            } else if word == "--" {
+                flagsEnded = true
+            } else {
+                try parseFlag(word, &rest)
+            }
+        }
+        guard !has("help") else { return }
+        let required = command.positionals.count { $0.isRequired }
+        if positionals.count < required {
+            let missing = command.positionals[positionals.count].name
+            throw usage("\(missing) is missing")
+        }
+        if let last = positionals.indices.last, command.positional(at: last) == nil {
+            let quoted = " '\(positionals[command.positionals.count])'"
+            throw usage("unexpected argument" + (command.mayContainPassword ? "" : quoted))
+        }
+    }
+
+    /// `-1` is a value, good or bad: no flag begins with a digit.
+    private static func isNumber(_ word: String) -> Bool {
+        word.dropFirst().first?.isNumber == true
+    }
+
+    /// The positional argument at `index`; nil when it was left out.
+    func argument(_ index: Int) -> String? {
+        index < positionals.count ? positionals[index] : nil
+    }
+
+    func has(_ flag: String) -> Bool { flags[flag] != nil }
+
+    /// The last value given for `flag`.
+    func string(_ flag: String) -> String? { flags[flag]?.last }
+
+    /// All values given for `flag`, in order.
+    func strings(_ flag: String) -> [String] { flags[flag] ?? [] }
+
+    /// The value of `flag` as an integer; nil when it was not given.
+    func int(_ flag: String, in range: ClosedRange<Int>) throws(Failure) -> Int? {
+        guard let text = string(flag) else { return nil }
+        guard let value = Int(text), range.contains(value) else {
+            throw usage(
+                "--\(flag) takes a number from \(range.lowerBound) to \(range.upperBound),"
+                    + " not '\(text)'")
+        }
+        return value
+    }
+
+    /// The value of a flag whose choices are the cases of `Value`.
+    func choice<Value: RawRepresentable>(
+        _ flag: String, _: Value.Type = Value.self
+    ) -> Value? where Value.RawValue == String {
+        string(flag).flatMap { Value(rawValue: $0) }
+    }
+
+    /// Parses the ID of a group, shard or operation. `what` names the argument in the error.
+    func id(_ text: String, _ what: String) throws(Failure) -> UInt32 {
+        guard let number = UInt32(text), number > 0 else {
+            throw usage(
+                "\(what) must be a number\(UInt32(text) == 0 ? " greater than 0" : ""), not '\(text)'"
+            )
+        }
+        return number
+    }
+
+    /// The value of `flag`, such as `500ms` or `1h30m`. A bare number counts seconds, with a warning.
+    func duration(_ flag: String, allowsZero: Bool = false) throws(Failure) -> Nanoseconds? {
+        guard let text = string(flag) else { return nil }
+        let duration: Nanoseconds
+        do {
+            duration = try DurationText.parseFlag(text)
+        } catch {
+            throw usage("--\(flag) '\(text)': \(DurationText.explain(error))")
+        }
+        guard duration > .zero else {
+            guard allowsZero else { throw usage("--\(flag) must be greater than zero") }
+            return .zero
+        }
+        if let warning = DurationText.warning(forFlag: text) { warn("--\(flag) \(warning)") }
+        return duration
+    }
+
+    /// A positive `duration`, in seconds.
+    func seconds(_ flag: String) throws(Failure) -> Double? { try duration(flag)?.seconds }
+
+    /// Prints a warning about the arguments once, however often a command reads them.
+    func warn(_ warning: String) {
+        if Self.warnings.withLock({ $0.insert(warning).inserted }) {
+            Terminal.say("warning: " + warning)
+        }
+    }
+
+    var wantsJSON: Bool { string("output") == "json" }
+
+    /// Timeout of one request to a daemon, in seconds.
+    func requestTimeout() throws(Failure) -> Double { try seconds("request-timeout") ?? 5 }
+
+    func usage(_ message: String) -> Failure {
+        let hint = positionals.isEmpty ? "" : command.strayArgumentHint.map { "\n" + $0 } ?? ""
+        return Failure(.usage, "\(message)\(hint)\nsee: kvctl \(command.currentName) --help")
+    }
+
+    private mutating func parseFlag(_ word: String, _ rest: inout ArraySlice<String>)
+        throws(Failure)
+    {
+        let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+        guard let flag = command.flag(String(parts[0])) else {
+            let names = (command.currentFlags + Command.globalFlags).map { "--" + $0.name }
+            throw usage(
+                "unknown flag \(parts[0])" + Suggestion.text(for: String(parts[0]), in: names))
+        }
+        guard flag.value != nil else {
+            guard parts.count == 1 else { throw usage("--\(flag.name) takes no value") }
+            flags[flag.replacedBy ?? flag.name, default: []].append("")
+            return
+        }
+        guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
+            throw usage("--\(flag.name) needs a value")
+        }
+        guard flag.choices.isEmpty || flag.choices.contains(value) else {
+            throw usage(
+                "--\(flag.name) must be one of \(flag.choices.joined(separator: ", ")), not '\(value)'"
+            )
+        }
+        flags[flag.replacedBy ?? flag.name, default: []].append(value)
+    }
+}
+
+extension Nanoseconds {
+    fileprivate var seconds: Double {
+        Double(count / 1_000_000_000) + Double(count % 1_000_000_000) / 1e9
+    }
+}
+
+extension Quantity {
+    /// In seconds, the distance of a relative time such as `2h`. A bare number is not one.
+    static func distance(_ text: String) -> Double? {
+        guard text.last?.isLetter == true, let duration = try? DurationText.parseFlag(text),
+            duration > .zero
+        else { return nil }
+        return duration.seconds
+    }
+}
+
+extension SizeText {
+    /// `8MiB` for `8MiB/s`, which is how kvctl prints a rate. Any other text is returned unchanged.
+    static func withoutPerSecond(_ text: String) -> String {
+        let size = String(text.dropLast(2))
+        return text.hasSuffix("/s") && (try? parse(size)) != nil ? size : text
+    }
+}

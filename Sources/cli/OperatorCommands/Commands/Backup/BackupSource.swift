@@ -1,0 +1,129 @@
+// Reads a backup directly, without a controller.
+
+import AdminAPI
+import DataBackup
+import FoundationEssentials
+import KVBase
+import MetadataBackup
+import ObjectStore
+import OperatorClient
+import Quantities
+
+struct BackupSource {
+    static let flags: [Flag] = [
+        .option("from", "LOCATION", "read the backup directly from this directory or s3:// URL"),
+        .option(
+            "credentials", "FILE",
+            "S3 credentials file (access keys or credential_process); default: the environment"
+        ),
+        .option("key", "FILE", "encryption key file of the backup (the daemons' backup.key)"),
+    ]
+    /// For commands that read both backups.
+    static let dataFlag = Flag.option(
+        "data-from", "LOCATION", "the data backup, if it has its own destination (data-backup.to)")
+    static let momentFlag = Flag.option(
+        "at", "REVISION|TIME",
+        "a revision, a point in time (2026-03-01T12:00:00Z, 2026-03-01) or an age (10m, 7d)"
+    )
+
+    /// The metadata backup; empty unless `hasMetadata`.
+    let archive: BackupArchive
+    /// False if `--from` names only a data backup.
+    let hasMetadata: Bool
+    /// A directory or `s3://` URL; nil if `--from` names only a metadata backup.
+    let dataLocation: String?
+    /// The path given with `--credentials`.
+    let credentials: String?
+    let keys: ArchiveKeys
+    var place: String { archive.destination.description }
+
+    /// Nil without `--from`.
+    init?(_ invocation: Invocation) throws(Failure) {
+        let separateData = invocation.string("data-from")
+        guard let location = invocation.string("from") ?? separateData else { return nil }
+        let credentials = invocation.string("credentials")
+        self.credentials = credentials
+        keys = try Self.readKeys(invocation.string("key"))
+        // Rejects an invalid location before it is searched.
+        _ = try Self.open(location, credentials: credentials)
+        let found = try failing { () throws(DatabaseError) in
+            try BackupLocations(at: location, credentials: credentials)
+        }
+        hasMetadata = found.metadata != nil
+        dataLocation = separateData ?? found.data
+        archive = BackupArchive(
+            try Self.open(found.metadata ?? location, credentials: credentials), keys: keys)
+    }
+
+    static func readKeys(_ file: String?) throws(Failure) -> ArchiveKeys {
+        do throws(DatabaseError) {
+            return try ArchiveKeys(file: file)
+        } catch {
+            throw Failure(.usage, error.message)
+        }
+    }
+
+    static func open(_ location: String, credentials: String?) throws(Failure) -> any ObjectStore {
+        try failing { () throws(DatabaseError) -> any ObjectStore in
+            do throws(DatabaseError) {
+                return try ObjectStoreLocation.open(location, credentials: credentials)
+            } catch {
+                // No request was sent yet: the command lacks credentials.
+                throw error.code == .unauthenticated
+                    ? DatabaseError(.invalidRequest, error.message) : error
+            }
+        }
+    }
+
+    func list() throws(Failure) -> BackupListView {
+        try failing { () throws(DatabaseError) in
+            BackupListView(try archive.catalog(), destination: place)
+        }
+    }
+
+    func show(
+        _ moment: BackupPoint, _ progress: (Int, Int) -> Void
+    ) throws(Failure) -> BackupContentsView {
+        try failing { () throws(DatabaseError) in
+            let state = try archive.state(at: moment, now: Clock.now, progress: progress)
+            return try BackupContentsView(state, destination: place)
+        }
+    }
+
+    func verify(_ progress: (Int, Int) -> Void) throws(Failure) -> BackupVerificationView {
+        try failing { () throws(DatabaseError) in
+            BackupVerificationView(try archive.verify(progress: progress), destination: place)
+        }
+    }
+}
+
+extension Invocation {
+    /// What `--at` names.
+    func moment() throws(Failure) -> BackupPoint {
+        guard let text = string("at") else { return .newest }
+        if let revision = UInt64(text) { return .revision(Revision(revision)) }
+        if let date = Clock.date(text) {
+            return .time(UInt64(date.timeIntervalSince1970 * 1_000) + 999)
+        }
+        guard let ago = Quantity.distance(text) else {
+            throw usage(
+                "--at takes a revision, a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), a day in "
+                    + "UTC (2026-03-01), or how long ago in ms, s, m, h and d (10m, 1h30m, 7d), not '\(text)'"
+            )
+        }
+        return .time(UInt64(max(0, Date.now.timeIntervalSince1970 - ago) * 1_000))
+    }
+}
+
+/// Turns what the database's own libraries throw into a `Failure`.
+func failing<Result>(
+    library body: () throws(DatabaseError) -> Result
+) throws(Failure) -> Result {
+    do throws(DatabaseError) {
+        return try body()
+    } catch {
+        throw error.fault == .newer
+            ? Failure(.newer, error.message)
+            : Failure(ClientError(.answered(error.code), error.message))
+    }
+}

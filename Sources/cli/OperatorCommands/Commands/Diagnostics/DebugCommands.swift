@@ -1,0 +1,124 @@
+// `debug bundle`: diagnostics in one archive.
+
+import AdminAPI
+import BuildInfo
+import FoundationEssentials
+import Glibc
+import OperatorClient
+import Quantities
+
+/// Fetches diagnostics from the daemons.
+enum DebugCommands {
+    static let commands: [Command] = [
+        Command(
+            path: ["debug", "bundle"], summary: "collect diagnostics into a support bundle",
+            details: """
+                Contains the active controller's state and each daemon's metrics, health and /debug
+                pages; for a playground, recent logs too. Under systemd, attach the journal
+                separately: journalctl -u 'kv*'. The bundle has no values or secrets, but includes
+                names, addresses, hot keys and shard boundaries. Unreachable daemons are listed.
+                """,
+            flags: [
+                .option("to", "FILE", "the archive; default: rangekeeper-debug-TIME.tar.gz"),
+                .toggle("redact-keys", "omit keys, and the messages and logs that may quote them"),
+            ],
+            examples: [
+                "debug bundle --dir /tmp/rk", "debug bundle --dir /tmp/rk --to case-17.tar.gz",
+            ],
+            run: debugBundle),
+        Command(
+            path: ["debug", "page"], summary: "fetch a page from a daemon's admin HTTP server",
+            details: """
+                PATH is /debug for the list of pages, or /metrics, /readyz and the like. DAEMON
+                is a name, or the address of an admin server. If authentication is required,
+                /debug needs the viewer role.
+                --header prints an Authorization header for that page, valid for one minute:
+                curl -H "$(kvctl debug page node-1 /debug/log --header)" http://HOST:7301/debug/log
+                """,
+            positionals: [
+                Positional(name: "DAEMON", kind: .daemon), Positional(name: "PATH"),
+            ],
+            flags: [
+                .toggle("header", "print an Authorization header for curl"),
+                .toggle("post", "with --header: for a POST, which needs the operator role"),
+            ],
+            examples: [
+                "debug page node-1 /debug --dir /tmp/rk",
+                "debug page node-1 /debug/log --header --post --dir /tmp/rk",
+            ],
+            run: debugPage),
+    ]
+
+    private static func debugPage(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let (name, path) = (invocation.positionals[0], invocation.positionals[1])
+        guard path.hasPrefix("/") else { throw invocation.usage("PATH must begin with /") }
+        let cluster = try Cluster(invocation)
+        let identity = cluster.controllers.identity
+        if invocation.has("header") {
+            guard let identity else {
+                throw Failure(
+                    .refused,
+                    "no client certificate is in use for this cluster: no header is needed to "
+                        + "authenticate HTTP requests")
+            }
+            let page = String(path.prefix { $0 != "?" })
+            let header = identity.authorization(for: invocation.has("post") ? "POST" : "GET", page)
+            Terminal.data("Authorization: \(header)")
+            return .ok
+        }
+        var address = name
+        if !name.contains(":") {
+            let status =
+                invocation.string("dir") == nil ? try cluster.call(API.Status()).body : nil
+            let daemons = DebugBundle.daemons(status, directory: invocation.string("dir"))
+            guard let daemon = daemons.first(where: { $0.name == name }) else {
+                throw Failure(.refused, "no daemon is called '\(name)'")
+            }
+            address = daemon.admin
+        }
+        let page = try failing { () throws(ClientError) in
+            try AdminPage.get(path, from: address, identity: identity, deadline: cluster.deadline)
+        }
+        Terminal.data(page.body, end: page.body.hasSuffix("\n") ? "" : "\n")
+        return page.status == 200 ? .ok : .failure
+    }
+
+    private static func debugBundle(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let time = Date().formatted(.iso8601)
+        let name = "rangekeeper-debug-" + time.filter { $0 != "-" && $0 != ":" }
+        let path = invocation.string("to") ?? "\(name).tar.gz"
+        guard access(path, F_OK) != 0 else {
+            throw Failure(.refused, "\(path) exists; choose another name with --to")
+        }
+        let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
+        guard access(folder, W_OK) == 0 else {
+            throw Failure(
+                .refused, "cannot write to \(folder): \(String(cString: strerror(errno)))")
+        }
+        let progress = { @Sendable (words: String) in
+            ProgressLine.show(words)
+        }
+        var bundle = try DebugBundle(invocation, progress: progress)
+        guard !bundle.files.isEmpty else {
+            progress("")
+            throw Failure(
+                .unreachable,
+                "no daemon responded: \(bundle.gaps.first?.reason ?? "no daemon is known")")
+        }
+        if invocation.has("redact-keys") { bundle.redactKeys() }
+        progress("packing \(Quantity.of(bundle.files.count, "file"))")
+        let summary = bundle.summary(madeAt: time, by: "kvctl \(BuildInfo.text)")
+        bundle.add("summary.json", summary.encoded(pretty: true) + "\n")
+        try bundle.pack(into: path, name: name)
+        progress("")
+        if invocation.wantsJSON {
+            Terminal.data(
+                JSONValue.object(["archive": .string(path), "summary": summary])
+                    .encoded(pretty: true))
+        } else {
+            for gap in bundle.gaps { Terminal.say("missing: \(gap.name): \(gap.reason)") }
+            Terminal.data("\(path): \(Quantity.of(bundle.files.count, "file"))")
+        }
+        return .ok
+    }
+}

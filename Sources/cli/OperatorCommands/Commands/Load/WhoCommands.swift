@@ -1,0 +1,253 @@
+// `load who|slow`, which query routers and nodes directly.
+
+import AdminAPI
+import KVBase
+import OperatorClient
+import Quantities
+
+/// Shows the load of each client, and slow requests.
+enum WhoCommands {
+    static let commands: [Command] = [
+        Command(
+            path: ["load", "who"],
+            summary: "show the busiest tables, clients and commands, and large keys",
+            details: """
+                Covers the last one to two minutes. TIME is the share of all request processing time
+                on routers, where it is estimated, or on nodes, where it is measured. The first
+                errors count cluster failures, not invalid commands. The commands listed are those
+                that nodes evaluate: scripts, collection commands and scans. The largest and the
+                fastest-growing keys and tables follow, from 64 KiB on. A final line sums up the last
+                day's slow requests and errors, if there were any.
+                """,
+            flags: [
+                .option(
+                    "limit", "N", "tables, clients, commands and keys shown; default: 10 of each")
+            ],
+            examples: ["load who --dir /tmp/rk", "load who --limit 50 --dir /tmp/rk -o json"],
+            run: who),
+        Command(
+            path: ["load", "slow"], summary: "show the slow request log, with a latency breakdown",
+            details: """
+                Each router keeps its last 128 requests that exceeded slow.request; the newest is
+                shown last. A retried request lists each node tried and the reason for each wait.
+                A request that executed for long is expensive; one that only waited is a victim.
+                """,
+            flags: [
+                .option("limit", "N", "maximum number of requests; default: 20"),
+                QueryWindow.sinceFlag,
+                .option("table", "NAME", "only requests to this table"),
+            ],
+            examples: [
+                "load slow --dir /tmp/rk", "load slow --table orders --since 10m --dir /tmp/rk",
+            ],
+            run: slow),
+    ]
+
+    private static func who(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let limit = try invocation.int("limit", in: 1...50) ?? 10
+        let cluster = try Cluster(invocation)
+        let status = try cluster.call(API.Status())
+        let tables = try cluster.call(API.ListTables()).tables
+        let routers = try pages(
+            "/debug/who", "routers", status.routers.map { ($0.name, $0.admin) }, cluster)
+        let nodes = try pages(
+            "/debug/who", "nodes", status.nodes.map { ($0.name, $0.admin) }, cluster)
+        let report = WhoReport(routers: routers, nodes: nodes, tables: tables, limit: limit)
+        invocation.output.print(JSONValue(encoding: report.view)) { palette in report.lines(palette)
+        }
+        return .ok
+    }
+
+    private static func slow(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let limit = try invocation.int("limit", in: 1...10_000) ?? 20
+        let since = try invocation.pastTime("since") ?? 0
+        let table = invocation.string("table")
+        let cluster = try Cluster(invocation)
+        let addresses = try cluster.call(API.Status()).routers.map { ($0.name, $0.admin) }
+        let routers = try pages("/debug/slow", "routers", addresses, cluster)
+        let requests = SlowRequests.list(routers, since: since, table: table, limit: limit)
+        // A name that was mistyped is no good news.
+        if requests.isEmpty, let table {
+            let names = try cluster.call(API.ListTables()).tables.map { $0.name }
+            guard names.contains(table) else {
+                throw Failure(.refused, "there is no table named \(table)")
+            }
+        }
+        let json = JSONValue(encoding: SlowRequestsView(requests: requests))
+        invocation.output.print(json) { _ in SlowReport.lines(requests) }
+        return .ok
+    }
+
+    /// Fetches a page from each daemon, with a warning for each that does not respond.
+    private static func pages(
+        _ path: String, _ kind: String, _ daemons: [(name: String, admin: String)],
+        _ cluster: Cluster
+    ) throws(Failure) -> [DaemonPage] {
+        let (pages, silent) = DaemonPage.read(
+            path, of: daemons, identity: cluster.controllers.identity,
+            timeout: min(cluster.timeout, 2))
+        for daemon in silent { Terminal.say("skipped \(daemon.name): \(daemon.reason)") }
+        guard daemons.isEmpty || !pages.isEmpty else {
+            throw Failure(.unreachable, "none of the \(kind) responds")
+        }
+        return pages
+    }
+}
+
+extension WhoReport {
+    func lines(_ palette: Palette) -> [String] {
+        guard !tables.isEmpty || answers?.errors ?? 0 > 0 else {
+            return ["no requests in the last minute"] + keyLines(palette) + troubleLines
+        }
+        let figures: [TextTable.Column] = [
+            .number("OPS/S"), .number("RECORDS/S"), .number("IN/S"), .number("OUT/S"),
+        ]
+        var tableLines = TextTable(
+            [.text("TABLE"), .number("ROUTER TIME"), .number("NODE TIME")] + figures)
+        for line in tables.prefix(limit) {
+            tableLines.add(
+                line.name + [Self.percent(line.routers), Self.percent(line.nodes)]
+                    + Self.figures(line))
+        }
+        var clientLines = TextTable(
+            [
+                .text("CLIENT"), .text("USER"), .text("ADDRESS"), .number("ROUTER TIME"),
+                .number("NODE TIME"),
+            ] + figures
+        )
+        for line in clients.prefix(limit) {
+            let name = line.name.map { $0.isEmpty ? "-" : $0 }
+            clientLines.add(
+                name + [Self.percent(line.routers), Self.percent(line.nodes)] + Self.figures(line))
+        }
+        return ["over the last \(Quantity.duration(seconds: seconds))", summaryLine]
+            + tableLines.lines(palette)
+            + [""] + clientLines.lines(palette) + commandLines(palette) + keyLines(palette)
+            + troubleLines
+    }
+
+    private func commandLines(_ palette: Palette) -> [String] {
+        guard !commands.isEmpty else { return [] }
+        var table = TextTable([
+            .text("COMMAND"), .number("NODE TIME"), .number("CALLS/S"), .number("ERRORS/S"),
+            .number("ABORTS/S"), .number("P99"),
+        ])
+        for command in commands.prefix(limit) {
+            table.add([
+                command.name, Self.percent(command.nodesPercent), Quantity.rate(command.calls),
+                Quantity.rate(command.errors), Quantity.rate(command.aborts),
+                Self.duration(command.p99Ms),
+            ])
+        }
+        return [""] + table.lines(palette)
+    }
+
+    private func keyLines(_ palette: Palette) -> [String] {
+        func lines(_ title: String, _ keys: [WhoView.Key]) -> [String] {
+            guard !keys.isEmpty else { return [] }
+            var table = TextTable([
+                .text(title), .number("DB"), .text("TYPE"), .number("SIZE"), .number("GROWTH/S"),
+            ])
+            for key in keys {
+                let growth = key.growthBytes.value.map {
+                    ($0 < 0 ? "-" : "") + Quantity.bytes(Int(clamping: $0.magnitude))
+                }
+                table.add([
+                    TextTable.shortened(key.key), "\(key.database)", key.type,
+                    Quantity.bytes(key.bytes), growth ?? "-",
+                ])
+            }
+            return [""] + table.lines(palette)
+        }
+        return lines("LARGEST KEY", largestKeys) + lines("FASTEST-GROWING KEY", growingKeys)
+    }
+
+    private static func duration(_ milliseconds: Double) -> String {
+        milliseconds < 10
+            ? "\(Quantity.decimal(milliseconds)) ms" : Quantity.milliseconds(Int(milliseconds))
+    }
+
+    private var summaryLine: String {
+        var parts = ["\(Quantity.rate(operations)) requests/s"]
+        guard let answers else { return parts[0] }
+        if let time = answers.slowestPercentMs {
+            parts.append("p99 about \(Self.duration(time))")
+        }
+        let commands = Quantity.of(Int(answers.commands), "command")
+        parts.append(
+            answers.errors > 0
+                ? "\(Quantity.of(Int(answers.errors), "error")) in \(commands)" : "no errors")
+        let without = answers.without.joined(separator: ", ")
+        return parts.joined(separator: ", ")
+            + (without.isEmpty ? "" : " (latency and errors exclude \(without): older version)")
+    }
+
+    private var troubleLines: [String] {
+        guard let answers, let last = answers.troubles.last else { return [] }
+        let slow = Int(answers.troubles.reduce(0) { $0 + $1.slow })
+        let errors = Int(answers.troubles.reduce(0) { $0 + $1.errors })
+        let latest = LocalTime(milliseconds: last.at).clock.prefix(5)
+        return [
+            "",
+            "in the last \(Quantity.duration(seconds: answers.troubleSeconds)): \(Quantity.of(slow, "slow request")), "
+                + "\(Quantity.of(errors, "error")); the latest in the 5 minutes from \(latest) on",
+        ]
+    }
+
+    private static func percent(_ share: Double) -> String { "\(Quantity.fine(share)) %" }
+
+    private static func figures(_ line: Line) -> [String] {
+        [
+            Quantity.rate(line.operations), Quantity.rate(line.records),
+            Quantity.bytes(Int(line.receivedBytes)), Quantity.bytes(Int(line.sentBytes)),
+        ]
+    }
+}
+
+/// Slow requests as lines of text.
+enum SlowReport {
+    static func lines(_ requests: [SlowRequestView]) -> [String] {
+        guard !requests.isEmpty else { return ["no slow requests"] }
+        var lines: [String] = []
+        var day = ""
+        for request in requests {
+            let time = LocalTime(milliseconds: request.at)
+            if time.day != day {
+                day = time.day
+                lines.append(day)
+            }
+            let what = [request.command, request.table, request.key].filter { !$0.isEmpty }
+                .map(TextTable.shortened).joined(separator: " ")
+            let script = request.script.map { " (script \($0))" } ?? ""
+            let who = [request.client, request.user, request.address]
+                .filter { !$0.isEmpty }.joined(separator: " ")
+            lines.append(
+                "\(time.clock)  \(Quantity.milliseconds(request.tookMillis))  \(what)\(script): "
+                    + "\(request.result), \(Quantity.bytes(request.bytes)), for \(who)"
+                    + " by \(request.router)" + stages(request) + execution(request))
+        }
+        return lines
+    }
+
+    private static func execution(_ request: SlowRequestView) -> String {
+        guard let executed = request.executedMillis else { return "" }
+        return "\n          executed for \(Quantity.milliseconds(executed)), "
+            + "waited for \(Quantity.milliseconds(request.waitedMillis))"
+    }
+
+    /// Where its time went.
+    private static func stages(_ request: SlowRequestView) -> String {
+        let tried = request.tried
+        guard tried.count > 1 || tried.first?.node.value == nil && !tried.isEmpty else {
+            guard let node = request.node.value else { return "" }
+            return "\n          \(Quantity.milliseconds(request.queueMillis.value)) in the router, "
+                + "\(Quantity.milliseconds(request.upstreamMillis.value)) at \(node)"
+        }
+        let stays = tried.map { stay in
+            "\(Quantity.milliseconds(stay.tookMillis)) "
+                + (stay.node.value.map { "at \($0)" } ?? "waiting for an available node")
+                + (stay.reason.value.map { " (\($0))" } ?? "")
+        }
+        return "\n          " + stays.joined(separator: ", then ")
+    }
+}

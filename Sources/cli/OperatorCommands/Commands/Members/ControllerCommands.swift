@@ -1,0 +1,148 @@
+// `controller list|add|remove`: who keeps the metadata.
+
+import AdminAPI
+import KVBase
+import OperatorClient
+
+/// Lists the controllers and changes their membership.
+enum ControllerCommands {
+    private static let membershipFlags: [Flag] = [
+        .toggle("no-wait", "return once the change is accepted, without waiting for it to complete")
+    ]
+
+    static let commands: [Command] = [
+        Command(
+            path: ["controller", "list"],
+            summary: "list the controllers, their roles and reachability",
+            details: """
+                Queries every listed controller, so it also works after quorum loss. If none of them is active,
+                it also queries their peers. Exits 5 if no controller is active.
+                """,
+            examples: ["controller list --dir /tmp/rk"], run: listControllers),
+        Command(
+            path: ["controller", "add"], summary: "add a running, empty controller to the cluster",
+            details: """
+                Start it with an empty data directory and with --peers listing itself and the current members.
+                It receives the metadata first, and votes once it has caught up.
+                """,
+            positionals: [Positional(name: "NAME"), Positional(name: "HOST:PORT")],
+            flags: membershipFlags,
+            examples: ["controller add controller-4 127.0.0.1:7326 --dir /tmp/rk"],
+            run: addController),
+        Command(
+            path: ["controller", "remove"],
+            summary: "remove a running or failed controller from the cluster",
+            details: """
+                Refused if the remaining controllers would have no reachable majority.
+                A removed controller can rejoin only with an empty data directory.
+                """,
+            positionals: [Positional(name: "NAME", kind: .controller)], flags: membershipFlags,
+            examples: ["controller remove controller-2 --dir /tmp/rk"], run: removeController),
+    ]
+
+    private static func listControllers(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let cluster = try Cluster(invocation)
+        let timeout = try invocation.requestTimeout()
+        let responses = cluster.controllers.queryEach(
+            API.ListControllers(), seconds: min(timeout, 2))
+        let replies = responses.compactMap(\.reply)
+        let acting = replies.filter(\.body.acting).max {
+            ($0.activeTerm ?? 0) < ($1.activeTerm ?? 0)
+        }
+        // Without an active controller, use the most up-to-date one.
+        let best = acting ?? replies.max { $0.applied < $1.applied }
+        let controllers = best?.elements(\.controllers, "controllers") ?? []
+        if invocation.wantsJSON {
+            let document: JSONValue = [
+                "controllers": .array(controllers.map(\.json)),
+                "answers": .array(responses.map(\.json)),
+            ]
+            Terminal.data(document.encoded(pretty: true))
+        } else {
+            let palette = Palette(invocation)
+            for line in StatusReport.controllers(controllers.map(\.body), palette) {
+                Terminal.data(line)
+            }
+            for response in responses {
+                guard let status = response.reply else {
+                    let known = controllers.first { $0.rpc == response.address }
+                    Terminal.data(
+                        "\(known?.name ?? response.address) does not answer: \(response.error)")
+                    continue
+                }
+                if acting == nil || status.obstacle != nil {
+                    Terminal.data(
+                        "\(status.name): \(status.role) in term "
+                            + "\(status.term), leader \(status.leader.value ?? "unknown")"
+                            + (status.obstacle.map { ": \($0)" } ?? "")
+                    )
+                }
+            }
+            if acting == nil {
+                let isInEtcd = replies.contains { $0.form == "etcd" }
+                Terminal.say(
+                    "no active controller: "
+                        + (isInEtcd
+                            ? "one of them must reach etcd" : "a majority must be reachable"))
+            }
+        }
+        return acting == nil ? .unhealthy : .ok
+    }
+
+    private static func addController(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let name = invocation.positionals[0]
+        let request = API.AddController(name: name, address: invocation.positionals[1])
+        let code = try change(request, of: name, invocation) { controllers in
+            controllers.first { $0.name == name }?.state == "member"
+        } advice: {
+            "it will join once it runs at that address with an empty data directory; to undo: "
+                + Shell.kvctl("controller remove", name)
+        }
+        Terminal.say(
+            "kvctl: add \(invocation.positionals[1]) to the controllers setting of every node and "
+                + "router, or they have no controller while \(name) is active")
+        return code
+    }
+
+    private static func removeController(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let name = invocation.positionals[0]
+        return try change(
+            API.RemoveController(name: name), of: name, invocation
+        ) { controllers in
+            !controllers.contains { $0.name == name }
+        } advice: {
+            "the removal continues; see: kvctl controller list"
+        }
+    }
+
+    /// Submits a membership change, and waits until `isDone` holds for the active controller's list.
+    private static func change<Request: APIRequest>(
+        _ request: Request, of name: String, _ invocation: Invocation,
+        until isDone: ([ControllerView]) -> Bool, advice: () -> String
+    ) throws(Failure) -> ExitCode where Request.Response == ControllersView {
+        let cluster = try Cluster(invocation)
+        var controllers = try cluster.call(request).elements(\.controllers, "controllers")
+        let signals = SignalWatch()
+        let deadline = Deadline(seconds: 30)
+        while !isDone(controllers.map(\.body)), !invocation.has("no-wait") {
+            let isInterrupted = signals.waitForStop(milliseconds: 100)
+            if isInterrupted || deadline.hasPassed {
+                let problem = controllers.first { $0.name == name }?.problem
+                throw Failure(
+                    isInterrupted ? .interrupted : .timeout,
+                    "the membership change was accepted but is not complete"
+                        + (isInterrupted ? " yet" : " after 30 s")
+                        + (problem.map { ": \($0)" } ?? "") + "\n" + advice())
+            }
+            // The active one may be the one that leaves.
+            if let status = try? cluster.call(API.Status()) {
+                controllers = status.elements(\.controllers, "controllers")
+            }
+        }
+        let document: JSONValue = ["controllers": .array(controllers.map(\.json))]
+        invocation.output.print(document) { palette in
+            StatusReport.controllers(controllers.map(\.body), palette)
+        }
+        return .ok
+    }
+}

@@ -1,0 +1,187 @@
+// `metadata show|migrate`: where a cluster's metadata is kept, and moving it while the cluster runs.
+
+import AdminAPI
+import Glibc
+import OperatorClient
+
+/// Shows and migrates the metadata backend.
+enum MetadataCommands {
+    static let commands: [Command] = [
+        Command(
+            path: ["metadata", "show"], summary: "show the metadata backend of each controller",
+            details: """
+                Queries every listed controller, and reports settings that still name the previous backend.
+                Exits 5 if no controller is active.
+                """,
+            examples: ["metadata show --dir /tmp/rk"],
+            run: { (invocation) throws(Failure) in try showBackends(invocation) }),
+        Command(
+            path: ["metadata", "migrate"],
+            summary: "migrate the metadata of a running cluster to or from etcd",
+            details: """
+                Nodes and routers keep serving, and controllers switch without a restart. Every reachable controller
+                must be able to use the new backend, with the certificates and user in its own etcd.* settings.
+                If a controller crashes during the migration, exactly one backend stays valid: check kvctl metadata
+                show, and retry if it is the old one. Afterwards update each controller's settings; until then it
+                uses the new backend and reports the mismatch.
+                """,
+            flags: [
+                .option("to", "STORE", choices: ["etcd", "embedded"], "the new metadata backend"),
+                .option(
+                    "etcd-endpoints", "URL,...",
+                    "with --to etcd: http://HOST:PORT of the etcd members"),
+                .option(
+                    "etcd-prefix", "PREFIX", "with --to etcd: the key prefix; default: rangekeeper/"
+                ),
+                .toggle("dry-run", "run the checks and show what would be migrated"),
+            ],
+            examples: [
+                "metadata migrate --to etcd --etcd-endpoints http://10.0.0.21:2379 --dry-run",
+                "metadata migrate --to etcd --etcd-endpoints http://10.0.0.21:2379 --etcd-prefix prod/",
+                "metadata migrate --to embedded --dir /tmp/rk",
+            ], run: { (invocation) throws(Failure) in try migrate(invocation) }),
+    ]
+
+    private static func showBackends(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let cluster = try Cluster(invocation)
+        let responses = cluster.controllers.queryEach(
+            API.ShowMetadataBackend(), seconds: min(2, try invocation.requestTimeout()))
+        if invocation.wantsJSON {
+            let document: JSONValue = ["controllers": .array(responses.map(\.json))]
+            Terminal.data(document.encoded(pretty: true))
+        } else {
+            let palette = Palette(invocation)
+            var table = TextTable([
+                .text("CONTROLLER"), .text("BACKEND"), .text("CONFIGURED"), .text("ACTIVE"),
+                .number("REVISION"),
+            ])
+            for report in responses.compactMap(\.reply) {
+                table.add([
+                    report.name, report.form, report.configured,
+                    report.acting ? "yes" : "no", "\(report.revision)",
+                ])
+            }
+            for line in table.lines(palette) { Terminal.data(line) }
+            for response in responses {
+                guard let report = response.reply else {
+                    Terminal.data("\(response.address): \(response.error)")
+                    continue
+                }
+                if let obstacle = report.obstacle {
+                    Terminal.data(
+                        "\(palette.warning(report.name)): not active: \(obstacle)")
+                }
+                if let staleness = report.staleness {
+                    Terminal.data("\(palette.warning(report.name)): \(staleness)")
+                }
+            }
+        }
+        return responses.contains { $0.reply?.acting == true } ? .ok : .unhealthy
+    }
+
+    private static func migrate(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        guard let to = invocation.string("to") else {
+            throw invocation.usage("--to must be etcd or embedded")
+        }
+        let endpoints = (invocation.string("etcd-endpoints") ?? "").split(separator: ",").map(
+            String.init)
+        guard
+            to == "etcd" ? !endpoints.isEmpty : endpoints.isEmpty && !invocation.has("etcd-prefix")
+        else {
+            throw invocation.usage(
+                "--etcd-endpoints is required with --to etcd, and not allowed otherwise")
+        }
+        let cluster = try Cluster(invocation)
+        var addresses = cluster.controllers.addresses
+        for controller in try cluster.call(API.Status()).controllers
+        where !addresses.contains(controller.rpc) {
+            addresses.append(controller.rpc)
+        }
+        var request = API.MigrateMetadata(to: to)
+        if to == "etcd" {
+            request.endpoints = endpoints
+            request.prefix = invocation.string("etcd-prefix") ?? "rangekeeper/"
+        }
+        // Every controller has its time to try the new store.
+        let deadline = Deadline(seconds: max(30, try invocation.requestTimeout()))
+        let plan = try failing { () throws(ClientError) in
+            try invocation.has("dry-run")
+                ? cluster.controllers.plan(request, deadline: deadline)
+                : cluster.controllers.call(request, deadline: deadline)
+        }
+        let absent = plan.absent
+        if !absent.isEmpty {
+            Terminal.say(
+                "these controllers are down and will switch when they start: "
+                    + absent.joined(separator: ", "))
+        }
+        if invocation.has("dry-run") {
+            invocation.output.print(
+                plan.json,
+                line:
+                    "would move \(plan.records) records at revision \(plan.revision) from "
+                    + "\(plan.from) to \(to); these controllers can use it and would follow: "
+                    + plan.controllers.joined(separator: ", "))
+            return .ok
+        }
+        let allControllers = ControllerClient(
+            addresses: addresses, identity: cluster.controllers.identity)
+        let backend = try wait(for: plan.id, to, allControllers)
+        if invocation.wantsJSON {
+            Terminal.data(backend.json.encoded(pretty: true))
+        } else {
+            Terminal.data(
+                "moved to \(to) at revision \(backend.move?.revision ?? 0); \(backend.name) is active"
+            )
+            if let staleness = backend.staleness {
+                Terminal.data("on every controller: " + staleness)
+            }
+        }
+        return .ok
+    }
+
+    /// A migration that reports no progress for this long times out.
+    private static let stallSecondsMax = 120.0
+
+    /// Waits until a controller is active on the new backend, and returns its report. Throws if the old one stays.
+    private static func wait(
+        for id: String, _ to: String, _ controllers: ControllerClient
+    ) throws(Failure) -> APIReply<HomeView> {
+        var lastLine = ""
+        var progressDeadline = Deadline(seconds: stallSecondsMax)
+        while !progressDeadline.hasPassed {
+            usleep(200_000)
+            for backend in controllers.queryEach(API.ShowMetadataBackend(), seconds: 2).compactMap(
+                \.reply)
+            {
+                let migration = backend.migration
+                if backend.acting {
+                    if backend.form == to, backend.move?.id == id { return backend }
+                    let isSame = migration?.id == id
+                    let failure = migration?.failure
+                    guard backend.form == to || isSame && failure == nil else {
+                        throw Failure(
+                            .refused,
+                            "nothing was moved: "
+                                + (isSame
+                                    ? failure ?? ""
+                                    : "\(backend.name) is now the active controller; retry the migration")
+                        )
+                    }
+                } else if let migration, migration.id == id, migration.failure == nil {
+                    let line =
+                        "\(migration.phase): \(migration.copied) of "
+                        + "\(migration.records) records"
+                    guard line != lastLine else { continue }
+                    lastLine = line
+                    Terminal.say(line)
+                    progressDeadline = Deadline(seconds: stallSecondsMax)
+                }
+            }
+        }
+        throw Failure(
+            .timeout,
+            "no active controller, and no migration progress "
+                + "for \(Int(stallSecondsMax)) s; see: kvctl metadata show")
+    }
+}

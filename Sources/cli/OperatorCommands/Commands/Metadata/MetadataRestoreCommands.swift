@@ -1,0 +1,270 @@
+// `metadata restore` and `metadata recover`: the data directory of a controller for a cluster that has
+// lost all of its controllers. Nothing is changed on the nodes.
+
+import AdminAPI
+import BuildInfo
+import ControllerCore
+import Cryptography
+import EtcdMetadata
+import FoundationEssentials
+import Glibc
+import KVBase
+import MetadataBackup
+import MetadataCore
+import MetadataStore
+import OperatorClient
+import Quantities
+import ReplicationCore
+import SecurityCore
+import SecurityFiles
+
+/// Rebuilds the metadata of lost controllers from a backup and the nodes.
+enum MetadataRestoreCommands {
+    private static let targetFlags: [Flag] =
+        [
+            .option(
+                "into", "DIR",
+                "the controller's data directory: its `data` setting; must hold no metadata"),
+            .option("name", "NAME", "the controller's name"),
+            .option(
+                "peers", "NAME=HOST:PORT,...",
+                "all controllers of the cluster, this one included; the others start with empty directories"
+            ),
+            .option(
+                "nodes", "HOST:PORT,...",
+                "RPC addresses of additional nodes to query"),
+            .option(
+                "metadata", "STORE", choices: ["embedded", "etcd"],
+                "metadata backend: embedded (default), or etcd, which takes "
+                    + "--etcd-endpoints instead of --into, --name and --peers"),
+        ] + EtcdFlags.all + [
+            .toggle("incomplete", "proceed even if the findings report missing data"),
+            .toggle("dry-run", "show what would be restored without writing"),
+        ]
+    private static let targetDetails = """
+        Stop all controllers and keep the nodes running. The members and shards that each group reports
+        override older records. Then start the restored controller; never start an old controller with
+        its old data. --dir targets the playground's first controller. --metadata etcd writes to etcd,
+        under a prefix that holds no metadata.
+        """
+    private static let otherRestores = """
+
+        If the nodes are lost too, use kvctl backup restore. For one table, use kvctl table restore.
+        """
+
+    static let commands: [Command] = [
+        Command(
+            path: ["metadata", "restore"],
+            summary: "restore the metadata of lost controllers from a backup",
+            details: targetDetails + otherRestores,
+            flags: BackupSource.flags + [BackupSource.momentFlag] + targetFlags,
+            examples: [
+                "metadata restore --from /var/backups/rangekeeper --into /var/lib/rangekeeper/controller "
+                    + "--name c1 --peers c1=10.0.0.1:7300 --dry-run",
+                "metadata restore --from /backup --at 2026-03-01T12:00:00Z --dir /tmp/rk",
+            ], run: { (invocation) throws(Failure) in try restore(invocation) }),
+        Command(
+            path: ["metadata", "recover"],
+            summary: "rebuild lost metadata from the nodes, without a backup",
+            details: targetDetails + """
+
+                Not recovered: runtime settings, node weights, maintenance windows, held nodes, history,
+                the operation list, and table names that no node has stored.
+                """,
+            flags: targetFlags,
+            examples: [
+                "metadata recover --nodes 10.0.0.11:7400 --into /var/lib/rangekeeper/controller --name c1 "
+                    + "--peers c1=10.0.0.1:7300 --dry-run"
+            ], run: { (invocation) throws(Failure) in try recover(invocation) }),
+    ]
+
+    /// The bare `restore` also restores a whole cluster, if it is given `--data`.
+    static func addClusterRestore(to command: inout Command) {
+        let data = Flag.toggle("data", "restore a lost cluster, like kvctl backup restore")
+        command.flags += [data] + ClusterRestore.flags
+        command.strayArgumentHint = """
+            to restore a table: kvctl table restore TABLE --at TIME --as NEW
+            to restore the metadata of lost controllers: kvctl metadata restore --from LOCATION
+            """
+        command.run = { (invocation) throws(Failure) in
+            guard !invocation.has("data") else { return try ClusterRestore(invocation).run() }
+            if let flag = ClusterRestore.flags.first(where: { invocation.has($0.name) }) {
+                throw invocation.usage("--\(flag.name) requires --data")
+            }
+            return try restore(invocation)
+        }
+    }
+
+    private static func restore(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        guard let source = try BackupSource(invocation) else {
+            throw invocation.usage(
+                "--from is missing; if there is no backup, use kvctl metadata recover")
+        }
+        let moment = try invocation.moment()
+        let target = try RestoreTarget(invocation)
+        ProgressLine.show("reading \(source.place)")
+        let (state, newest) = try failing { () throws(DatabaseError) in
+            let state = try source.archive.state(at: moment, now: Clock.now) {
+                ProgressLine.show("reading \(source.place): \($0) of \($1) objects")
+            }
+            return (state, try source.archive.catalog().objects.last?.to ?? state.revision)
+        }
+        let addresses = try failing { () throws(DatabaseError) in
+            try MetadataSummary.nodeAddresses(state.records)
+        }
+        return try rebuild(
+            older: state.records, newest: newest, addresses: addresses,
+            damaged: state.findings.map(\.text), doubt: state.doubt, target, invocation,
+            origin: "revision \(state.revision) of \(Clock.text(Int(state.at))) in \(source.place)")
+    }
+
+    private static func recover(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let target = try RestoreTarget(invocation)
+        // This exceeds any revision in an unread backup, so the same destination can be used again.
+        let newest = Revision(UInt64(Date.now.timeIntervalSince1970))
+        return try rebuild(
+            older: [], newest: newest, addresses: [], damaged: [], doubt: nil, target, invocation,
+            origin: "the nodes' records alone")
+    }
+
+    /// For the audit log of what is restored: the command line as far as it decides about it.
+    private static func request(
+        _ invocation: Invocation, _ target: RestoreTarget
+    ) -> MetadataRecovery.Request {
+        var arguments: [String: JSONValue] = ["into": .string(target.directory)]
+        for flag in ["from", "at", "nodes"] {
+            if let value = invocation.string(flag) { arguments[flag] = .string(value) }
+        }
+        if invocation.has("incomplete") { arguments["incomplete"] = .bool(true) }
+        // The audit log's verbs are `restore` and `recover`, with or without the noun.
+        return MetadataRecovery.Request(
+            caller: ClientHandshake.caller, verb: invocation.command.verb,
+            arguments: JSONValue.object(arguments).encoded(pretty: false),
+            version: BuildInfo.version, hash: SHA256.digest)
+    }
+
+    private static let missingCertificate =
+        "the nodes require a certificate from the current CA. Put the controller's "
+        + "old files back in its security directory, or the CA root secret (file seal) "
+        + "and a node's current state file; see Runbooks/restore.md"
+
+    private static func rebuild(
+        older: [MetadataRecord], newest: Revision, addresses: [String], damaged: [String],
+        doubt: String?, _ target: RestoreTarget, _ invocation: Invocation, origin: String
+    ) throws(Failure) -> ExitCode {
+        let queried = addresses + target.nodes
+        guard !queried.isEmpty else {
+            throw invocation.usage("no node addresses are known: pass some with --nodes")
+        }
+        let isDry = invocation.has("dry-run")
+        let objection = try target.objection()
+        if let objection, !isDry { throw objection }
+        let census = NodeCensus.settled(
+            queried, as: try target.identity(invocation), timeout: try invocation.requestTimeout())
+        if census.lacksProof, census.holdings.isEmpty, older.isEmpty {
+            throw Failure(.refused, "nothing is restored: \(missingCertificate)")
+        }
+        let clock = Clock.now
+        ProgressLine.show("rebuilding the metadata")
+        var recovered = try failing { () throws(DatabaseError) in
+            try MetadataRecovery.recover(
+                older: older, revision: newest, holdings: census.holdings, clock: clock,
+                origin: origin, request: request(invocation, target))
+        }
+        recovered.note(
+            "damaged", damaged.map { $0 + "; this revision was rebuilt from other objects" })
+        recovered.note("unsure", [doubt].compactMap(\.self))
+        recovered.note("refused", [objection?.message].compactMap { $0 })
+        if let lack = target.lack(of: recovered.security) {
+            let isClosed = recovered.security?.mode == .require
+            recovered.note(
+                isClosed ? "incomplete" : "unsure",
+                [
+                    isClosed
+                        ? lack + "; until then the cluster would accept unauthenticated connections"
+                        : lack
+                ])
+            recovered.takePlainText()
+        }
+        let isRefused = recovered.findings.contains { $0.kind == "refused" }
+        let isIncomplete = recovered.findings.contains { $0.kind == "incomplete" }
+        let mayWrite = !isRefused && (!isIncomplete || invocation.has("incomplete"))
+        let writes = mayWrite && !isDry
+        if writes {
+            ProgressLine.show(
+                "writing \(recovered.records.count) records to \(target.directory)")
+            try target.write(recovered, clock: clock)
+        }
+        ProgressLine.clear()
+        let document: JSONValue = [
+            "origin": .string(origin), "nodes": census.json,
+            "findings": .array(recovered.findings.map { JSONValue(encoding: $0) }),
+            "cluster": .string(hex(recovered.cluster)),
+            "revision": .unsigned(recovered.revision.rawValue),
+            "controllerTerm": .unsigned(recovered.controllerTerm.rawValue),
+            "groups": .integer(Int64(recovered.groups)),
+            "unconfirmed": .array(
+                recovered.unconfirmed.map { .integer(Int64($0.rawValue)) }),
+            "tables": .integer(Int64(recovered.tables)),
+            "shards": .integer(Int64(recovered.shards)),
+            "moves": .integer(Int64(recovered.moves)), "written": .bool(writes),
+            "into": .string(target.directory),
+        ]
+        invocation.output.print(document) { palette in
+            RestoreReport.lines(
+                recovered, census, origin: origin, into: target.directory, isWritten: writes,
+                palette)
+        }
+        if mayWrite { return .ok }
+        let reason =
+            if census.lacksProof, census.holdings.isEmpty {
+                missingCertificate
+            } else if isRefused {
+                "the problems listed above prevent a safe restore"
+            } else if census.failures.isEmpty {
+                "some data is missing, see above; fix it and retry, or use --incomplete"
+            } else {
+                "some data is missing, see above; start the unreachable nodes and retry, or use --incomplete"
+            }
+        Terminal.say("kvctl: nothing is restored: \(reason)")
+        return .refused
+    }
+}
+
+enum RestoreReport {
+    static func lines(
+        _ recovered: RecoveredMetadata, _ census: NodeCensus, origin: String,
+        into directory: String, isWritten: Bool, _ palette: Palette
+    ) -> [String] {
+        let (reached, silent) = (census.holdings.count, census.failures)
+        var lines = [
+            "from \(origin)",
+            Quantity.of(reached, "node") + (reached == 1 ? " answers" : " answer")
+                + (silent.isEmpty
+                    ? "" : ", \(silent.count) \(silent.count == 1 ? "does" : "do") not:"),
+        ]
+        lines += silent.map { "  \($0.address): \($0.reason)" }
+        for finding in recovered.findings {
+            let kind = finding.kind
+            let word =
+                switch kind {
+                case "refused": palette.bad(kind)
+                case "incomplete", "damaged", "unsure": palette.warning(kind)
+                default: kind
+                }
+            lines.append("\(word): \(finding.text)")
+        }
+        let counts = [
+            Quantity.of(recovered.groups, "group"), Quantity.of(recovered.tables, "table"),
+            Quantity.of(recovered.shards, "shard"), Quantity.of(recovered.moves, "move"),
+        ].joined(separator: ", ")
+        lines.append(
+            "cluster \(hex(recovered.cluster)): \(counts) under way; controller term \(recovered.controllerTerm.rawValue)"
+        )
+        lines.append(
+            isWritten
+                ? palette.good("written to \(directory): start the controller there")
+                : "nothing was written to \(directory)")
+        return lines
+    }
+}

@@ -1,0 +1,70 @@
+// Starting an operation, or showing its plan instead, and waiting for its end.
+
+import OperatorClient
+
+/// Starts the operation of a command, and waits for it or shows its plan, as the flags ask.
+struct OperationLauncher {
+    static let waitFlags: [Flag] = [
+        .toggle("wait", "wait until the operation finishes (default on a terminal)"),
+        .toggle("no-wait", "return once the operation has started (default in scripts)"),
+    ]
+    static let dryRunFlag = Flag.toggle(
+        "dry-run", "only show the plan; with -o json, save it for kvctl ops apply")
+    /// The flags of commands that have a plan.
+    static let planFlags: [Flag] = [dryRunFlag] + waitFlags
+
+    private let invocation: Invocation
+
+    init(_ invocation: Invocation) { self.invocation = invocation }
+
+    /// Starts an operation or, with `--dry-run`, shows its plan.
+    func startOrPlan<Request: PlannableRequest>(_ request: Request)
+        throws(Failure) -> ExitCode
+    where Request.Response == StartedView, Request.Plan == PlanDocument {
+        guard invocation.has("dry-run") else { return try start(request) }
+        guard !invocation.has("wait") else {
+            throw invocation.usage("--dry-run and --wait are mutually exclusive")
+        }
+        invocation.output.print(try Cluster(invocation).plan(request), PlanReport.lines)
+        return .ok
+    }
+
+    /// Starts an operation, and waits for it to finish if the flags ask for that.
+    ///
+    /// - Parameter wanted: the step in which an operation that went well ends; nil: `done` for one
+    ///   that is asked for by this request, `cancelled` for one that is under way.
+    /// - Parameter waitsByDefault: waits without `--wait` even if the output is not a terminal.
+    func start<Request: APIRequest>(
+        _ request: Request,
+        wanted: String? = "done", waitsByDefault: Bool = Terminal.outputIsTTY
+    ) throws(Failure) -> ExitCode where Request.Response == StartedView {
+        if invocation.has("wait"), invocation.has("no-wait") {
+            throw invocation.usage("--wait and --no-wait are mutually exclusive")
+        }
+        guard !invocation.has("dry-run") else {
+            throw invocation.usage("this command does not support --dry-run")
+        }
+        let cluster = try Cluster(invocation)
+        let operation = try cluster.callOutlastingElection(request).started
+        let waits =
+            invocation.has("wait") || (waitsByDefault && !invocation.has("no-wait"))
+        guard waits, let operation, operation.step != "proposed" else {
+            return report(operation, succeeds: true)
+        }
+        let end = try OperationWatch(cluster, operation.id).run()
+        let isCancelled = operation.cancelled
+        let goal = wanted ?? (isCancelled ? "cancelled" : "done")
+        return report(end, succeeds: end.step == goal)
+    }
+
+    /// Prints an operation, and returns the exit code for its result.
+    func report(
+        _ operation: APIReply<OperationView>?, succeeds: Bool
+    ) -> ExitCode {
+        invocation.output.print(operation?.json ?? .null) { palette in
+            operation.map { OperationReport.details($0.body, palette) } ?? []
+        }
+        guard !succeeds else { return .ok }
+        return operation?.body.hasFoundDefects == true ? .unhealthy : .failure
+    }
+}

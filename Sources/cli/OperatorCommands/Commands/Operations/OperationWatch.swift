@@ -1,0 +1,125 @@
+// Waiting for an operation's end, with a progress bar.
+
+import Glibc
+import OperatorClient
+import Quantities
+
+/// Polls an operation until it has ended. Polling changes nothing, so the watcher may go at any time.
+struct OperationWatch {
+    /// The pause between polls grows by a millisecond each time, so that a short operation is not waited for long.
+    private static let intervalMilliseconds = 25...200
+    /// A controller that restarts is waited for this long.
+    private static let absenceSecondsMax = 60.0
+    private static let barWidth = 20
+    /// A shorter bar is omitted.
+    private static let barWidthMin = 3
+
+    let cluster: Cluster
+    let id: UInt32
+
+    init(_ cluster: Cluster, _ id: UInt32) {
+        self.cluster = cluster
+        self.id = id
+    }
+
+    /// The operation as it ended. Ctrl-C ends the watching, not the operation.
+    func run() throws(Failure) -> APIReply<OperationView> {
+        let signals = SignalWatch()
+        var lastWords = ""
+        var lastCause = ""
+        var absentSince: UInt64?
+        var interval = Self.intervalMilliseconds.lowerBound
+        while true {
+            let now = Deadline.now()
+            do throws(Failure) {
+                guard let reply = try cluster.call(API.ShowOperation(operation: id)).started else {
+                    throw Failure(
+                        .failure, "the controller's response does not contain operation \(id)")
+                }
+                let operation = reply.body
+                absentSince = nil
+                let words = OperationReport.words(operation)
+                if operation.finished {
+                    ProgressLine.clear()
+                    return reply
+                }
+                // An operation pauses by itself only while it is verifying.
+                let isStopped =
+                    operation.paused && operation.step == "verifying"
+                let cause = isStopped ? operation.outcome : ""
+                if !cause.isEmpty, cause != lastCause { reportPause(cause) }
+                lastCause = cause
+                if Terminal.errorIsTTY {
+                    Terminal.redrawMessage(line(operation))
+                } else if words != lastWords {
+                    Terminal.say(line(operation))
+                }
+                lastWords = words
+            } catch {
+                guard
+                    error.code == .unreachable || error.code == .unhealthy
+                        || error.code == .timeout
+                else { throw error }
+                let since = absentSince ?? now
+                absentSince = since
+                guard Double(now - since) / 1e9 < Self.absenceSecondsMax else { throw error }
+                ProgressLine.show("operation \(id): waiting for a controller")
+            }
+            interval = min(interval + 1, Self.intervalMilliseconds.upperBound)
+            if signals.waitForStop(milliseconds: interval) {
+                ProgressLine.clear()
+                throw Failure(
+                    .interrupted,
+                    "operation \(id) is still running; to follow it: kvctl ops watch \(id)")
+            }
+        }
+    }
+
+    private func reportPause(_ cause: String) {
+        ProgressLine.clear()
+        Terminal.say("operation \(id) is paused: \(cause)")
+        Terminal.say("it needs operator action: see kvctl doctor")
+    }
+
+    /// `operation 7: copying [##########..........] 52 %  1.2 GiB of 2.3 GiB, 80.0 MiB/s, 14 s left`.
+    /// Where that is too long for the terminal the bar gives way, and then the note at the end is cut.
+    private func line(_ operation: OperationView) -> String {
+        let percent = operation.percent
+        let head = "operation \(id): \(OperationReport.words(operation)) "
+        var line = "\(percent) %"
+        if let done = operation.bytesDone, let total = operation.bytesTotal,
+            total > 0
+        {
+            line += "  \(Quantity.bytes(done)) of \(Quantity.bytes(total))"
+            if Terminal.errorIsTTY, let text = pace(operation, isCopied: done >= total) {
+                line += ", " + text
+            }
+        }
+        if !operation.note.isEmpty { line += "  (\(operation.note))" }
+        var room = Self.barWidth
+        if Terminal.errorIsTTY {
+            let taken = TextTable.width(head + line) + "[] ".count
+            room = min(room, Terminal.messageColumns - taken)
+        }
+        return head + (room < Self.barWidthMin ? "" : bar(percent, width: room)) + line
+    }
+
+    private func bar(_ percent: Int, width: Int) -> String {
+        let filled = max(0, min(width, percent * width / 100))
+        return "[" + String(repeating: "#", count: filled)
+            + String(repeating: ".", count: width - filled) + "] "
+    }
+
+    /// Rate and time left, or why there is none. Without a rate there is nothing honest to say about
+    /// the end, and in steps that copy nothing there is nothing to say.
+    private func pace(_ operation: OperationView, isCopied: Bool) -> String? {
+        if operation.paused { return "paused" }
+        let copies = ["copying", "catchingUp", "moving"].contains(operation.step)
+        guard copies, !isCopied else { return nil }
+        let isThrottled = operation.throttled == true
+        guard let pace = OperationReport.pace(operation) else {
+            return isThrottled ? "throttled" : "time left unknown"
+        }
+        return "\(pace.rate), \(pace.left)" + (isThrottled ? ", throttled" : "")
+    }
+}

@@ -1,0 +1,191 @@
+// Playground certificates. kvctl signs them itself, since the CA root secret is in the same
+// directory.
+
+import Cryptography
+import FoundationEssentials
+import Glibc
+import KVBase
+import SecurityCore
+import SecurityFiles
+
+/// How the daemons of a playground know each other. Raw values are in its state.
+enum PlaygroundSecurity: String, Codable {
+    /// Daemons use mTLS but also accept unauthenticated peers.
+    case accept
+    /// All peers and clients must authenticate.
+    case require
+
+    fileprivate var mode: SecurityMode {
+        switch self {
+        case .accept: .accept
+        case .require: .require
+        }
+    }
+}
+
+/// Signs certificates. Requires only read access to the controllers' directories.
+struct PlaygroundCA {
+    private let seal: Bytes
+    private let state: SecurityState
+    private let signer: Signer
+    private let now = UInt64(Date().timeIntervalSince1970 * 1_000)
+
+    /// The person at this machine.
+    static let admin = Identity(.user, "admin")
+    private static let day: Int64 = 86_400
+    private static let hosts = ["localhost", "127.0.0.1", "::1"]
+
+    private typealias Known = (seal: Bytes, state: SecurityState, signer: Signer)
+
+    /// `copy`: a directory of kvctl's own, for the seal.
+    init(
+        of daemons: [DaemonPlan], copy: String, _ security: PlaygroundSecurity
+    ) throws(Failure) {
+        let kept = try Self.content([copy]).seal
+        // After a restore, the operator puts the secret into a controller's directory.
+        var secrets = [kept].compactMap(\.self)
+        for daemon in daemons where daemon.kind == .controller {
+            if let secret = try Self.content(daemon.securityDirectories).seal,
+                !secrets.contains(secret)
+            {
+                secrets.append(secret)
+            }
+        }
+        let known = try Self.find(daemons, secrets)
+        guard known != nil || secrets.count <= 1 else {
+            throw Failure(
+                .refused,
+                "\(copy)/seal and the controllers' security/seal files hold different CA root"
+                    + " secrets: move away all but the one to use")
+        }
+        (seal, state, signer) =
+            known ?? Self.found(security, seal: secrets.first ?? RootSecret.generate())
+        if kept != seal { Self.keep(seal, in: copy) }
+    }
+
+    /// The newest security state of any controller. If all have lost their directories, that of the other daemons which
+    /// matches one of `secrets`. Nil if no daemon has one.
+    private static func find(_ daemons: [DaemonPlan], _ secrets: [Bytes]) throws(Failure) -> Known?
+    {
+        if let known = try newest(daemons.filter { $0.kind == .controller }, nil) { return known }
+        let others = daemons.filter { [.node, .router].contains($0.kind) }
+        for secret in secrets {
+            if let known = try newest(others, secret) { return known }
+        }
+        return nil
+    }
+
+    private static func newest(
+        _ daemons: [DaemonPlan], _ kept: Bytes?
+    ) throws(Failure) -> Known? {
+        var newest: Known?
+        for daemon in daemons {
+            let content = try content(daemon.securityDirectories)
+            guard let seal = kept ?? content.seal, let state = content.state,
+                state.number > newest?.state.number ?? 0,
+                let signer = RootSecret.signing(in: state, seal: seal)
+            else { continue }
+            newest = (seal, state, signer)
+        }
+        return newest
+    }
+
+    private static func found(_ security: PlaygroundSecurity, seal: Bytes) -> Known {
+        let signer = Signer(seal: seal, number: 1)
+        let state = SecurityState(
+            number: 1, mode: security.mode, dialsSecurely: true,
+            authorities: [
+                CertificateAuthority(number: 1, .signing, certificate: signer.certificate.der)
+            ],
+            users: [
+                User(
+                    name: admin.name, role: .admin,
+                    rules: [AccessRule(GlobPattern(Bytes("*".utf8)), .all)])
+            ])
+        return (seal, state, signer)
+    }
+
+    private static func content(_ paths: [String]) throws(Failure) -> SecurityDirectory.Content {
+        try failing { () throws(DatabaseError) in try SecurityDirectory(paths).read().content }
+    }
+
+    /// Without it the playground goes on until all controllers lose their directories.
+    private static func keep(_ seal: Bytes, in copy: String) {
+        var content = SecurityDirectory.Content()
+        content.seal = seal
+        try? SecurityDirectory([copy]).write(content, [.seal])
+    }
+
+    /// Gives a daemon what it proves itself with, unless it has that.
+    func admit(_ daemon: DaemonPlan) throws(Failure) {
+        let kind: Identity.Kind
+        switch daemon.kind {
+        case .controller: kind = .controller
+        case .node: kind = .node
+        case .router: kind = .router
+        case .etcd, .prometheus: return
+        }
+        let directory = SecurityDirectory(daemon.securityDirectories)
+        let existing = try Self.content(directory.paths)
+        guard existing.chain.isEmpty else { return }
+        guard existing.seal == nil || existing.seal == seal else {
+            throw Failure(
+                .refused,
+                "\(directory.paths[0])/seal is not this playground's CA root secret: move it away")
+        }
+        try failing { () throws(DatabaseError) in
+            var content = issue(Identity(kind, daemon.name), days: 30)
+            content.state = kind == .node ? state.withoutPasswords : state
+            content.seal = kind == .controller ? seal : nil
+            try directory.write(content, Set(SecurityDirectory.File.allCases))
+        }
+    }
+
+    /// Gives the person at this machine a certificate, for kvctl and clients of the Redis protocol; another one when another
+    /// authority signs.
+    func admitPerson(in path: String) throws(Failure) {
+        let directory = SecurityDirectory([path])
+        try failing { () throws(DatabaseError) in
+            let known = try directory.read().content
+            guard
+                known.chain.first?.isSigned(by: signer.certificate) != true
+                    || known.state?.authorities != state.authorities
+            else { return }
+            // Two at once write what fits together.
+            var content = issue(Self.admin, days: 3_650, known.key)
+            content.state = state.withoutPasswords
+            try directory.write(content, Set(SecurityDirectory.File.allCases))
+        }
+    }
+
+    private func issue(
+        _ identity: Identity, days: Int64, _ known: PrivateKey? = nil
+    ) -> SecurityDirectory.Content {
+        let key = known ?? PrivateKey()
+        let seconds = Int64(now / 1_000)
+        let validity = seconds - 3_600...seconds + days * Self.day
+        func serial() -> UInt64 { CertificateSerial.make(at: now, drawn: SecureRandom.number()) }
+        var content = SecurityDirectory.Content()
+        content.key = key
+        content.chain = [
+            signer.sign(
+                identity, publicKey: key.publicKey, serial: serial(), validity: validity),
+            signer.certificate,
+        ]
+        if identity.kind != .user {
+            content.hostChain = [
+                signer.sign(
+                    hosts: Self.hosts, publicKey: key.publicKey, serial: serial(),
+                    validity: validity), signer.certificate,
+            ]
+        }
+        return content
+    }
+}
+
+extension DaemonPlan {
+    /// Where the daemon looks for its certificate.
+    fileprivate var securityDirectories: [String] {
+        (kind == .router ? [home] : data).map { $0 + "/security" }
+    }
+}

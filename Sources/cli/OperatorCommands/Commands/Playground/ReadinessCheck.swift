@@ -1,0 +1,163 @@
+// When a playground accepts writes: every group is served, every router has a map, the level has plain keys.
+
+import AdminAPI
+import KVBase
+import OperatorClient
+
+/// Asks the daemons how far they are.
+struct ReadinessCheck {
+    /// What is still missing, and the daemon whose log most likely tells why.
+    struct Obstacle {
+        var reason: String
+        var daemon: DaemonPlan
+        /// Whether the obstacle concerns the whole cluster rather than one daemon.
+        var isOfCluster = true
+    }
+
+    private let controllers: ControllerClient
+    private let controller: DaemonPlan
+    private let all: [DaemonPlan]
+    private let groups: Int
+
+    /// Nodes that the cluster has removed, and so refuses; nil where these are waited for like others.
+    private(set) var forgotten: Set<String>?
+
+    init(_ playground: Playground, skipsForgotten: Bool = false) {
+        forgotten = skipsForgotten ? [] : nil
+        all = playground.daemons
+        groups = playground.state.plan.groups
+        let plans = all.filter { $0.kind == .controller }
+        controller = plans[0]
+        controllers = ControllerClient(
+            addresses: plans.map(\.address), identity: playground.identity)
+    }
+
+    /// What keeps `daemons` and the cluster from serving, nil when nothing does; and the ids of the
+    /// nodes that the controller knows.
+    mutating func obstacle(to daemons: [DaemonPlan]) -> (Obstacle?, nodes: [String: Int]) {
+        for daemon in daemons where daemon.kind == .controller {
+            do throws(ClientError) {
+                _ = try ControllerClient(
+                    addresses: [daemon.address], identity: controllers.identity
+                ).call(
+                    API.ListControllers(), deadline: Deadline(seconds: 1))
+            } catch {
+                return (
+                    Obstacle(reason: error.message, daemon: daemon, isOfCluster: false), [:]
+                )
+            }
+        }
+        let status: APIReply<StatusView>
+        do throws(ClientError) {
+            status = try controllers.call(API.Status(), deadline: Deadline(seconds: 1))
+        } catch {
+            return (Obstacle(reason: error.message, daemon: controller), [:])
+        }
+        var ids: [String: Int] = [:]
+        var states: [String: String] = [:]
+        for node in status.nodes {
+            ids[node.name] = Int(node.id)
+            states[node.name] = node.state
+        }
+        for daemon in daemons where daemon.kind == .node {
+            if states[daemon.name] == nil, isSkipped(daemon.name) { continue }
+            let state = states[daemon.name] ?? "not registered"
+            // All but dead ones serve; on a busy machine every disk may answer late at first.
+            guard ["up", "spare", "ill", "maintenance", "draining"].contains(state) else {
+                return (
+                    Obstacle(
+                        reason: "\(daemon.name) is \(state)", daemon: daemon, isOfCluster: false),
+                    ids
+                )
+            }
+        }
+        let known = status.groups
+        guard known.count >= groups else {
+            let reason = "\(known.count) of \(groups) groups placed"
+            return (Obstacle(reason: reason, daemon: controller), ids)
+        }
+        for group in known
+        where group.leader.value == nil && group.served != true {
+            let member = group.replicas.first?.node
+            let daemon = all.first { $0.name == member } ?? controller
+            return (
+                Obstacle(
+                    reason: "group \(group.id) "
+                        + (group.leaderless == true ? "is not served" : "has no leader"),
+                    daemon: daemon), ids
+            )
+        }
+        for daemon in daemons where daemon.kind == .router {
+            let page = try? AdminPage.get(
+                "/readyz", from: daemon.admin, deadline: Deadline(seconds: 1))
+            guard page?.status == 200 else {
+                let reason = page?.body.split(separator: "\n").first.map(String.init) ?? "no answer"
+                return (
+                    Obstacle(
+                        reason: "\(daemon.name) is not ready: \(reason)", daemon: daemon,
+                        isOfCluster: false), ids
+                )
+            }
+        }
+        if isRising() {
+            return (
+                Obstacle(
+                    reason: "the cluster format version is not finalized yet", daemon: controller),
+                ids
+            )
+        }
+        for daemon in daemons where daemon.kind == .prometheus {
+            let page = try? AdminPage.get(
+                "/-/ready", from: daemon.admin, deadline: Deadline(seconds: 1))
+            guard page?.status == 200 else {
+                return (
+                    Obstacle(
+                        reason: "\(daemon.name) is not ready", daemon: daemon, isOfCluster: false),
+                    ids
+                )
+            }
+        }
+        return (nil, ids)
+    }
+
+    /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
+    private mutating func isSkipped(_ name: String) -> Bool {
+        guard let forgotten else { return false }
+        if forgotten.contains(name) { return true }
+        let log = try? controllers.call(
+            API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
+        let wasRemoved = log?.decisions.contains { entry in
+            entry.event.map { $0.type == "nodeRemoved" } ?? LegacyText.isNodeRemoval(entry.text)
+        }
+        guard wasRemoved == true else { return false }
+        self.forgotten?.insert(name)
+        return true
+    }
+
+    /// The first level has tables only. A new cluster leaves it by itself, a moment after all its daemons run.
+    private func isRising() -> Bool {
+        // A controller of the first release knows no levels.
+        guard
+            let upgrade = try? controllers.call(
+                API.UpgradeStatus(), deadline: Deadline(seconds: 1)),
+            upgrade.daemons.allSatisfy(\.up)
+        else { return false }
+        return switch upgrade.phase {
+        case "closing": true
+        case "waiting": upgrade.risesAt.value == nil
+        default: false
+        }
+    }
+
+    /// Whether a daemon does what it can without the others.
+    static func isAlive(_ daemon: DaemonPlan) -> Bool {
+        let page =
+            switch daemon.kind {
+            case .etcd: ("/health", daemon.address)
+            case .prometheus: ("/-/ready", daemon.admin)
+            case .controller, .node, .router: ("/livez", daemon.admin)
+            }
+        let answer = try? AdminPage.get(page.0, from: page.1, deadline: Deadline(seconds: 1))
+        return answer?.status == 200
+    }
+}

@@ -1,0 +1,124 @@
+// What `status` can say while no controller acts, or none is named: what the nodes themselves know.
+
+import HealthCore
+import KVBase
+import OperatorClient
+import ShardCore
+
+/// A status made of the nodes' own records. It has the shape of a controller's answer, without what
+/// only a controller knows.
+struct NodesStatus {
+    private let census: NodeCensus
+    private let verdict: String
+    /// Why no controller was asked.
+    private let reason: String
+
+    /// Nil when no node has answered.
+    init?(_ census: NodeCensus, _ verdict: String, reason: String) {
+        guard !census.holdings.isEmpty else { return nil }
+        (self.census, self.verdict, self.reason) = (census, verdict, reason)
+    }
+
+    func reply() throws(Failure) -> APIReply<StatusView> {
+        try failing { () throws(ClientError) in try APIReply(json) }
+    }
+
+    private var json: JSONValue {
+        let groups = self.groups
+        var findings = [reason + "; queried the nodes directly"]
+        findings += nodes.filter { inventory(of: $0.id) == nil }.map {
+            "\($0.name) does not respond"
+        }
+        findings += groups.filter { $0["leader"] == .null && $0["leaderless"] != true }.map {
+            "group \($0["id"].text) has no leader"
+        }
+        return [
+            "health": .string(HealthState.unknown.name),
+            "verdict": .string(verdict), "findings": .array(findings.map { .string($0) }),
+            "cluster": .string(hex(newest.cluster)),
+            "revision": .unsigned(newest.mapRevision.rawValue),
+            "controllers": [], "routers": [],
+            "nodes": .array(nodes.map(describe)), "groups": .array(groups),
+            "tables": .integer(Int64(newest.tables.count)),
+        ]
+    }
+
+    /// The inventory with the newest map.
+    private var newest: NodeHoldings {
+        census.holdings.max { $0.mapRevision < $1.mapRevision }!
+    }
+
+    private var nodes: [Node] { newest.nodes.sorted { $0.id < $1.id } }
+
+    private func inventory(of node: NodeID) -> NodeHoldings? {
+        census.holdings.first { $0.node.id == node }
+    }
+
+    private func describe(_ node: Node) -> JSONValue {
+        let inventory = inventory(of: node.id)
+        let state = inventory == nil ? "unreachable" : node.isSpare ? "spare" : "up"
+        return [
+            "name": .string(node.name), "id": .integer(Int64(node.id.rawValue)),
+            "state": .string(state), "zone": .string(node.zone),
+            "rpc": .string(node.rpcAddress), "admin": .string(node.adminAddress),
+            "replicas": Self.count(inventory?.replicas.count),
+            "leaders": Self.count(inventory?.replicas.count { $0.isServing }),
+        ]
+    }
+
+    private static func count(_ count: Int?) -> JSONValue {
+        count.map { .integer(Int64($0)) } ?? .null
+    }
+
+    /// Every group of which a replica answered, as its leader has it, or else the replica that has
+    /// applied most.
+    private var groups: [JSONValue] {
+        let replicas = census.holdings.flatMap { inventory in
+            inventory.replicas.map { (node: inventory.node, holding: $0) }
+        }
+        return Set(replicas.map(\.holding.group)).sorted().map { group in
+            let members = replicas.filter { $0.holding.group == group }
+            if members.contains(where: \.holding.isLeaderless) {
+                return Self.leaderless(group, members)
+            }
+            let leader = members.filter(\.holding.isServing).max {
+                $0.holding.term < $1.holding.term
+            }
+            let (_, view) = leader ?? members.max { $0.holding.applied < $1.holding.applied }!
+            let voters = view.voters.map { voter -> JSONValue in
+                let present = members.contains { $0.holding.replica == voter.replica }
+                let name = nodes.first { $0.id == voter.node }?.name
+                return [
+                    "node": .string(name ?? "node \(voter.node)"),
+                    "replica": .integer(Int64(voter.replica.rawValue)),
+                    "state": present ? "active" : "unreachable",
+                ]
+            }
+            return [
+                "id": .integer(Int64(group.rawValue)), "engine": .string("\(view.engine)"),
+                "state": leader == nil ? "unavailable" : "active",
+                "term": .unsigned(view.term.rawValue),
+                "leader": leader.map { .string($0.node.name) } ?? .null,
+                "replicas": .array(voters),
+            ]
+        }
+    }
+    /// Its replicas know nothing of each other, so there may be more than those that answer.
+    private static func leaderless(
+        _ group: GroupID, _ members: [(node: Node, holding: ReplicaHolding)]
+    ) -> JSONValue {
+        [
+            "id": .integer(Int64(group.rawValue)),
+            "engine": .string("\(members[0].holding.engine)"),
+            "state": "active", "term": 0, "leader": .null, "leaderless": true,
+            "replicas": .array(
+                members.map { node, holding in
+                    [
+                        "node": .string(node.name),
+                        "replica": .integer(Int64(holding.replica.rawValue)), "role": "owner",
+                        "state": "active",
+                    ]
+                }),
+        ]
+    }
+}

@@ -1,0 +1,253 @@
+// Formats nodes, groups, shards and tables as text.
+
+import HealthCore
+import OperatorClient
+import Quantities
+
+/// The sections of `kvctl status`.
+struct StatusReport {
+    let status: StatusView
+
+    init(_ status: StatusView) { self.status = status }
+
+    /// `degraded: group 2 has no leader; node-3 is down`.
+    func verdictLine(_ palette: Palette) -> String {
+        // Says more than "unknown": the nodes were asked, and they have no controller.
+        let health = status.verdict == "uncontrolled" ? nil : status.health
+        return Self.state(health, verdict: status.verdict, isWhole: status.isWhole, palette) + ": "
+            + facts
+    }
+
+    /// The first word of `status`, `health` and `doctor`. Older controllers send only a verdict.
+    static func state(_ health: String?, verdict: String, isWhole: Bool?, _ palette: Palette)
+        -> String
+    {
+        if let health { return palette.state(health.replacing("_", with: " ")) }
+        return palette.state(verdict)
+            + (verdict == "healthy" && isWhole == false ? ", with reduced redundancy" : "")
+    }
+
+    /// A failed rack causes thousands of findings.
+    private static let factsMax = 12
+
+    /// The reasons for the state.
+    var facts: String {
+        var facts = status.findings
+        if status.health != HealthState.healthy.name, let reason = status.summary,
+            !facts.contains(reason)
+        {
+            facts.insert(reason, at: 0)
+        }
+        guard !facts.isEmpty else { return summary }
+        return facts.prefix(Self.factsMax).joined(separator: "; ")
+            + (facts.count > Self.factsMax
+                ? "; and \(facts.count - Self.factsMax) more: kvctl doctor" : "")
+    }
+
+    /// What leaves the verdict as it is.
+    var notices: [String] { status.notices }
+
+    /// `4 nodes (1 spare), 2 groups, 3 tables`.
+    var summary: String {
+        let nodes = status.nodes
+        let spares = nodes.count { $0.state == "spare" && $0.weight > 0 }
+        let spareText = spares > 0 ? " (\(Quantity.of(spares, "spare")))" : ""
+        return Quantity.of(nodes.count, "node") + spareText + ", "
+            + Quantity.of(status.groups.count, "group") + ", "
+            + Quantity.of(status.tables, "table")
+    }
+
+    func controllers(_ palette: Palette) -> [String] {
+        Self.controllers(status.controllers, palette)
+    }
+
+    static func controllers(_ controllers: [ControllerView], _ palette: Palette) -> [String] {
+        var table = TextTable([
+            .text("CONTROLLER"), .text("ROLE"), .text("ACTIVE"), .number("TERM"),
+            .text("REACHABLE"), .number("LAG"), .text("STATE"), .text("RPC"), .text("ADMIN"),
+        ])
+        for controller in controllers {
+            let isReachable = controller.reachable
+            let term = controller.term
+            table.add(
+                [
+                    controller.name, controller.role, controller.acting ? "yes" : "no",
+                    term > 0 ? "\(term)" : "-", isReachable ? "yes" : palette.bad("no"),
+                    Quantity.count(controller.lag), palette.state(controller.state),
+                    controller.rpc, controller.admin,
+                ])
+        }
+        return table.lines(palette)
+    }
+
+    func routers(_ palette: Palette) -> [String] {
+        var table = TextTable([
+            .text("ROUTER"), .text("REDIS PROTOCOL"), .text("ADMIN"), .text("STATE"),
+            .text("SINCE"), .text("VERSION"),
+        ])
+        guard let members = status.routerMembers else {
+            for router in status.routers {
+                table.add([router.name, router.resp, router.admin, palette.state("up"), "-", "-"])
+            }
+            return table.lines(palette)
+        }
+        for router in members {
+            table.add([
+                router.name, router.resp, router.admin, palette.state(router.state),
+                OperationReport.time(router.since), router.version.isEmpty ? "-" : router.version,
+            ])
+        }
+        return table.lines(palette)
+    }
+
+    func nodes(_ palette: Palette) -> [String] { Self.nodes(status.nodes, palette) }
+
+    static func nodes(_ nodes: [NodeView], _ palette: Palette) -> [String] {
+        // Weights are shown where there are any to compare.
+        let hasWeights = Set(nodes.map(\.weight)).count > 1
+        var table = TextTable(
+            [.text("NODE"), .number("ID"), .text("STATE"), .text("ZONE")]
+                + (hasWeights ? [.number("WEIGHT")] : []) + [
+                    .number("REPLICAS"), .number("LEADERS"), .number("HEARTBEAT"),
+                    .number("DATA"), .number("DISK FREE"), .text("RPC"), .text("ADMIN"),
+                ])
+        let nodes = nodes.sorted {
+            // node-2 before node-10.
+            let (left, right) = ($0.name, $1.name)
+            return (left.utf8.count, left) < (right.utf8.count, right)
+        }
+        for node in nodes {
+            let disks = node.disks
+            let bad = disks.map(\.state).filter { $0 != "healthy" }
+            let state = palette.state(node.displayedState)
+            let until = node.maintenanceUntil.map { " until " + OperationReport.time($0) }
+            let probation =
+                node.probationUntil.map { " (probation until \(OperationReport.time($0)))" }
+                ?? ""
+            table.add(
+                [
+                    node.name, "\(node.id)",
+                    "\(state)\(until ?? "")\(probation)"
+                        + (bad.isEmpty ? "" : " (disk \(bad.joined(separator: ",")))"),
+                    node.zone.isEmpty ? "-" : node.zone,
+                ] + (hasWeights ? ["\(node.weight)"] : []) + [
+                    node.replicas?.description ?? "-", node.leaders?.description ?? "-",
+                    Quantity.milliseconds(node.heartbeatAgeMillis),
+                    Quantity.bytes(Self.sum(\.dataBytes, disks)),
+                    Quantity.bytes(Self.sum(\.freeBytes, Self.fileSystems(of: disks))),
+                    node.rpc, node.admin,
+                ])
+        }
+        return table.lines(palette)
+    }
+
+    func groups(_ palette: Palette) -> [String] { Self.groups(status.groups, palette) }
+
+    static func groups(_ groups: [GroupView], _ palette: Palette) -> [String] {
+        var table = TextTable([
+            .number("GROUP"), .text("ENGINE"), .text("STATE"), .number("TERM"),
+            .number("READS/S"), .number("WRITES/S"), .text("LEADER"), .text("REPLICAS"),
+        ])
+        func isMember(_ replica: ReplicaView) -> Bool {
+            !["learner", "substitute"].contains(replica.role)
+        }
+        for group in groups {
+            let replicas = group.replicas.map { replica in
+                let state = replica.state
+                let lag = replica.lag
+                return replica.node
+                    + (isMember(replica) ? "" : " (\(replica.role))")
+                    + (state == "active" ? "" : " (\(palette.state(state)))")
+                    + (lag > 0 ? " (\(Quantity.count(lag)) behind)" : "")
+            }
+            let count = group.replicas.count(where: isMember)
+            let lacking = group.replicasWanted - count
+            let rest = lacking > 0 ? [palette.bad("\(lacking) missing")] : []
+            table.add(
+                [
+                    "\(group.id)", group.engine, palette.state(group.state),
+                    "\(group.term)", Quantity.count(group.reads),
+                    Quantity.count(group.writes),
+                    group.leader.value
+                        ?? (group.leaderless == true && group.served != false
+                            ? "-" : palette.bad("none")),
+                    (replicas + rest).joined(separator: ", "),
+                ])
+        }
+        return table.lines(palette)
+    }
+
+    static func shards(_ shards: [ShardView], _ palette: Palette) -> [String] {
+        var table = TextTable([
+            .number("SHARD"), .text("TABLE"), .key("FROM"), .key("TO"), .number("GROUP"),
+            .text("STATE"), .number("EPOCH"), .number("RECORDS"), .number("SIZE"),
+            .number("READS/S"), .number("WRITES/S"),
+        ])
+        for shard in shards {
+            let start = shard.start
+            table.add(
+                [
+                    "\(shard.id)", shard.table, start.isEmpty ? "(first)" : start,
+                    shard.end.value ?? "(last)", "\(shard.group)",
+                    palette.state(shard.state), "\(shard.epoch)",
+                    Quantity.count(shard.records.value), Quantity.bytes(shard.bytes.value),
+                    Quantity.count(shard.reads), Quantity.count(shard.writes),
+                ])
+        }
+        return table.lines(palette)
+    }
+
+    static func tables(_ tables: [TableView], _ palette: Palette) -> [String] {
+        var table = TextTable([
+            .text("TABLE"), .text("PARTITION"), .text("ENGINE"), .number("REPLICAS"),
+            .number("SHARDS"), .text("GROUPS"), .number("RECORDS"), .number("SIZE"),
+            .number("OPS/S"), .text("STATE"),
+        ])
+        for entry in tables {
+            let ranges = entry.virtualRanges.map { " \($0)" } ?? ""
+            table.add(
+                [
+                    entry.name, entry.partitioning + ranges, entry.engine,
+                    "\(entry.replicas)" + acks(of: entry) + terms(of: entry),
+                    "\(entry.shards.count)",
+                    entry.groups.map(\.description).joined(separator: ","),
+                    Quantity.count(entry.records), Quantity.bytes(entry.bytes),
+                    LoadReport.operations(entry.reads, entry.writes), entry.state,
+                ])
+        }
+        return table.lines(palette)
+    }
+
+    /// Empty for the default, `majority`.
+    private static func acks(of table: TableView) -> String {
+        table.acks.isEmpty || table.acks == "majority" ? "" : ", acks \(table.acks)"
+    }
+
+    /// Empty unless it is a quorum table.
+    private static func terms(of table: TableView) -> String {
+        guard let terms = table.quorum else { return "" }
+        return ", write \(terms.write), read \(terms.read)"
+            + (terms.conflicts == "keep" ? ", keeps conflicts" : "")
+            + (terms.sloppy ? ", sloppy" : "")
+            + (terms.weak ? ", weak" : "")
+    }
+
+    /// One disk of each file system: directories that share one share what is free of it.
+    private static func fileSystems(of disks: [DiskView]) -> [DiskView] {
+        var seen: Set<UInt64> = []
+        return disks.filter { disk in
+            disk.fileSystem == 0 || seen.insert(disk.fileSystem).inserted
+        }
+    }
+
+    /// The sum of a field over disks; nil if there are none. Some network file systems say that
+    /// they have all the bytes that a number can count.
+    private static func sum(_ field: (DiskView) -> UInt64, _ disks: [DiskView]) -> Int? {
+        let values = disks.compactMap { Int(exactly: field($0)) }
+        guard !values.isEmpty else { return nil }
+        return values.reduce(0) { sum, value in
+            let (total, overflows) = sum.addingReportingOverflow(value)
+            return overflows ? .max : total
+        }
+    }
+}

@@ -1,0 +1,46 @@
+// Commands on tables, for a hash of database 0 that has pages.
+//
+// Release 0.3 converted such a hash to a table, so scripts may name it as one. Controllers do not know it; routers do.
+
+import KVBase
+import OperatorClient
+import ShardCore
+
+/// Retries a command that found no table, if the name belongs to a hash with pages.
+enum PagedHashFallback {
+    /// Runs `forTable`, and `forHash` instead of failing if `name` is not a table but a hash with pages.
+    static func onTable(
+        _ name: String?, _ invocation: Invocation, _ forTable: () throws(Failure) -> ExitCode,
+        orHash forHash: () throws(Failure) -> ExitCode
+    ) throws(Failure) -> ExitCode {
+        do {
+            return try forTable()
+        } catch {
+            guard error.isMissingTable, let name, (try? isPagedHash(name, invocation)) == true
+            else { throw error }
+        }
+        return try forHash()
+    }
+
+    /// For a report, which shows the table that stores a hash with pages.
+    static func report(
+        on name: String?, _ invocation: Invocation, _ show: (String?) throws(Failure) -> ExitCode
+    ) throws(Failure) -> ExitCode {
+        try onTable(name, invocation) { () throws(Failure) in
+            try show(name)
+        } orHash: { () throws(Failure) in
+            Terminal.say(
+                "kvctl: '\(name ?? "")' is a hash in \(Table.ofNames); showing that whole table")
+            return try show(Table.ofNames)
+        }
+    }
+
+    private static func isPagedHash(_ name: String, _ invocation: Invocation) throws(Failure)
+        -> Bool
+    {
+        let cluster = try Cluster(invocation)
+        return try TableDescription(
+            of: Bytes(name.utf8), at: cluster.router(), deadline: cluster.deadline,
+            includesHashes: true)?.isPagedHash == true
+    }
+}

@@ -1,0 +1,66 @@
+// `help`: the commands with their arguments and flags, for people and for programs.
+
+import AdminAPI
+import OperatorClient
+
+/// Prints the help, as text or as a JSON description of all commands.
+enum HelpCommand {
+    static let command = Command(
+        path: ["help"], summary: "list commands, or show the help of one",
+        details:
+            "With -o json, prints every command with its arguments, flags and examples, including former names.",
+        positionals: [
+            Positional(name: "NOUN", isRequired: false),
+            Positional(name: "VERB", isRequired: false),
+        ],
+        flags: [.toggle("all", "list every command, the global flags and the exit codes")],
+        examples: ["help", "help --all", "help table create", "help -o json"],
+        run: { (invocation) throws(Failure) in
+            let (words, all) = (invocation.positionals, CommandCatalog.all)
+            let found = all.filter { $0.path.starts(with: words) }
+            guard !found.isEmpty else { throw CommandHints.unknown(words, among: all) }
+            if invocation.wantsJSON {
+                let json: JSONValue = [
+                    "commands": .array(found.map(\.json)),
+                    "flags": .array(Command.globalFlags.map(\.json)),
+                ]
+                Terminal.data(json.encoded(pretty: true))
+            } else if !words.isEmpty {
+                Terminal.data(HelpText.page(words))
+            } else {
+                Terminal.data(invocation.has("all") ? HelpText.fullList(all) : HelpText.overview)
+            }
+            return .ok
+        })
+}
+
+extension Command {
+    fileprivate var json: JSONValue {
+        let otherNames = aliases + Spellings.formerSpellings(of: currentName).filter { $0 != name }
+        return [
+            "name": .string(name), "summary": .string(summary),
+            "aliases": .array(otherNames.map { .string($0) }),
+            "replacedBy": replacedBy == nil ? .null : .string(currentWords.joined(separator: " ")),
+            "arguments": .array(
+                positionals.map { argument in
+                    [
+                        "name": .string(argument.name), "isRequired": .bool(argument.isRequired),
+                        "kind": .string(argument.kind.rawValue),
+                        "isRepeated": .bool(argument.isRepeated),
+                    ]
+                }),
+            "flags": .array(flags.map(\.json)), "examples": .array(examples.map { .string($0) }),
+        ]
+    }
+}
+
+extension Flag {
+    fileprivate var json: JSONValue {
+        [
+            "name": .string(name), "short": short.map { .string(String($0)) } ?? .null,
+            "value": value.map { .string($0) } ?? .null,
+            "choices": .array(choices.map { .string($0) }), "summary": .string(help),
+            "replacedBy": replacedBy.map { .string($0) } ?? .null,
+        ]
+    }
+}

@@ -1,0 +1,406 @@
+// Writes keys to the live keyspace through a router, with the caller's permissions.
+
+import KVBase
+import RESP
+import RecordFiles
+import ShardCore
+
+/// Batches keys into transactions. A hash that needs several steps has `KeyWrites.marker` until the last one, and
+/// any other large collection is a `StagedCollection`.
+final class KeyLoader {
+    struct Counts {
+        var created = 0
+        var replaced = 0
+        /// Existing keys that were left unchanged.
+        var kept = 0
+        var keptNames = KeyFindings()
+        var expired = 0
+        /// The number of expired fields in the hashes that were written.
+        var expiredFields = 0
+    }
+
+    private struct Write {
+        var entry: KeyEntry
+        var transactions: [[[Bytes]]]
+        var expiredFields: Int
+
+        var isTable: Bool { entry.content.isTable }
+        var isString: Bool { entry.content.type == .string }
+        var isStaged: Bool { transactions.isEmpty }
+        var isAtomic: Bool { transactions.count == 1 && !isTable && !entry.hasMore }
+    }
+
+    private enum Action {
+        case keep, create, replace
+        /// Replace the fields of a live table. Tables are never dropped.
+        case refill
+        /// The key has expired.
+        case skip
+    }
+
+    /// A batch stays well within the limits of a transaction.
+    private static let batchKeysMax = 128
+    private static let batchCommandsMax = 2_048
+    private static let batchBytesMax = 1 << 20
+    private static let batchElementsMax = 2 * CollectionWrites.chunkElementsMax
+    private static let attemptsMax = 10
+    /// The controller's limit for conversions of hashes.
+    private static let tablesMax = Limits.tablesMax / 2
+
+    private(set) var counts = Counts()
+    /// The hash that is partly written.
+    private(set) var unfinished: Bytes?
+
+    private let connection: KeyspaceConnection
+    private let prefix: Bytes
+    private let replaces: Bool
+    private let isDryRun: Bool
+    private let isSharded: Bool
+    /// Unix milliseconds. A key that expires later than this but before it is written is deleted by that write.
+    private var now: UInt64
+    private var batch: [Write] = []
+    private var batchKeys: Set<Bytes> = []
+    private var (batchCommands, batchBytes, batchElements) = (0, 0, 0)
+    /// For the key that the next entry continues.
+    private var openAction: Action?
+    private var staged: StagedCollection?
+    /// The tables that the caller can see, and those that this run adds.
+    private var tableCount: Int?
+
+    init(
+        _ connection: KeyspaceConnection, prefix: Bytes, replaces: Bool, isDryRun: Bool
+    ) throws(Failure) {
+        self.connection = connection
+        self.prefix = prefix
+        self.replaces = replaces
+        self.isDryRun = isDryRun
+        isSharded = try connection.isSharded()
+        now = try connection.time()
+    }
+
+    func add(_ source: KeyEntry) throws(Failure) {
+        let left =
+            openAction == nil ? source.unexpired(at: now) : source.withoutFields(expiredAt: now)
+        guard var entry = left, openAction != .skip else {
+            return count(Write(entry: source, transactions: [], expiredFields: 0), .skip)
+        }
+        entry.key = prefix + entry.key
+        let write = Write(
+            entry: entry, transactions: openAction == nil ? KeyWrites.transactions(for: entry) : [],
+            expiredFields: source.fields.count - entry.fields.count)
+        try validate(write)
+        if let openAction {
+            return try entry.content.isCollection
+                ? stage(write, openAction) : fill(write, openAction)
+        }
+        let commands = write.transactions.first ?? []
+        let bytes = entry.byteCount + commands.count * entry.key.count
+        let elements = entry.content.isCollection ? entry.content.count : 0
+        if !write.isAtomic || batchKeys.contains(entry.key) || batch.count >= Self.batchKeysMax
+            || batchCommands + commands.count > Self.batchCommandsMax
+            || batchBytes + bytes > Self.batchBytesMax
+            || batchElements + elements > Self.batchElementsMax
+        {
+            try flush()
+        }
+        batch.append(write)
+        batchKeys.insert(entry.key)
+        batchCommands += commands.count
+        batchBytes += bytes
+        batchElements += elements
+        if !write.isAtomic { try flush() }
+    }
+
+    /// Forgets the key whose remaining parts will not come.
+    func withdraw() {
+        precondition(isDryRun, "internal error: a key was withdrawn after a write")
+        openAction = nil
+    }
+
+    func flush() throws(Failure) {
+        guard !batch.isEmpty else { return }
+        if isSharded, !isDryRun { try applyEach(batch) } else { try apply(batch, attempt: 1) }
+        (batch, batchKeys, batchCommands, batchBytes, batchElements) = ([], [], 0, 0, 0)
+        now = try connection.time()
+    }
+
+    private func validate(_ write: Write) throws(Failure) {
+        let key = write.entry.key
+        guard key.count <= Limits.keyBytesMax else {
+            throw Failure(key: key, "with the prefix, it exceeds \(Limits.keyBytesMax) bytes")
+        }
+        guard !key.withUnsafeBytes(ReservedKey.isReserved) else {
+            throw Failure(key: key, DatabaseError.reservedKey.message)
+        }
+        let type = write.entry.content.type
+        guard try connection.supports(type) else {
+            throw Failure(
+                key: key, "the routers do not support the type \(type.rawValue); upgrade them")
+        }
+        // Otherwise, a hash without a TTL in database 0 becomes a table as it grows.
+        if ElementLimits.exceedsRecord(write.entry), try !connection.hasLargeHashes(),
+            !connection.database.hasTables || write.entry.expires != nil
+                || !key.withUnsafeBytes(Limits.isValidTableName)
+        {
+            throw Failure(
+                key: key,
+                "the routers limit such a hash to \(Limits.valueBytesMax) bytes; upgrade them")
+        }
+        // A hash that fits one record stays inline if a field is too large for a page.
+        if case .hash = write.entry.content,
+            write.entry.hasMore || ElementLimits.exceedsRecord(write.entry),
+            let excess = try connection.pageLimit(exceededBy: write.entry.content)
+        {
+            throw Failure(
+                key: key,
+                "it has \(excess), the limit at the cluster's format version; see kvctl upgrade status"
+            )
+        }
+        guard !write.isTable || connection.database.hasTables else {
+            throw Failure(
+                key: key,
+                "it is a table, and tables exist only in database 0; leave it out with --match")
+        }
+        guard !write.isTable || key.withUnsafeBytes(Limits.isValidTableName) else {
+            throw Failure(
+                key: key,
+                "a table needs a name of 1 to 128 printable ASCII characters, without spaces or a leading _"
+            )
+        }
+        guard !write.entry.fields.contains(where: { $0.name == KeyWrites.marker }) else {
+            throw Failure(
+                key: key,
+                "the source has an unfinished import of this hash; use another export or point in time"
+            )
+        }
+    }
+
+    private func actions(for writes: [Write]) throws(Failure) -> [Action] {
+        let keys = writes.map(\.entry.key)
+        // One command for the common case. In a cluster without `_keys`, each one waits for a controller.
+        if keys.count > 1, try connection.replies(to: [redis("EXISTS") + keys]) == [.integer(0)] {
+            return writes.map { _ in .create }
+        }
+        let kinds = try connection.kinds(of: keys)
+        var actions: [Action] = kinds.map { $0 == .missing ? .create : replaces ? .replace : .keep }
+        let hashes = kinds.indices.filter {
+            actions[$0] == .keep && (kinds[$0] == .table || kinds[$0] == .value(.hash))
+        }
+        let markers = try connection.replies(
+            to: hashes.map { redis("HEXISTS") + [keys[$0], KeyWrites.marker] })
+        for (index, reply) in zip(hashes, markers) where reply == .integer(1) {
+            actions[index] = .replace
+        }
+        for index in kinds.indices where kinds[index] == .table && actions[index] == .replace {
+            try checkRefill(with: writes[index].entry)
+            actions[index] = .refill
+        }
+        return actions
+    }
+
+    private func checkRefill(with entry: KeyEntry) throws(Failure) {
+        func refusal(_ problem: String) -> Failure {
+            Failure(key: entry.key, "it is now a table\(problem); drop it first, or use --prefix")
+        }
+        guard entry.content.type == .hash else {
+            throw refusal(", which a \(entry.content.type.rawValue) cannot replace")
+        }
+        guard entry.expires == nil else { throw refusal(", which cannot have a TTL") }
+        guard try connection.describe(table: entry.key)?.hasOptions != true else {
+            throw refusal(" with options")
+        }
+    }
+
+    /// Refuses before the live key is deleted, and in a dry run.
+    private func reserveTable(for key: Bytes) throws(Failure) {
+        if tableCount == nil {
+            let names = try connection.run([redis("KV.TABLES")], on: key)[0].elements ?? []
+            // KV.TABLES omits `_keys`.
+            tableCount = names.count + 1
+        }
+        guard let count = tableCount, count < Self.tablesMax else {
+            throw Failure(
+                key: key,
+                "hashes become tables only while there are fewer than \(Self.tablesMax) tables; drop some first"
+            )
+        }
+        tableCount = count + 1
+    }
+
+    /// In a sharded database, a batch cannot be one transaction. Strings need none, and are pipelined.
+    private func applyEach(_ writes: [Write]) throws(Failure) {
+        let strings = writes.filter(\.isString)
+        let replies = try connection.replies(
+            to: strings.map { $0.transactions[0][0] + redis("NX") })
+        var existing: [Write] = []
+        for (write, reply) in zip(strings, replies) {
+            if case .error(let message) = reply { throw Failure(key: write.entry.key, message) }
+            if reply != .null {
+                count(write, .create)
+            } else if replaces {
+                existing.append(write)
+            } else {
+                count(write, .keep)
+            }
+        }
+        for (write, reply) in zip(
+            existing, try connection.replies(to: existing.map { $0.transactions[0][0] }))
+        {
+            if case .error(let message) = reply { throw Failure(key: write.entry.key, message) }
+            count(write, .replace)
+        }
+        for write in writes where !write.isString { try apply([write], attempt: 1) }
+    }
+
+    private func apply(_ writes: [Write], attempt: Int) throws(Failure) {
+        let planned = Array(zip(writes, try actions(for: writes)))
+        let committed = planned.filter { !$0.0.isStaged && ($0.1 == .create || $0.1 == .replace) }
+        for (write, _) in committed where write.isTable && attempt == 1 {
+            try reserveTable(for: write.entry.key)
+        }
+        var outcome = KeyspaceConnection.Commit.done
+        if isDryRun {
+            let written = planned.filter { $0.1 != .keep }.map(\.0)
+            let temporary = written.filter(\.isStaged).map {
+                StagedCollection.stagingKey(for: $0.entry.key, isSharded: isSharded)
+            }
+            try connection.checkWritePermission(on: written.map(\.entry.key) + temporary)
+        } else if !committed.isEmpty {
+            outcome = try connection.commit(
+                committed.flatMap { $0.0.transactions[0] },
+                ifMissing: replaces ? [] : committed.filter { $0.1 == .create }.map(\.0.entry.key))
+        }
+        switch outcome {
+        case .done:
+            for (write, action) in planned { try complete(write, action) }
+        case _ where writes.count > 1:
+            // The keys are in different groups, or one of them is at fault.
+            try apply(Array(writes[..<(writes.count / 2)]), attempt: 1)
+            try apply(Array(writes[(writes.count / 2)...]), attempt: 1)
+        case _ where attempt < Self.attemptsMax: try apply(writes, attempt: attempt + 1)
+        case .conflict:
+            throw Failure(key: writes[0].entry.key, "other clients keep creating and deleting it")
+        case .refused(let message): throw Failure(key: writes[0].entry.key, message)
+        }
+    }
+
+    /// Does what remains after the batch's transaction.
+    private func complete(_ write: Write, _ action: Action) throws(Failure) {
+        let (key, writes) = (write.entry.key, action != .keep && !isDryRun)
+        if write.isStaged { return try stage(write, action) }
+        if write.isTable || action == .refill {
+            if writes { try prepareTable(key, clears: action == .refill) }
+            return try fill(write, action)
+        }
+        if write.entry.hasMore { return try fill(write, action) }
+        if writes { try commit(write.transactions.dropFirst(), on: key) }
+        count(write, action)
+    }
+
+    private func commit(_ steps: some Sequence<[[Bytes]]>, on key: Bytes) throws(Failure) {
+        for step in steps {
+            unfinished = key
+            switch try connection.commit(step) {
+            case .done: break
+            case .conflict: throw Failure(unexpectedReplyTo: "EXEC")
+            case .refused(let message): throw Failure(key: key, message)
+            }
+        }
+    }
+
+    /// Writes one part of a large collection.
+    private func stage(_ write: Write, _ action: Action) throws(Failure) {
+        guard action != .keep, !isDryRun else { return count(write, action) }
+        var collection =
+            staged.take() ?? StagedCollection(write.entry, isSharded: isSharded, connection)
+        try collection.append(write.entry)
+        guard !write.entry.hasMore else {
+            staged = collection
+            return count(write, action)
+        }
+        switch try collection.publish(expires: write.entry.expires, replaces: replaces) {
+        case .written: count(write, action)
+        case .kept: count(write, .keep)
+        case .expired: count(write, .skip)
+        }
+    }
+
+    private func prepareTable(_ key: Bytes, clears: Bool) throws(Failure) {
+        unfinished = key
+        // KV.PUT also converts an inline hash, which needs no permission to create tables.
+        try connection.run([redis("KV.PUT") + [key, KeyWrites.marker, []]], on: key)
+        guard clears else { return }
+        let signals = SignalWatch()
+        var cursor: Bytes?
+        repeat {
+            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            let names = try connection.list(table: key, cursor: &cursor).map(\.name)
+                .filter { $0 != KeyWrites.marker }
+            try checkMarker(of: key)
+            if !names.isEmpty { try connection.run([redis("HDEL") + [key] + names], on: key) }
+        } while cursor != nil
+    }
+
+    /// Writes one part of a table or hash that has the marker.
+    private func fill(_ write: Write, _ action: Action) throws(Failure) {
+        guard action != .keep, !isDryRun else { return count(write, action) }
+        let (entry, key) = (write.entry, write.entry.key)
+        unfinished = key
+        do throws(Failure) {
+            try checkMarker(of: key)
+            if entry.expires == nil {
+                // Not in a transaction: it may be a table, or become one, with shards in several groups.
+                try connection.run(KeyWrites.commands(setting: entry.fields, of: key), on: key)
+            } else {
+                try commit(KeyWrites.transactions(adding: entry), on: key)
+            }
+            if !entry.hasMore { try unmark(key) }
+        } catch {
+            // The marker expires with the hash.
+            guard error.code == .refused, let expires = entry.expires,
+                try expires <= connection.time()
+            else { throw error }
+            return count(write, .skip)
+        }
+        count(write, action)
+    }
+
+    private func unmark(_ key: Bytes) throws(Failure) {
+        // The reply to HDEL would not tell, because it may be a retry.
+        try checkMarker(of: key)
+        try connection.run([redis("HDEL") + [key, KeyWrites.marker]], on: key)
+    }
+
+    /// Commands address a table by name, and a drop or swap gives that to another one.
+    private func checkMarker(of key: Bytes) throws(Failure) {
+        let found = try connection.run([redis("HEXISTS") + [key, KeyWrites.marker]], on: key)
+        guard found == [.integer(1)] else {
+            throw Failure(
+                key: key,
+                "another client deleted or replaced it while it was written; retry with --replace")
+        }
+    }
+
+    private func count(_ write: Write, _ action: Action) {
+        if action != .keep { counts.expiredFields += write.expiredFields }
+        openAction = write.entry.hasMore ? action : nil
+        guard !write.entry.hasMore else { return }
+        unfinished = nil
+        switch action {
+        case .skip: counts.expired += 1
+        case .keep:
+            counts.kept += 1
+            // A flush leaves tables in place, so undoing one should rarely replace them.
+            let (code, text) =
+                write.isTable
+                ? (
+                    "table",
+                    "live tables, which no flush deletes; --replace would discard their later changes"
+                )
+                : ("key", "existing keys, which --replace overwrites")
+            counts.keptNames.add(write.entry.key, code, text)
+        case .create: counts.created += 1
+        case .replace, .refill: counts.replaced += 1
+        }
+    }
+}

@@ -1,0 +1,201 @@
+// Pipelines and transactions on Redis keys, with retries.
+
+import KVBase
+import OperatorClient
+import RESP
+import RecordFiles
+import ShardCore
+
+final class KeyspaceConnection: KeyServer {
+    enum Commit {
+        case done
+        /// A key that had to be missing exists, or may have existed meanwhile.
+        case conflict
+        case refused(String)
+    }
+
+    let database: DatabaseID
+    private let cluster: Cluster
+    private let session: RouterSession
+    private let signals = SignalWatch()
+    /// Between the steps of a transaction. A refusal discards its watches, so each step must wait out the quota debt
+    /// of the previous one.
+    private var quotaPauseMilliseconds = 0
+    private var knownCommands: Set<String>?
+
+    init(_ cluster: Cluster, _ database: DatabaseID) throws(Failure) {
+        self.database = database
+        self.cluster = cluster
+        session = RouterSession(cluster) { () throws(Failure) in
+            let router = try cluster.router()
+            // Also logs in, which a pipeline does not.
+            try cluster.call(redis("SELECT", "\(database)"), at: router)
+            return router
+        }
+        try session.reach()
+    }
+
+    // MARK: Pipelines
+
+    func replies(to commands: [[Bytes]]) throws(Failure) -> [RESPReply] {
+        var replies = [RESPReply](repeating: .null, count: commands.count)
+        var pending = Array(commands.indices)
+        guard !pending.isEmpty else { return [] }
+        try session.call { (router) throws(ClientError) in
+            let results = try session.exchange(pending.map { commands[$0] }, router)
+            var transient: ClientError?
+            for (index, result) in zip(Swift.exchange(&pending, with: []), results) {
+                do throws(ClientError) {
+                    replies[index] = try result.get()
+                } catch {
+                    transient = error
+                    pending.append(index)
+                }
+            }
+            if let transient { throw transient }
+        }
+        return replies
+    }
+
+    // MARK: Transactions
+
+    /// Runs idempotent commands atomically, unless one of `missing` exists.
+    func commit(_ commands: [[Bytes]], ifMissing missing: [Bytes] = []) throws(Failure) -> Commit {
+        let outcome = try session.call { (router) throws(ClientError) -> Commit? in
+            var start = [redis("UNWATCH")]
+            if !missing.isEmpty {
+                start.append(redis("WATCH") + missing)
+                if let refusal = Self.refusal(in: try session.sequence(start, router)) {
+                    return refusal
+                }
+                start = []
+            }
+            do throws(ClientError) {
+                if !missing.isEmpty {
+                    guard pause() else { return nil }
+                    let found = try session.sequence([redis("EXISTS") + missing], router)
+                    guard found == [.integer(0)] else {
+                        return Self.refusal(in: found) ?? .conflict
+                    }
+                    guard pause() else { return nil }
+                }
+                start += [redis("MULTI")] + commands + [redis("EXEC")]
+                let replies = try session.sequence(start, router)
+                let results = replies.last?.elements
+                return Self.refusal(in: replies + (results ?? []))
+                    ?? (results == nil ? .conflict : .done)
+            } catch {
+                // The smallest quota admits one key per second.
+                let longest = 1_000 * (missing.count + 1)
+                if error.isOverQuota {
+                    quotaPauseMilliseconds = min(2 * quotaPauseMilliseconds + 50, longest)
+                }
+                throw error
+            }
+        }
+        guard let outcome else { throw Failure(.interrupted, "stopped") }
+        quotaPauseMilliseconds = quotaPauseMilliseconds * 7 / 8
+        return outcome
+    }
+
+    /// False after Ctrl-C.
+    private func pause() -> Bool { !signals.waitForStop(milliseconds: quotaPauseMilliseconds) }
+
+    private static func refusal(in replies: [RESPReply]) -> Commit? {
+        for case .error(let message) in replies { return .refused(message) }
+        return nil
+    }
+
+    /// Throws if the user may not write one of `keys`.
+    func checkWritePermission(on keys: [Bytes]) throws(Failure) {
+        let replies = try session.queueAndDiscard(keys.map { redis("SET") + [$0, []] })
+        for case (let key, .error(let message)) in zip(keys, replies) {
+            throw Failure(key: key, message)
+        }
+    }
+
+    // MARK: Queries
+
+    /// In lowercase, with subcommands as `client|list`.
+    func commandNames() throws(Failure) -> Set<String> {
+        if let knownCommands { return knownCommands }
+        guard let names = try replies(to: [redis("COMMAND", "LIST")])[0].elements else {
+            throw Failure(unexpectedReplyTo: "COMMAND LIST")
+        }
+        let known = Set(names.compactMap { $0.text?.lowercased() })
+        knownCommands = known
+        return known
+    }
+
+    /// Routers of earlier releases have only strings and hashes.
+    func supports(_ type: KeyType) throws(Failure) -> Bool {
+        if type == .string || type == .hash { return true }
+        return try commandNames().contains(CollectionWrites.commandName(for: type))
+    }
+
+    /// Hashes beyond one record came with the other collections.
+    func hasLargeHashes() throws(Failure) -> Bool { try supports(.list) }
+
+    /// Whether the cluster has format version 7, from which routers list XINFO.
+    func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
+
+    /// The limit of pages that a field of `hash` exceeds, as a noun phrase; nil if the hash may be stored otherwise.
+    func pageLimit(exceededBy hash: KeyEntry.Content) throws(Failure) -> String? {
+        guard ElementLimits.excess(in: hash, allowsLargeFields: false) != nil else { return nil }
+        let allowsLargeFields = try hasLargeFields()
+        if database.hasTables {
+            // From format version 7, pages hold every value. The names of fields may be longer in a table.
+            guard !allowsLargeFields else { return nil }
+            // Pages came with the other databases.
+            let databases = try replies(to: [redis("CONFIG", "GET", "databases")])[0]
+            guard databases.member("databases")?.text ?? "1" != "1" else { return nil }
+        }
+        return ElementLimits.excess(in: hash, allowsLargeFields: allowsLargeFields)
+    }
+
+    func isSharded() throws(Failure) -> Bool {
+        guard database != .zero else { return false }
+        let lines = try replies(to: [redis("INFO", "keyspace")])[0].text?.split(
+            whereSeparator: \.isNewline)
+        return lines?.contains { $0.hasPrefix("database_\(database):sharded=1") } == true
+    }
+
+    func kinds(of keys: [Bytes]) throws(Failure) -> [KeyKind] {
+        var kinds = try types(of: keys)
+        guard database.hasTables else { return kinds }
+        let hashes = kinds.indices.filter { kinds[$0] == .value(.hash) }
+        let command = redis("OBJECT", "ENCODING")
+        for (index, reply) in zip(hashes, try replies(to: hashes.map { command + [keys[$0]] })) {
+            if case .error(let message) = reply { throw Failure(key: keys[index], message) }
+            // A hash with pages has the same encoding.
+            if reply.text == "hashtable", keys[index].withUnsafeBytes(Limits.isValidTableName),
+                try describe(table: keys[index]) != nil
+            {
+                kinds[index] = .table
+            }
+        }
+        return kinds
+    }
+
+    /// Nil if there is no such table.
+    func describe(table: Bytes) throws(Failure) -> TableDescription? {
+        let reply = try replies(to: [redis("KV.DESCRIBE") + [table]])[0]
+        if case .error(let message) = reply {
+            guard LegacyText.isMissingTable(message) else { throw Failure(key: table, message) }
+            return nil
+        }
+        let description = try TableDescription(reply)
+        return description.isPagedHash ? nil : description
+    }
+
+    /// A page of fields, without their TTLs. The cursor is nil before the first page and after the last.
+    func list(table: Bytes, cursor: inout Bytes?) throws(Failure) -> [KeyEntry.Field] {
+        var command = redis("KV.LIST") + [table] + redis("LIMIT", "1000")
+        if let cursor { command += redis("CURSOR") + [cursor] }
+        guard let parts = try run([command], on: table)[0].elements, parts.count == 2,
+            let fields = parts[1].fields(stride: 3)
+        else { throw Failure(unexpectedReplyTo: "KV.LIST") }
+        cursor = parts[0].bytes
+        return fields
+    }
+}

@@ -1,0 +1,135 @@
+// A connection to any of the cluster's routers, for idempotent calls.
+
+import KVBase
+import OperatorClient
+import RESP
+
+/// The connection of an import or export, for tables and for keys.
+/// It reconnects and retries after transient errors: a transfer can take hours, and daemons restart.
+final class RouterSession {
+    /// How long transient errors are retried.
+    private static let retrySecondsMax = 60.0
+    private static let pauseMilliseconds = 200
+
+    private let cluster: Cluster
+    private let connect: () throws(Failure) -> RouterConnection
+    private let verify: (RouterConnection) throws(Failure) -> Void
+    private var router: RouterConnection?
+    private let signals = SignalWatch()
+    private var hasReportedQuota = false
+
+    /// `verify` runs after each call, and after each wait for a quota.
+    init(
+        _ cluster: Cluster, connect: @escaping () throws(Failure) -> RouterConnection,
+        verify: @escaping (RouterConnection) throws(Failure) -> Void = { _ in }
+    ) {
+        self.verify = verify
+        self.cluster = cluster
+        self.connect = connect
+    }
+
+    /// Connects if necessary, without retries.
+    @discardableResult
+    func reach() throws(Failure) -> RouterConnection {
+        if let router { return router }
+        let new = try connect()
+        router = new
+        return new
+    }
+
+    /// Returns the result of `body`, which is called again on a new connection after a transient error.
+    /// A quota is waited for without a time limit, on the same connection: `body` must have read all its replies.
+    func call<Result>(
+        _ body: (RouterConnection) throws(ClientError) -> Result
+    ) throws(Failure) -> Result {
+        var failingSince: UInt64?
+        while true {
+            let failure: Failure
+            do throws(Failure) {
+                let router = try reach()
+                let result: Result
+                do throws(ClientError) {
+                    result = try body(router)
+                } catch {
+                    guard error.isOverQuota else { throw Failure(error) }
+                    try waitForQuota(error)
+                    try verify(router)
+                    failingSince = nil
+                    continue
+                }
+                try verify(router)
+                return result
+            } catch {
+                failure = error
+            }
+            // A router retries for about as long as its clients wait. Earlier commands must not take effect after
+            // the next ones.
+            let isOnItsWay = router != nil && failure.code != .unhealthy
+            let pause = isOnItsWay ? Int(min(cluster.timeout, 60) * 1_000) : Self.pauseMilliseconds
+            // The connection may have unread replies.
+            router = nil
+            let now = Deadline.now()
+            let since = failingSince ?? now
+            failingSince = since
+            guard [.unreachable, .unhealthy, .timeout].contains(failure.code),
+                Double(now - since) / 1e9 < Self.retrySecondsMax
+            else { throw failure }
+            if signals.waitForStop(milliseconds: pause) {
+                throw Failure(.interrupted, "interrupted while retrying: \(failure.message)")
+            }
+        }
+    }
+
+    /// Sends `commands` as one pipeline. A permanent error is a reply, and only a transient one is a failure.
+    func exchange(
+        _ commands: [[Bytes]], _ router: RouterConnection
+    ) throws(ClientError) -> [Result<RESPReply, ClientError>] {
+        var encoded: Bytes = []
+        for command in commands { CommandEncoder.append(command, to: &encoded) }
+        try router.send(encoded, deadline: cluster.deadline)
+        var results: [Result<RESPReply, ClientError>] = []
+        for _ in commands {
+            do throws(ClientError) {
+                results.append(.success(try router.receive(deadline: cluster.deadline)))
+            } catch {
+                switch error.kind {
+                case .answered(.unavailable), .answered(.overloaded), .answered(.unknownOutcome):
+                    results.append(.failure(ClientError(.answered(.unavailable), error.message)))
+                case .answered(.unauthenticated): throw error
+                case .answered: results.append(.success(.error(error.message)))
+                default: throw error
+                }
+            }
+        }
+        return results
+    }
+
+    /// Like `exchange`, but throws after a transient error of any command.
+    func sequence(
+        _ commands: [[Bytes]], _ router: RouterConnection
+    ) throws(ClientError) -> [RESPReply] {
+        try exchange(commands, router).map { (result) throws(ClientError) in try result.get() }
+    }
+
+    /// Queues `writes` in a transaction and discards it, because routers check permissions when they queue a
+    /// command. Returns the replies to the writes, or none if the router has no transactions, and so no users.
+    func queueAndDiscard(_ writes: [[Bytes]]) throws(Failure) -> [RESPReply] {
+        try call { (router) throws(ClientError) -> [RESPReply] in
+            // Outside a transaction the writes would take effect, so they are not pipelined with MULTI.
+            if case .error = try sequence([redis("MULTI")], router)[0] { return [] }
+            return try sequence(writes + [redis("DISCARD")], router).dropLast()
+        }
+    }
+
+    private func waitForQuota(_ refusal: ClientError) throws(Failure) {
+        if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
+        hasReportedQuota = true
+        if signals.waitForStop(milliseconds: Self.pauseMilliseconds) {
+            throw Failure(.interrupted, "interrupted while throttled by a quota")
+        }
+    }
+}
+
+extension ClientError {
+    var isOverQuota: Bool { message.hasPrefix("TRYAGAIN quota exceeded") }
+}

@@ -1,0 +1,108 @@
+// A connection to one table through any router, for idempotent calls.
+
+import KVBase
+import OperatorClient
+import RESP
+
+/// Commands address tables by name, and a missing table reads as empty. So the result of a call counts
+/// only if the same router still has the same table afterwards.
+final class TableConnection {
+    /// In place of a table's number.
+    private static let pagedHash = "0"
+
+    let cluster: Cluster
+    /// The table's name.
+    let table: Bytes
+    /// Number of the table in its cluster, which no later one of the same name has.
+    private(set) var number = ""
+    private(set) var hasLeader = true
+    private(set) var keepsConflicts = false
+    /// The name no longer refers to the table that the transfer began with.
+    private(set) var isTableGone = false
+    private lazy var session = RouterSession(
+        cluster, connect: { [unowned self] () throws(Failure) in try connect() },
+        verify: { [unowned self] (router) throws(Failure) in try identifyTable(at: router) })
+
+    /// Throws at once when no router answers, or there is no such table.
+    init(_ table: String, _ cluster: Cluster) throws(Failure) {
+        self.table = Bytes(table.utf8)
+        self.cluster = cluster
+        try session.reach()
+    }
+
+    /// Retries as `RouterSession.call` does.
+    func call<Result>(
+        _ body: (RouterConnection) throws(ClientError) -> Result
+    ) throws(Failure) -> Result {
+        try session.call(body)
+    }
+
+    /// Throws if the table has been dropped or replaced.
+    func checkTable() throws(Failure) { try call { _ in } }
+
+    /// Throws if the user may not write to the table.
+    func checkWritePermission() throws(Failure) {
+        let replies = try session.queueAndDiscard([redis("KV.PUT") + [table, [], []]])
+        for case .error(let message) in replies
+        where message.prefix(while: { $0 != " " }) == "NOPERM" {
+            throw Failure(.refused, message)
+        }
+    }
+
+    /// Throws at format version 1, which has no TTLs.
+    func checkTTLSupport() throws(Failure) {
+        let command = redis("HPEXPIRETIME") + [table] + redis("FIELDS", "1", "")
+        try call { (router) throws(ClientError) in
+            _ = try router.call(command, deadline: cluster.deadline)
+        }
+    }
+
+    private func connect() throws(Failure) -> RouterConnection {
+        let router = try cluster.router()
+        try identifyTable(at: router)
+        return router
+    }
+
+    /// Records the table's ID on the first call, and compares it on later ones.
+    private func identifyTable(at router: RouterConnection) throws(Failure) {
+        guard let found = try TableDescription(of: table, at: router, deadline: cluster.deadline)
+        else {
+            guard [Self.pagedHash, ""].contains(number), isPagedHash(at: router) else {
+                throw number.isEmpty ? Failure(.refused, missing(router)) : tableGone("dropped")
+            }
+            number = Self.pagedHash
+            return
+        }
+        guard number.isEmpty || number == found.id else {
+            throw tableGone("dropped and recreated, or swapped,")
+        }
+        (number, hasLeader, keepsConflicts) = (found.id, found.hasLeader, found.keepsConflicts)
+    }
+
+    /// Such a hash supports the commands of a table, and was one in earlier releases.
+    private func isPagedHash(at router: RouterConnection) -> Bool {
+        func query(_ words: String...) -> String? {
+            try? router.call(words.map { Bytes($0.utf8) } + [table], deadline: cluster.deadline)
+                .text
+        }
+        return query("TYPE") == "hash" && query("OBJECT", "ENCODING") == "hashtable"
+    }
+
+    private func tableGone(_ cause: String) -> Failure {
+        isTableGone = true
+        let name = String(decoding: table, as: UTF8.self)
+        return Failure(.refused, "table '\(name)' was \(cause) while this command was running")
+    }
+
+    /// Why there is no table of that name.
+    private func missing(_ router: RouterConnection) -> String {
+        let name = String(decoding: table, as: UTF8.self)
+        let kind = try? router.call([Bytes("TYPE".utf8), table], deadline: cluster.deadline)
+        switch kind?.text {
+        case "string": return "'\(name)' is a string, not a table: read it with GET"
+        case "hash": return "'\(name)' is an inline hash, not a table: read it with HGETALL"
+        default:
+            return "there is no table '\(name)'; to create it: " + Shell.kvctl("table create", name)
+        }
+    }
+}

@@ -1,0 +1,291 @@
+// `kvctl table export`: the records of a table, page by page, to a file.
+
+import AdminAPI
+import FoundationEssentials
+import KVBase
+import OperatorClient
+import Quantities
+import RESP
+import RecordFiles
+
+struct TableExport {
+    /// The time between two checkpoints, in nanoseconds.
+    private static let checkpointInterval: UInt64 = 5_000_000_000
+
+    private let invocation: Invocation
+    private let connection: TableConnection
+    private let writer: RecordFileWriter
+    private let file: OutputFile
+    /// Nil if the output is not a regular file, and so cannot be resumed.
+    private let checkpointFile: CheckpointFile<ExportCheckpoint>?
+    /// The progress up to the last page written. It has no cursor before the first page and after the last.
+    private var checkpoint: ExportCheckpoint
+    private var savedAt = Deadline.now()
+    private var warnings = ExportWarnings()
+
+    init(_ invocation: Invocation) throws(Failure) {
+        self.invocation = invocation
+        let destination = ExportDestination(invocation.argument(1))
+        writer = RecordFileWriter(
+            invocation.choice("format") ?? destination.kind.format ?? .csv,
+            columns: try invocation.columns(),
+            keyForm: invocation.choice("key-as") ?? .mixed,
+            valueForm: invocation.choice("value-as") ?? .mixed,
+            isForSpreadsheet: invocation.has("spreadsheet"))
+        guard writer.format != .jsonl || !writer.isForSpreadsheet else {
+            throw invocation.usage("--spreadsheet applies only to CSV and TSV")
+        }
+        guard writer.columns.deadline == nil || !invocation.has("ignore-ttl") else {
+            throw invocation.usage("--ttl and --ignore-ttl cannot be combined")
+        }
+        guard destination.target != nil || !invocation.has("continue") else {
+            throw invocation.usage("--continue requires an output file")
+        }
+        try destination.checkOverwrite(isAllowed: invocation.has("replace"))
+        connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
+        checkpointFile = destination.target.map {
+            CheckpointFile(path: OutputFile.partial(of: $0) + ".json")
+        }
+        var form = [
+            "format", "key", "value", "ttl", "key-as", "value-as", "from", "to",
+        ].map { invocation.string($0) ?? "" }
+        if writer.isForSpreadsheet { form.append("spreadsheet") }
+        checkpoint = ExportCheckpoint(
+            cluster: (try? connection.cluster.call(API.Status()))?.cluster ?? "",
+            table: connection.number, form: form, records: 0, bytes: 0, cursor: Data())
+        if invocation.has("continue") {
+            guard let earlier = checkpointFile?.read(), earlier.cluster == checkpoint.cluster,
+                earlier.table == checkpoint.table, earlier.form == form
+            else {
+                throw Failure(
+                    .refused, "no matching export to resume: retry without --continue")
+            }
+            checkpoint = earlier
+            warnings = earlier.warnings ?? warnings
+        }
+        file = try destination.open(keeping: checkpoint.bytes)
+        // An old checkpoint describes the file's previous content.
+        if checkpoint.cursor.isEmpty { checkpointFile?.remove() }
+    }
+
+    mutating func run() throws(Failure) -> ExitCode {
+        let earlier = checkpoint.records
+        do throws(Failure) {
+            guard try writeAll() else { return .ok }
+            try file.finish()
+        } catch {
+            throw explained(error)
+        }
+        checkpointFile?.remove()
+        var notes = warnings.sentences
+        if connection.keepsConflicts {
+            notes.append(
+                "the table keeps conflicting versions: only the newest value of each key is exported"
+            )
+        }
+        for sentence in notes { Terminal.say(sentence) }
+        if checkpointFile != nil {
+            let json: JSONValue = [
+                "records": .integer(Int64(checkpoint.records)), "before": .integer(Int64(earlier)),
+                "bytes": .integer(Int64(file.bytes)), "notes": .array(notes.map { .string($0) }),
+            ]
+            invocation.output.print(
+                json,
+                line:
+                    "\(Quantity.grouped(checkpoint.records)) record\(checkpoint.records == 1 ? "" : "s"), "
+                    + Quantity.bytes(file.bytes))
+        }
+        return .ok
+    }
+
+    /// Returns false if the reader has closed the pipe.
+    private mutating func writeAll() throws(Failure) -> Bool {
+        var progress = TransferProgress(
+            "exports", isShown: checkpointFile != nil || !Terminal.outputIsTTY)
+        defer { progress.end() }
+        let total = recordsInTable()
+        let (recordsBefore, bytesBefore) = (checkpoint.records, checkpoint.bytes)
+        var cursor = Bytes(checkpoint.cursor)
+        if cursor.isEmpty {
+            let wantsMark = invocation.has("bom") || writer.isForSpreadsheet
+            let mark: Bytes = wantsMark && writer.format != .jsonl ? [0xEF, 0xBB, 0xBF] : []
+            guard try file.write(mark + writer.header()) else { return false }
+        }
+        while true {
+            let page = try nextPage(behind: cursor)
+            var text: Bytes = []
+            for record in page.records {
+                guard writer.append(record, to: &text) else {
+                    let key = TextTable.shortened(PrintedKey.escaped(record.key))
+                    throw Failure(
+                        .refused,
+                        "the record '\(key)' cannot be written as text: leave --key-as and --value-as out, or "
+                            + "use base64")
+                }
+            }
+            guard try file.write(text) else { return false }
+            warnings.checkFormulas(in: page.records, writer)
+            checkpoint.records += page.records.count
+            checkpoint.cursor = Data(page.cursor)
+            guard !page.cursor.isEmpty else { return true }
+            cursor = page.cursor
+            let now = Deadline.now()
+            if now - savedAt >= Self.checkpointInterval {
+                savedAt = now
+                try saveCheckpoint()
+            }
+            let part = total.map { Double(checkpoint.records) / Double(max(1, $0)) }
+            try progress.show(
+                records: checkpoint.records - recordsBefore, bytes: file.bytes - bytesBefore,
+                part: part)
+        }
+    }
+
+    /// About as many as will be exported; nil when that is not known.
+    private func recordsInTable() -> Int? {
+        guard !invocation.has("from"), !invocation.has("to") else { return nil }
+        let tables = (try? connection.cluster.call(API.ListTables()))?.tables ?? []
+        let name = invocation.positionals[0]
+        return tables.first { $0.name == name }.map { Int(clamping: $0.records) }
+    }
+
+    // MARK: Pages
+
+    /// `cursor`: of the page behind it; empty at the end.
+    private mutating func nextPage(
+        behind cursor: Bytes
+    ) throws(Failure) -> (records: [FileRecord], cursor: Bytes) {
+        var command = [Bytes("KV.LIST".utf8), connection.table]
+        for (word, flag) in [("FROM", "from"), ("TO", "to")] {
+            if let key = invocation.string(flag) {
+                command += [Bytes(word.utf8), Bytes(key.utf8)]
+            }
+        }
+        command += [Bytes("LIMIT".utf8), Bytes("\(Limits.listPageMax)".utf8)]
+        if !cursor.isEmpty { command += [Bytes("CURSOR".utf8), cursor] }
+        let cluster = connection.cluster
+        let wantsDeadlines = writer.columns.deadline != nil
+        let page = try connection.call { (router) throws(ClientError) in
+            try Page(try router.call(command, deadline: cluster.deadline))
+        }
+        guard connection.hasLeader, !page.records.isEmpty, !invocation.has("ignore-ttl") else {
+            return (page.records, page.cursor)
+        }
+        // A lookup per record makes an export several times slower: for a warning, sample the first page.
+        guard wantsDeadlines || cursor.isEmpty,
+            let expiries = try deadlines(of: page.records, areRequired: wantsDeadlines)
+        else {
+            warnings.mayHaveDroppedTTL = true
+            return (page.records, page.cursor)
+        }
+        guard wantsDeadlines else {
+            warnings.hasDroppedTTL = expiries.contains { $0 >= 0 }
+            return (page.records, page.cursor)
+        }
+        var records: [FileRecord] = []
+        for (var record, expiry) in zip(page.records, expiries) {
+            record.deadline = UInt64(exactly: expiry)
+            // -2: it has expired, or was deleted, since it was listed.
+            if expiry != -2 { records.append(record) }
+        }
+        return (records, page.cursor)
+    }
+
+    /// Asks in slices, each retried on its own: every key counts against a quota, and a whole page would put it
+    /// deep into debt. Nil if the router refuses and they are not required.
+    private func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure)
+        -> [Int64]?
+    {
+        var all: [Int64] = []
+        while all.count < records.count {
+            let slice = Array(records[all.count...].prefix(Limits.listPageDefault))
+            let found = try connection.call { (router) throws(ClientError) -> [Int64]? in
+                do throws(ClientError) {
+                    return try deadlines(of: slice, router)
+                } catch {
+                    // Format version 1 has no TTLs, and refuses the command.
+                    guard !areRequired, !error.isOverQuota, case .answered = error.kind else {
+                        throw error
+                    }
+                    return nil
+                }
+            }
+            guard let found else { return nil }
+            all += found
+        }
+        return all
+    }
+
+    /// In milliseconds since 1970; negative where there is none.
+    private func deadlines(
+        of records: [FileRecord], _ router: RouterConnection
+    ) throws(ClientError) -> [Int64] {
+        let words = [
+            "HPEXPIRETIME", invocation.positionals[0], "FIELDS", "\(records.count)",
+        ].map { Bytes($0.utf8) }
+        let reply = try router.call(
+            words + records.map(\.key), deadline: connection.cluster.deadline)
+        let deadlines = (reply.elements ?? []).compactMap { element -> Int64? in
+            if case .integer(let number) = element { number } else { nil }
+        }
+        guard deadlines.count == records.count else {
+            throw ClientError(
+                .malformed, "unexpected response to HPEXPIRETIME from the router")
+        }
+        return deadlines
+    }
+
+    /// A page of KV.LIST.
+    private struct Page {
+        var records: [FileRecord] = []
+        var cursor: Bytes = []
+
+        init(_ reply: RESPReply) throws(ClientError) {
+            // The cursor, then key, value and sequencer of each record.
+            guard let parts = reply.elements, parts.count == 2, let fields = parts[1].elements,
+                fields.count % 3 == 0
+            else { throw Self.malformed }
+            records.reserveCapacity(fields.count / 3)
+            for start in stride(from: 0, to: fields.count, by: 3) {
+                guard case .bulk(let key) = fields[start], case .bulk(let value) = fields[start + 1]
+                else { throw Self.malformed }
+                records.append(FileRecord(key: key, value: value))
+            }
+            if case .bulk(let next) = parts[0] { cursor = next }
+        }
+
+        private static let malformed = ClientError(
+            .malformed, "unexpected response to KV.LIST from the router")
+    }
+
+    // MARK: Notes
+
+    private mutating func saveCheckpoint() throws(Failure) {
+        guard let checkpointFile else { return }
+        try file.settle()
+        checkpoint.bytes = file.bytes
+        checkpoint.warnings = warnings
+        // Without a checkpoint the next export starts over.
+        _ = checkpointFile.write(checkpoint)
+    }
+
+    /// Adds the progress and how to resume to `failure`. A file that cannot be resumed is deleted.
+    private mutating func explained(_ failure: Failure) -> Failure {
+        guard let checkpointFile else {
+            return Failure(
+                failure.code,
+                "\(failure.message)\nthe output is incomplete: it ends after "
+                    + "\(Quantity.grouped(checkpoint.records)) records")
+        }
+        if failure.code != .refused, !checkpoint.cursor.isEmpty { try? saveCheckpoint() }
+        guard failure.code != .refused, let kept = checkpointFile.read() else {
+            checkpointFile.remove()
+            file.discard()
+            return failure
+        }
+        return Failure(
+            failure.code,
+            "\(failure.message)\n\(Quantity.grouped(kept.records)) records are written; use "
+                + "--continue to resume")
+    }
+}

@@ -1,0 +1,121 @@
+// The connection to the cluster that a command addresses.
+
+@_exported import AdminAPI  // Used throughout this module.
+import Glibc
+import KVBase
+import OperatorClient
+import RESP
+
+/// Sends requests to the cluster that the flags, the environment or a saved context name.
+struct Cluster {
+    let controllers: ControllerClient
+    /// Routers known without asking a controller (`host:port` of their Redis protocol).
+    private let knownRouters: [String]
+    /// RPC addresses of nodes, for when no controller can be asked.
+    let knownNodes: [String]
+    /// By RPC address, as far as they are known without asking.
+    private(set) var controllerNames: [String: String] = [:]
+    let timeout: Double
+
+    init(_ invocation: Invocation) throws(Failure) {
+        timeout = try invocation.requestTimeout()
+        if let directory = invocation.string("dir") {
+            let file = try ClusterAddress.playground(directory)
+            // Without write access to the directory, the existing certificate is used.
+            if file.identity != nil { try? Playground.renewIdentity(in: directory) }
+            controllers = ControllerClient(
+                addresses: file.controllers.map(\.rpc),
+                identity: try ClusterAddress.clientIdentity(
+                    in: invocation.string("identity") ?? file.identity(in: directory)))
+            knownRouters = file.routers.map(\.resp)
+            knownNodes = file.nodes.map(\.rpc)
+            for controller in file.controllers { controllerNames[controller.rpc] = controller.name }
+            return
+        }
+        let contexts = try Contexts.read()
+        let addresses = try ClusterAddress.controllers(invocation, contexts)
+        controllers = ControllerClient(
+            addresses: addresses,
+            identity: try ClusterAddress.clientIdentity(invocation, contexts))
+        knownRouters = []
+        knownNodes = ClusterAddress.list("nodes", "KVCTL_NODES", invocation)
+    }
+
+    @discardableResult
+    func call<Request: APIRequest>(_ request: Request) throws(Failure) -> APIReply<Request.Response>
+    {
+        try failing { () throws(ClientError) in try controllers.call(request, deadline: deadline) }
+    }
+
+    /// Sends `request` as a dry run.
+    func plan<Request: PlannableRequest>(_ request: Request) throws(Failure) -> APIReply<
+        Request.Plan
+    > {
+        try failing { () throws(ClientError) in try controllers.plan(request, deadline: deadline) }
+    }
+
+    /// The undecoded response, for callers that only print or store it.
+    func document(_ request: some APIRequest) throws(Failure) -> JSONValue {
+        try failing { () throws(ClientError) in
+            try controllers.document(request, deadline: deadline)
+        }
+    }
+
+    /// As `call`, for a request that starts an operation. The controller turns it down as unavailable,
+    /// with nothing started, while a group changes its leader. Leader balancing does that at any time.
+    func callOutlastingElection<Request: APIRequest>(_ request: Request) throws(Failure)
+        -> APIReply<Request.Response>
+    {
+        // Seconds. Few, because the controller logs each refusal.
+        var pauses = [0.3, 1.2][...]
+        while true {
+            do throws(ClientError) {
+                return try controllers.call(request, deadline: deadline)
+            } catch {
+                guard error.kind == .answered(.unavailable), let pause = pauses.popFirst()
+                else { throw Failure(error) }
+                usleep(UInt32(pause * 1e6))
+            }
+        }
+    }
+
+    /// Connects to a router: the first that accepts. Its password comes from where redis-cli has it.
+    func router() throws(Failure) -> RouterConnection {
+        let password = getenv("REDISCLI_AUTH").map { Bytes(String(cString: $0).utf8) }
+        var addresses = knownRouters
+        if addresses.isEmpty {
+            addresses = try call(API.Status()).routers.map(\.resp)
+        }
+        var last = ClientError(.unreachable, "the cluster has no router")
+        for address in addresses {
+            do throws(ClientError) {
+                return try RouterConnection(
+                    address: address, identity: controllers.identity, password: password,
+                    deadline: Deadline(seconds: timeout))
+            } catch {
+                last = error
+            }
+        }
+        throw Failure(last)
+    }
+
+    /// Sends one Redis command, with the timeout of a request.
+    @discardableResult
+    func call(_ command: [Bytes], at router: RouterConnection) throws(Failure) -> RESPReply {
+        try failing { () throws(ClientError) in try router.call(command, deadline: deadline) }
+    }
+
+    /// The name and admin address of every daemon in `status`.
+    static func daemons(in status: StatusView) -> [(name: String, admin: String)] {
+        let controllers = status.controllers.map { ($0.name, $0.admin) }
+        let routers = status.routers.map { ($0.name, $0.admin) }
+        let nodes = status.nodes.map { ($0.name, $0.admin) }
+        return controllers + routers + nodes
+    }
+
+    /// A deadline for one request from now.
+    var deadline: Deadline { Deadline(seconds: timeout) }
+}
+
+/// The words of a Redis command.
+func redis(_ words: String...) -> [Bytes] { words.map { Bytes($0.utf8) } }

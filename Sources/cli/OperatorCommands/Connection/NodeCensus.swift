@@ -1,0 +1,113 @@
+// Queries each node directly for what it stores. Needs no controller.
+
+import Glibc
+import KVBase
+import OperatorClient
+import ShardCore
+import Threads
+
+struct NodeCensus {
+    /// The inventories of the nodes that responded.
+    private(set) var holdings: [NodeHoldings] = []
+    /// Addresses that did not, and why.
+    private(set) var failures: [(address: String, reason: String)] = []
+    /// Some nodes did not respond because authentication failed on either side.
+    private(set) var lacksProof = false
+    /// A hash of the inventories, which is equal for two rounds that found the same state.
+    private var fingerprint = 0
+
+    private static let parallelism = 16
+    private static let roundsMax = 10
+
+    /// Asks the nodes at `addresses`, and every further one that they know of.
+    init(_ addresses: [String], as identity: ClientIdentity?, timeout: Double) {
+        var queried: Set<String> = [""]
+        var seen: Set<NodeHoldings.RemotePeer> = []
+        var waiting = addresses.filter { queried.insert($0).inserted }
+        while !waiting.isEmpty {
+            let (done, all) = (queried.count - 1 - waiting.count, queried.count - 1)
+            let responses = inParallel(
+                waiting, atOnce: Self.parallelism,
+                progress: { ProgressLine.show("nodes asked: \(done + $0) of \(all)") },
+                { address in Self.query(address, identity, timeout: timeout) })
+            var known: [String] = []
+            for (address, response) in zip(waiting, responses) {
+                switch response {
+                case .success(let holding):
+                    if seen.insert(holding.speaker).inserted { holdings.append(holding) }
+                    for node in holding.nodes where queried.insert(node.rpcAddress).inserted {
+                        known.append(node.rpcAddress)
+                    }
+                case .failure(let error):
+                    failures.append((address, error.message))
+                    if error.kind == .answered(.unauthenticated) { lacksProof = true }
+                }
+            }
+            waiting = known
+        }
+        ProgressLine.clear()
+        holdings.sort { ($0.cluster, $0.node.id) < ($1.cluster, $1.node.id) }
+        fingerprint = essence
+    }
+
+    private static func query(
+        _ address: String, _ identity: ClientIdentity?, timeout: Double
+    ) -> Result<NodeHoldings, ClientError> {
+        do throws(ClientError) {
+            return .success(
+                try NodeConnection.holdings(
+                    address: address, identity: identity, deadline: Deadline(seconds: timeout)))
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    /// Repeats the census until two rounds agree, because changes by the lost controllers may still be in a log.
+    /// After `roundsMax` rounds it returns the last one.
+    static func settled(
+        _ addresses: [String], as identity: ClientIdentity?, timeout: Double
+    ) -> NodeCensus {
+        var census = NodeCensus(addresses, as: identity, timeout: timeout)
+        for _ in 0..<roundsMax {
+            usleep(500_000)
+            let before = census.fingerprint
+            // Never two of them: each may be as large as the map of the cluster, several times.
+            census.holdings = []
+            census = NodeCensus(addresses, as: identity, timeout: timeout)
+            if census.fingerprint == before { break }
+        }
+        return census
+    }
+
+    /// A hash of the inventories without their applied indexes, which always grow.
+    private var essence: Int {
+        var hasher = Hasher()
+        for var holding in holdings {
+            for index in holding.replicas.indices { holding.replicas[index].applied = .none }
+            hasher.combine(holding)
+        }
+        return hasher.finalize()
+    }
+
+    var json: JSONValue {
+        .array(
+            holdings.map { holding in
+                [
+                    "name": .string(holding.node.name), "address": .string(holding.node.rpcAddress),
+                    "replicas": .integer(Int64(holding.replicas.count)), "error": .null,
+                ]
+            }
+                + failures.map {
+                    ["address": .string($0.address), "error": .string($0.reason), "name": .null]
+                })
+    }
+}
+
+extension NodeHoldings {
+    fileprivate struct RemotePeer: Hashable {
+        var cluster: UInt64
+        var node: NodeID
+    }
+
+    fileprivate var speaker: RemotePeer { RemotePeer(cluster: cluster, node: node.id) }
+}

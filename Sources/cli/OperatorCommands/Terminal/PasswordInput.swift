@@ -1,0 +1,77 @@
+// Passwords come from a terminal, a file or standard input: never from the command line, where others read them.
+
+import Glibc
+import KVBase
+
+enum PasswordInput {
+    static let flag = Flag.option(
+        "password-file", "FILE|-",
+        "read the password from a file instead of prompting; - is standard input")
+
+    private static let bytesMax = 1_024
+    private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
+
+    /// `isNew`: asks twice.
+    static func read(
+        _ invocation: Invocation, of user: String, isNew: Bool
+    ) throws(Failure) -> Bytes {
+        if let path = invocation.string("password-file") { return try read(file: path) }
+        guard Terminal.inputIsTTY else {
+            throw Failure(
+                .refused,
+                "no terminal to ask for the password of \(user): give --password-file FILE, or -")
+        }
+        let password = try prompt("password of \(user): ")
+        if isNew, try prompt("again: ") != password {
+            throw Failure(.refused, "the passwords do not match: nothing was done")
+        }
+        return try checked(password)
+    }
+
+    static func read(file path: String) throws(Failure) -> Bytes {
+        var bytes = try Terminal.read(
+            path, bytesMax: byteOrderMark.count + bytesMax + 2, tooLong: tooLong)
+        guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
+            throw Failure(.refused, "the password is saved as UTF-16: save it as UTF-8")
+        }
+        // As editors and shells of Windows save it.
+        if bytes.starts(with: byteOrderMark) { bytes.removeFirst(byteOrderMark.count) }
+        if bytes.last == 0x0A { bytes.removeLast() }
+        if bytes.last == 0x0D { bytes.removeLast() }
+        return try checked(bytes)
+    }
+
+    private static var tooLong: Failure {
+        Failure(.refused, "a password can have at most \(bytesMax) bytes")
+    }
+
+    private static func checked(_ password: Bytes) throws(Failure) -> Bytes {
+        guard !password.isEmpty else { throw Failure(.refused, "the password is empty") }
+        guard password.count <= bytesMax else { throw tooLong }
+        return password
+    }
+
+    private static let interrupt: UInt8 = 0x03
+    private static let newline: UInt8 = 0x0A
+
+    /// Nothing of what is typed shows. Ctrl-C ends the line as a character, so that the terminal is as it was in any case.
+    static func prompt(_ question: String) throws(Failure) -> Bytes {
+        var before = termios()
+        tcgetattr(0, &before)
+        var hidden = before
+        hidden.c_lflag &= ~tcflag_t(ECHO | ISIG)
+        withUnsafeMutableBytes(of: &hidden.c_cc) { $0[Int(VEOL)] = interrupt }
+        tcsetattr(0, TCSAFLUSH, &hidden)
+        defer {
+            tcsetattr(0, TCSAFLUSH, &before)
+            Terminal.say("")
+        }
+        Terminal.say(question, end: "")
+        var line = Bytes(repeating: 0, count: bytesMax + 2)
+        let count = Glibc.read(0, &line, line.count)
+        guard count > 0, line[count - 1] != interrupt else {
+            throw Failure(.interrupted, "no password entered: nothing was done")
+        }
+        return Bytes(line[..<count].filter { $0 != newline })
+    }
+}

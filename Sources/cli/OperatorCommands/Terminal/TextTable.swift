@@ -1,0 +1,96 @@
+// Aligned columns of text.
+
+import KVBase
+
+/// A table whose columns are as wide as their widest cell. Cells may carry color.
+struct TextTable {
+    struct Column {
+        var title: String
+        var isNumber = false
+        /// A key may have a megabyte: `-o json` has it whole.
+        var isKey = false
+
+        static func text(_ title: String) -> Column { Column(title: title) }
+        static func number(_ title: String) -> Column { Column(title: title, isNumber: true) }
+        static func key(_ title: String) -> Column { Column(title: title, isKey: true) }
+    }
+
+    let columns: [Column]
+    private(set) var rows: [[String]] = []
+
+    init(_ columns: [Column]) { self.columns = columns }
+
+    /// Precondition: one cell for each column.
+    mutating func add(_ cells: [String]) {
+        precondition(cells.count == columns.count)
+        rows.append(zip(columns, cells).map { Self.plain($0.isKey ? Self.shortened($1) : $1) })
+    }
+
+    /// The text of a key with `...` in place of what is too much for a line. Keys that lie side by
+    /// side often begin alike, so the end is kept too.
+    static func shortened(_ key: String) -> String {
+        key.utf8.count > 48 ? "\(key.prefix(30))...\(key.suffix(15))" : key
+    }
+
+    /// Escapes untrusted text: line breaks and control characters become `\xNN`.
+    static func plain(_ text: String) -> String { TerminalFilter.inline(text) }
+
+    func lines(_ palette: Palette) -> [String] {
+        let header = columns.map(\.title)
+        let widths = columns.indices.map { column in
+            (rows + [header]).map { Self.width($0[column]) }.max() ?? 0
+        }
+        func line(_ cells: [String]) -> String {
+            var text = ""
+            for (column, cell) in cells.enumerated() {
+                let padding = String(repeating: " ", count: widths[column] - Self.width(cell))
+                let isLast = column == cells.count - 1
+                if columns[column].isNumber {
+                    text += padding + cell
+                } else {
+                    text += isLast ? cell : cell + padding
+                }
+                if !isLast { text += "  " }
+            }
+            return text
+        }
+        return [palette.strong(line(header))] + rows.map(line)
+    }
+
+    /// Columns that `text` takes on the screen, escape sequences not counted.
+    static func width(_ text: String) -> Int {
+        var width = 0
+        var inEscape = false
+        for scalar in text.unicodeScalars {
+            if inEscape {
+                inEscape = scalar != "m"
+            } else if scalar == "\u{1B}" {
+                inEscape = true
+            } else {
+                width += 1
+            }
+        }
+        return width
+    }
+
+    /// Cuts `line` to `columns`, escape sequences not counted and color ended.
+    static func cut(_ line: String, _ columns: Int) -> String {
+        guard TextTable.width(line) > columns else { return line }
+        var out = ""
+        var width = 0
+        var inEscape = false
+        for scalar in line.unicodeScalars {
+            if inEscape {
+                inEscape = scalar != "m"
+            } else if scalar == "\u{1B}" {
+                inEscape = true
+            } else if width == columns {
+                break
+            } else {
+                width += 1
+            }
+            out.unicodeScalars.append(scalar)
+        }
+        return out + "\u{1B}[0m"
+    }
+}
