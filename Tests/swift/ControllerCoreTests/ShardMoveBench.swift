@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import Testing
 
 @testable import ControllerCore
 
@@ -170,16 +171,17 @@ struct ShardMoveBench: ShardMoveCluster {
             case .holdCopy, .holdAllReplicas: (holds, operation.isHoldDue) = (holds + 1, false)
             case .runAgain: tick()
             case .store(let change), .advance(let change): store(change)
-            case .finish(var change, let step, let outcome):
+            case .finish(var change, let step, let outcome, _):
                 (change.record.step, change.record.outcome) = (step, outcome)
                 store(change)
-            case .log(_, let event, _, _): events.append(event)
+            case .log(_, let event, _, _, _): events.append(event)
             case .note(let text): note = text
             case .measure(let measurement):
                 measurements.append(measurement)
                 guard case .copyAdvanced(let report) = measurement else { continue }
                 (operation.reportedBytes, operation.progressedAt) = (report.bytes, now)
                 operation.copied.count(report, now: now)
+            default: Issue.record("a shard move does not use \(action)")
             }
         }
     }

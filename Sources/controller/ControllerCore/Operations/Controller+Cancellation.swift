@@ -45,6 +45,13 @@ extension Controller {
                 nodes: [record.old.node].filter { $0 != .none },
                 group: record.group, operation: id, now: now, into: &effects)
         }
+        if record.makeMachine() != nil {
+            return run(id, now: now, into: &effects) { machine, operation, cluster in
+                var operation = operation
+                operation.record = record
+                return machine.cancel(operation, in: cluster, now: now)
+            }
+        }
         switch record.kind {
         case .restore, .reconcile: break
         case .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive:

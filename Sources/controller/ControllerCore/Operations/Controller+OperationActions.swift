@@ -10,7 +10,35 @@ extension Controller {
             record: status.record, isPaused: operations.isHeldBack(status.record),
             mayHaveSent: status.mayHaveSent, isHoldDue: now >= status.holdAgainAt,
             reportedBytes: status.reached, progressedAt: status.reachedAt, copied: status.copied,
-            lastCopyTime: .milliseconds(min(copyTime, 86_400_000)))
+            lastCopyTime: .milliseconds(min(copyTime, 86_400_000)),
+            isDue: now >= status.sendAgainAt, isConfirmed: status.isConfirmed,
+            isAwaitingOutcome: status.command != 0, note: status.note)
+    }
+
+    /// Calls the operation's machine, keeps its new state, and then carries out the actions that it returned.
+    mutating func run(
+        _ id: OperationID, now: Instant, into effects: inout ControllerEffects,
+        _ step: (inout any OperationMachine, OperationSnapshot, Controller) -> [OperationAction]
+    ) {
+        guard let status = operations[id],
+            var machine = status.machine ?? status.record.makeMachine()
+        else { return }
+        let actions = step(&machine, snapshot(of: status, now: now), self)
+        operations.update(id) { $0.machine = machine }
+        perform(actions, of: id, now: now, into: &effects)
+    }
+
+    /// Delivers an event that only one type of machine understands. Other machines ignore it.
+    mutating func run<Machine: OperationMachine>(
+        _ id: OperationID, as type: Machine.Type, now: Instant,
+        into effects: inout ControllerEffects,
+        _ step: (inout Machine, OperationSnapshot, Controller) -> [OperationAction]
+    ) {
+        run(id, now: now, into: &effects) { machine, operation, cluster in
+            guard var typed = machine as? Machine else { return [] }
+            defer { machine = typed }
+            return step(&typed, operation, cluster)
+        }
     }
 
     mutating func perform(
@@ -22,6 +50,12 @@ extension Controller {
             case .send(let command, let group, let isUrgent):
                 guard let status = operations[id] else { continue }
                 tell(status, group, command, isUrgent: isUrgent, now: now)
+            case .sendToNode(let command, let node): send(id, to: node, command, now: now)
+            case .command(let command, let node, let target):
+                _ = outbox.command(node, command, target)
+            case .forget(let command): outbox.forget(command)
+            case .wait(let time): operations.update(id) { $0.sendAgainAt = time }
+            case .effect(let effect): effects.append(effect)
             case .checkHandover(let shard, let epoch, let source, let target, let node):
                 let sent = outbox.command(
                     node, .checkHandover(shard, epoch, from: source, to: target), .handoverCheck(id)
@@ -40,11 +74,13 @@ extension Controller {
             case .runAgain: pump(id, now: now, into: &effects)
             case .store(let change): save(change, now: now, into: &effects)
             case .advance(let change): advance(change, now: now, into: &effects)
-            case .finish(let change, let step, let outcome):
-                finish(change, as: step, outcome, now: now, into: &effects)
-            case .log(let text, let event, let group, let shard):
+            case .finish(let change, let step, let outcome, let event):
+                finish(change, as: step, outcome, event: event, now: now, into: &effects)
+            case .allocate(let counters): ids = counters
+            case .log(let text, let event, let nodes, let group, let shard):
                 decide(
-                    text, event: event, group: group, operation: id, shard: shard, now: now,
+                    text, event: event, nodes: nodes, group: group, operation: id, shard: shard,
+                    now: now,
                     into: &effects)
             case .note(let text): operations.note(text, of: id)
             case .measure(let measurement): record(measurement, of: id, now: now)
@@ -62,6 +98,8 @@ extension Controller {
     ) {
         switch measurement {
         case .idle: operations.rest(id, now: now)
+        case .reached(let point):
+            operations.update(id) { ($0.reached, $0.reachedAt) = (point, now) }
         case .copyInterrupted: operations.copy(id, now: now) { $0.interrupt() }
         case .copyThrottled: operations.copy(id, now: now) { $0.noteThrottled(now: now) }
         case .copyAdvanced(let report):

@@ -11,6 +11,9 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         var change = change
+        if change.record.id == .none {
+            (change.record.id, change.usesIDs) = (operations.takeID(), true)
+        }
         let at = wallClock(now)
         change.record.startedAt = at
         change.record.changedAt = at
@@ -27,6 +30,13 @@ extension Controller {
             group: change.record.group, operation: change.record.id,
             shard: change.record.work?.shard ?? .none, now: now, into: &effects)
         save(change, now: now, into: &effects)
+    }
+
+    mutating func begin(
+        _ new: NewOperation, request: RequestID?, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        begin(new.change, request: request, new.description, now: now, into: &effects)
     }
 
     /// Stores the next state of an operation. Nothing is done for it before that is durable.

@@ -45,6 +45,10 @@ extension Controller {
                 return startCancel(status, now: now, into: &effects)
             }
         }
+        if status.machine != nil || status.record.makeMachine() != nil {
+            guard !status.isProposed else { return }
+            return run(id, now: now, into: &effects) { $0.advance($1, in: $2, now: now) }
+        }
         switch status.record.kind {
         case .replaceReplica, .addReplica:
             guard !status.isProposed else { break }

@@ -9,6 +9,9 @@ extension Controller {
     /// Why a cancellation would undo nothing any more, or nil.
     func obstacleToCancel(_ status: OperationStatus) -> DatabaseError? {
         let record = status.record
+        if let machine = status.machine ?? record.makeMachine() {
+            return machine.obstacleToCancel(snapshot(of: status, now: stepTime), in: self)
+        }
         if record.kind == .revive, status.mayHaveSent {
             return DatabaseError(
                 .refused,

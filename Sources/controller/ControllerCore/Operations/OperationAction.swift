@@ -1,4 +1,4 @@
-// The interface between an operation that is a type of its own, such as `ShardMove`, and the controller.
+// What a step of an `OperationMachine` receives, and what it returns.
 
 import KVBase
 import ShardCore
@@ -19,6 +19,14 @@ struct OperationSnapshot {
     var copied: CopyProgress
     /// About how long the operation's last copy has run; zero if this controller has not timed it.
     var lastCopyTime = Nanoseconds.zero
+    /// Whether the time has come to send the step's command, or to repeat it.
+    var isDue = true
+    /// Whether the step's command has succeeded.
+    var isConfirmed = false
+    /// Whether the step's newest command has no outcome yet.
+    var isAwaitingOutcome = false
+    /// What the operation is waiting for, or why its newest command was refused.
+    var note = ""
 }
 
 /// What a step asks the controller to do. The actions of a step are carried out in order, and at
@@ -28,6 +36,8 @@ enum OperationAction {
     enum Measurement: Hashable {
         /// The operation cannot work now, so the time until now does not count as a stall.
         case idle
+        /// The step has made progress up to this point, in a unit of its own choice.
+        case reached(UInt64)
         /// The time until the next report says nothing about the copy's rate.
         case copyInterrupted
         case copyThrottled
@@ -40,6 +50,17 @@ enum OperationAction {
     /// Sends the command to the group's leader, unless it was sent recently. A step returns this until
     /// the command succeeds. An urgent command is repeated sooner, because clients are waiting.
     case send(ShardCommand, to: GroupID, isUrgent: Bool)
+    /// Sends the step's command to a node, if that is live. A step returns this while it `isDue`, and sees
+    /// the success as `isConfirmed`.
+    case sendToNode(NodeCommand.Action, NodeID)
+    /// Sends a command once. The target says where its outcome goes, and `.hold` ignores it.
+    case command(NodeCommand.Action, to: NodeID, Outbox.Target)
+    /// Ignores the outcome of a command.
+    case forget(command: UInt64)
+    /// The operation is not due again before this time.
+    case wait(until: Instant)
+    /// Asks the controller's runtime for work, such as writing a backup.
+    case effect(ControllerEffect)
     /// Asks a node whether its disk is ready for the handover of a shard that is fenced at this epoch.
     case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID, on: NodeID)
     /// Ignores the outcomes of the commands sent so far, and allows the next one at once.
@@ -58,17 +79,38 @@ enum OperationAction {
     case store(OperationChange)
     /// Stores the change, and logs that the operation continues with the step of its record.
     case advance(OperationChange)
-    case finish(OperationChange, as: OperationRecord.Step, outcome: String)
+    /// Ends the operation. The event replaces the generic one in the event log.
+    case finish(
+        OperationChange, as: OperationRecord.Step, outcome: String, event: ClusterEvent? = nil)
+    /// Adopts the cluster's ID counters, after the step has taken IDs from a copy of them. The change that
+    /// uses those IDs must set `usesIDs`.
+    case allocate(IDAllocators)
 
     // MARK: Reports
 
     /// Adds an entry to the event log, which is stored with the next metadata change.
-    case log(String, ClusterEvent, group: GroupID, shard: ShardID)
+    case log(
+        String, ClusterEvent, nodes: [NodeID] = [], group: GroupID = .none, shard: ShardID = .none)
     /// Tells operators what the operation is waiting for. An empty text clears the note.
     case note(String)
     case measure(Measurement)
 
     static func noLeader(of group: GroupID) -> OperationAction {
         .note("group \(group) has no serving leader")
+    }
+
+    /// Ends an operation that changes nothing but its own record.
+    static func end(_ record: OperationRecord, as step: OperationRecord.Step, _ outcome: String)
+        -> OperationAction
+    {
+        .finish(OperationChange(record: record), as: step, outcome: outcome)
+    }
+
+    /// Continues with another stored step, and changes nothing else.
+    static func proceed(_ record: OperationRecord, to step: OperationRecord.Step) -> OperationAction
+    {
+        var next = record
+        next.step = step
+        return .advance(OperationChange(record: next))
     }
 }

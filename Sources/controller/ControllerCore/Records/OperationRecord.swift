@@ -183,9 +183,10 @@ public struct OperationRecord: Hashable, Sendable {
     static let operatorReason = "asked for by the operator"
 
     init(
-        id: OperationID, kind: Kind, step: Step, origin: String = operatorOrigin,
+        id: OperationID = .none, kind: Kind, step: Step, origin: String = operatorOrigin,
         reason: String = operatorReason,
-        parent: OperationID = .none, group: GroupID, old: Placement, new: Placement,
+        parent: OperationID = .none, group: GroupID = .none, old: Placement = .nowhere,
+        new: Placement = .nowhere,
         wasSpare: Bool = false, work: ShardWork? = nil
     ) {
         self.id = id

@@ -44,6 +44,8 @@ public struct OperationStatus: Sendable {
     var shardCommands: [UInt64] = []
     /// When a paused operation next tells nodes to hold its copy.
     var holdAgainAt: Instant = .origin
+    /// The state of the stored step. It is nil until that step first runs.
+    var machine: (any OperationMachine)?
     /// This is nil until a step of a shard move is taken up.
     var move: ShardMove?
     /// Of the shards of a table that is being restored; nil until this step is taken up.
@@ -213,6 +215,7 @@ struct Operations: RecordOwner, Sendable {
                 ended =
                     [status.command] + status.shardCommands + (status.restore?.commands ?? [])
                 ended += status.swap?.commands ?? []
+                ended += status.machine?.commands ?? []
             }
         }
         return ended
@@ -261,6 +264,7 @@ struct Operations: RecordOwner, Sendable {
             status.newReplica = NewReplicaWatch()
             status.shardCommands = []
             status.holdAgainAt = .origin
+            status.machine = nil
             status.move = nil
             status.restore = nil
             status.marks = nil
