@@ -58,10 +58,14 @@ extension Controller: ClusterView {
                 plan, origin: origin.rawValue, reason: reason, isProposal: mode == .propose,
                 now: now, into: &effects)
         case .replica(let plan) where mode == .propose:
-            propose(plan, origin: origin.rawValue, reason: reason, now: now, into: &effects)
+            let actions = ReplacementAdmission.propose(
+                plan, origin: origin.rawValue, reason: reason, in: self)
+            perform(actions, now: now, into: &effects)
         case .replica(let plan):
             start(plan, origin: origin.rawValue, reason: reason, now: now, into: &effects)
-        case .abandon(let record): abandon(record, reason, now: now, &effects)
+        case .abandon(let record):
+            let actions = ReplacementChanges(record).abandon(reason, in: self)
+            perform(actions, of: record.id, now: now, into: &effects)
         case .cancel(let id):
             guard let status = operations[id], !status.isStoring, obstacleToCancel(status) == nil
             else { break }

@@ -96,7 +96,9 @@ struct ShardMoveBench: ShardMoveCluster {
 
     mutating func refuse(_ code: ErrorCode) {
         let cluster = self
-        perform(move?.commandRefused(DatabaseError(code, "no"), cluster.record, in: cluster))
+        perform(
+            move?.commandRefused(
+                DatabaseError(code, "no"), cluster.record, in: cluster, now: cluster.now))
     }
 
     mutating func respond(from nodes: NodeID.RawValue..., with code: ErrorCode? = nil) {
@@ -107,9 +109,9 @@ struct ShardMoveBench: ShardMoveCluster {
     }
 
     mutating func cancel() {
-        var cancelled = record
-        cancelled.isCancelled = true
-        perform(move?.cancel(cancelled, mayHaveSent: operation.mayHaveSent, in: self))
+        var cancelled = operation
+        cancelled.record.isCancelled = true
+        perform(move?.cancel(cancelled, in: self, now: now))
     }
 
     mutating func copied(_ bytes: UInt64, isWhole: Bool) {

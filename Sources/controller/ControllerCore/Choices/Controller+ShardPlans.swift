@@ -128,7 +128,7 @@ extension Controller {
                         + "ranges only (hash buckets); shard \(shard.id) has "
                         + "\(rangeText(shard, table))"
                         + (cuts.middleVirtualRange.map {
-                            ", split it with: \(splitAdvice($0, of: table.id))"
+                            ", split it with: \(tables.splitAdvice($0, of: table.id))"
                         } ?? "; move it as it is with: kvctl shard move \(shard.id)"))
             }
             guard shard.range.contains(wanted) else {

@@ -167,8 +167,6 @@ extension Controller {
 
     // MARK: Words
 
-    func name(_ node: NodeID) -> String { nodes[node]?.record.name ?? "node \(node)" }
-
     func describe(_ plan: Replacement) -> String {
         let node = (plan.isSpare ? "spare " : "") + name(plan.node)
         var text =

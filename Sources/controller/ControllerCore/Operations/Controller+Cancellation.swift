@@ -4,19 +4,6 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    mutating func cancel(_ id: OperationID, _ request: RequestID) throws(DatabaseError) {
-        let status = try find(id)
-        guard !status.record.isFinished else {
-            throw DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
-        }
-        guard status.cancellations.count < 16 else {
-            throw DatabaseError(
-                .overloaded, "too many cancellations of operation \(id) are pending")
-        }
-        operations.update(id) { $0.cancellations.append(request) }
-        operations.wake(id)
-    }
-
     mutating func startCancel(
         _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -54,39 +41,19 @@ extension Controller {
         }
         switch record.kind {
         case .restore, .reconcile: break
-        case .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive:
+        case .backup, .verifyBackup, .backupData, .verifyData, .revive:
             if record.kind == .verifyBackup || record.kind == .verifyData {
                 effects.append(.verifyNoMore(id))
             }
             finish(
                 OperationChange(record: record), as: .cancelled, "stopped by the operator",
                 now: now, into: &effects)
-        case .replaceReplica where record.step == .proposed,
-            .addReplica where record.step == .proposed:
-            finish(
-                OperationChange(record: record), as: .cancelled, "the proposal was withdrawn",
-                now: now, into: &effects)
-        case .replaceReplica where record.step == .creating,
-            .addReplica where record.step == .creating:
-            endReplacement(record, as: .cancelled, "stopped before it began", now: now, &effects)
-        case .replaceReplica, .addReplica:
-            record.step = .retracting
-            decide(
-                "operation \(id) is being cancelled: removing \(name(record.new.node)) from group "
-                    + "\(record.group)", event: .plain(.operationAborting),
-                nodes: [record.new.node], group: record.group, operation: id, now: now,
-                into: &effects)
-            save(OperationChange(record: record), now: now, into: &effects)
-        case .replaceNode, .drain:
-            save(
-                OperationChange(record: record, released: record.old.node), now: now,
-                into: &effects)
+        case .replaceReplica, .addReplica, .replaceNode, .drain, .transfer, .split, .move, .merge:
+            break
         case .rebalance: save(OperationChange(record: record), now: now, into: &effects)
         case .swapTables: abortSwap(record, "stopped by the operator", now: now, into: &effects)
         case .verifyTables: cancelVerification(record, now: now, into: &effects)
         case .restoreTable, .drill: cancelRestore(record, now: now, into: &effects)
-        case .split, .move, .merge:
-            cancelShards(status, record, now: now, into: &effects)
         }
     }
 }

@@ -41,8 +41,10 @@ extension Controller {
         }
     }
 
+    /// Carries out actions in order. `request` is answered once the operation that they begin is stored.
     mutating func perform(
-        _ actions: [OperationAction], of id: OperationID, now: Instant,
+        _ actions: [OperationAction], of id: OperationID = .none, request: RequestID? = nil,
+        now: Instant,
         into effects: inout ControllerEffects
     ) {
         for action in actions {
@@ -71,12 +73,21 @@ extension Controller {
             case .holdAllReplicas(let shard, let group):
                 holdOnAllReplicas(shard, of: group)
                 scheduleHold(of: id, now: now)
+            case .holdSnapshot(let replica, let group, let nodes):
+                for node in nodes { _ = outbox.command(node, .holdFill(group, replica), .hold) }
+                scheduleHold(of: id, now: now)
             case .runAgain: pump(id, now: now, into: &effects)
+            case .begin(let new): begin(new, request: request, now: now, into: &effects)
+            case .startReplacement(let plan, let origin, let reason):
+                start(plan, origin: origin, reason: reason, parent: id, now: now, into: &effects)
             case .store(let change): save(change, now: now, into: &effects)
             case .advance(let change): advance(change, now: now, into: &effects)
             case .finish(let change, let step, let outcome, let event):
                 finish(change, as: step, outcome, event: event, now: now, into: &effects)
             case .allocate(let counters): ids = counters
+            case .planGroup(let group): groups.plan(group)
+            case .forgetReport(let replica): groups.forget(newcomer: replica)
+            case .rememberLogEnd(let end, let replica): leftovers.hear(end, of: replica)
             case .log(let text, let event, let nodes, let group, let shard):
                 decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,
@@ -105,6 +116,7 @@ extension Controller {
         case .copyAdvanced(let report):
             operations.update(id) { ($0.reached, $0.reachedAt) = (report.bytes, now) }
             operations.copy(id, now: now) { $0.count(report, now: now) }
+        case .copyReached(let bytes): operations.copy(id, now: now) { $0.reach(bytes, now: now) }
         case .verified(let bytes, let duration): operations.didVerify(bytes, of: id, in: duration)
         }
     }

@@ -1,4 +1,4 @@
-// What operators ask for, and how what they name is found.
+// Routes each request of an operator to the operation or the setting that it concerns.
 
 import KVBase
 import ShardCore
@@ -14,7 +14,9 @@ extension Controller {
         do throws(DatabaseError) {
             switch body {
             case .replace(let node, nil, let with, _):
-                try replaceNode(node, with: with, request, now: now, into: &effects)
+                let new = try NodeDrainPlanner(cluster: self, now: now).startReplacement(
+                    of: node, with: with)
+                begin(new, request: request, now: now, into: &effects)
             case .replace(let node, let group?, let with, let isNamed):
                 let plan = try planReplacement(
                     of: node, in: group, with: with, isNamed: isNamed, now: now)
@@ -26,10 +28,13 @@ extension Controller {
                 try revive(group, from: node, request, now: now, into: &effects)
             case .release(let group):
                 try release(strandedOf: group, request, now: now, into: &effects)
-            case .drain(let node): try drain(node, request, now: now, into: &effects)
+            case .drain(let node):
+                let new = try NodeDrainPlanner(cluster: self, now: now).startDrain(of: node)
+                begin(new, request: request, now: now, into: &effects)
             case .endDrain(let node): try endDrain(node, request, now: now, into: &effects)
             case .transfer(let group, let node):
-                try transfer(group, to: node, request, now: now, into: &effects)
+                let new = try LeaderTransfer.start(of: group, to: node, in: self)
+                begin(new, request: request, now: now, into: &effects)
             case .rebalance: try beginRebalance(request, now: now, into: &effects)
             case .backup: try beginBackup(.backup, request, now: now, into: &effects)
             case .verifyBackup: try beginBackup(.verifyBackup, request, now: now, into: &effects)
@@ -52,9 +57,9 @@ extension Controller {
             case .merge(let shard, let forcesCopy):
                 let plan = try plan(mergeOf: shard, forcesCopy: forcesCopy, now: now)
                 start(plan, request: request, now: now, into: &effects)
-            case .cancel(let id): try cancel(id, request)
-            case .pause(let id): try pause(id, true, request)
-            case .resume(let id): try pause(id, false, request)
+            case .cancel(let id): try operations.requestCancellation(of: id, by: request)
+            case .pause(let id): try operations.requestPause(true, of: id, by: request)
+            case .resume(let id): try operations.requestPause(false, of: id, by: request)
             case .reverse(let id): try reverse(id, request, now: now, into: &effects)
             case .apply(let id): try apply(id, request, now: now, into: &effects)
             case .configure(let name, let value):
@@ -89,56 +94,59 @@ extension Controller {
         }
     }
 
-    public func find(node name: String) throws(DatabaseError) -> NodeStatus {
-        guard let node = nodes.elements.first(where: { $0.record.name == name }) else {
-            let known = nodes.elements.prefix(20).map(\.record.name).joined(separator: ", ")
-            throw DatabaseError(.refused, "there is no node named \(name); there are \(known)")
+    mutating func start(
+        _ plan: Replacement, origin: String = OperationRecord.operatorOrigin,
+        reason: String = OperationRecord.operatorReason, parent: OperationID = .none,
+        request: RequestID? = nil, now: Instant, into effects: inout ControllerEffects
+    ) {
+        let actions = ReplacementAdmission.start(
+            plan, origin: origin, reason: reason, parent: parent, in: self)
+        perform(actions, request: request, now: now, into: &effects)
+    }
+
+    /// A plan that is out of date is refused here, and the refusal is logged.
+    mutating func start(
+        _ plan: ShardPlan, origin: String = OperationRecord.operatorOrigin,
+        reason: String = OperationRecord.operatorReason, isProposal: Bool = false,
+        parent: OperationID = .none, request: RequestID? = nil, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        let id = OperationID(operations.next)
+        do throws(DatabaseError) {
+            let actions = try ShardAdmission.start(
+                plan, origin: origin, reason: reason, isProposal: isProposal, parent: parent,
+                in: self)
+            perform(actions, request: request, now: now, into: &effects)
+        } catch {
+            if let request { outbox.answer(request, .failure(error)) }
+            return decide(
+                "refused \(plan.kind) of shard \(plan.shard.id): \(error.message)",
+                event: .plain(.refused), shard: plan.shard.id, now: now, into: &effects)
         }
-        return node
-    }
-
-    func find(_ id: OperationID) throws(DatabaseError) -> OperationStatus {
-        guard let status = operations[id] else {
-            throw DatabaseError(.refused, "there is no operation \(id); see: kvctl ops list")
+        if plan.choosesLeader {
+            formations.add(plan.formsOn.map(\.node), for: id, among: operations)
         }
-        return status
     }
 
-    func find(group id: GroupID) throws(DatabaseError) -> GroupStatus {
-        guard let group = groups[id] else {
-            let known = groups.elements.prefix(20).map { "\($0.record.id)" }
-            throw DatabaseError(
-                .refused,
-                "there is no group \(id); there are \(known.joined(separator: ", "))")
+    /// Cancels a running operation, or undoes a finished move by a new one.
+    private mutating func reverse(
+        _ id: OperationID, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        let record = try find(id).record
+        guard record.isFinished else {
+            return try operations.requestCancellation(of: id, by: request)
         }
-        return group
+        let (shard, group) = try OperationUndo(record: record, cluster: self).reversal()
+        let plan = try plan(moveOf: shard, to: .group(group), now: now)
+        start(plan, reason: "reverses operation \(id)", request: request, now: now, into: &effects)
     }
 
-    /// Refuses what concerns leaders where there is none.
-    func checkIsLed(_ group: GroupStatus) throws(DatabaseError) {
-        guard !group.record.isLed else { return }
-        throw DatabaseError(
-            .refused,
-            "group \(group.record.id) holds quorum tables, which use no leader; to replace its "
-                + "replicas on a lost node: kvctl replace NODE")
-    }
-
-    /// Refuses what there is not.
+    /// Refuses a filter that names something unknown.
     public func checkKnown(
         _ group: GroupID?, _ shard: ShardID?, _ operation: OperationID?
     ) throws(DatabaseError) {
         if let group { _ = try find(group: group) }
         if let shard { _ = try find(shard: shard) }
         if let operation { _ = try find(operation) }
-    }
-
-    func checkFree(_ group: GroupID) throws(DatabaseError) {
-        guard let running = operations.working(on: group) else { return }
-        if operations.isHeldBack(running.record) { throw isWorkedOn("group \(group)", running) }
-        throw DatabaseError(
-            .refused,
-            "operation \(running.record.id) is in progress on group \(group) "
-                + "(\(running.record.step.words)); wait for it, or stop it with: kvctl ops cancel "
-                + "\(running.record.id)")
     }
 }

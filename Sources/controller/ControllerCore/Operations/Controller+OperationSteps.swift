@@ -55,6 +55,10 @@ extension Controller {
             transaction.put(StoreKey.nextOperation) { $0.write(operations.next) }
         }
         if let group = change.group { groups.update(group.group.id) { $0.isStoring = true } }
+        // No other plan may count a node as a spare once it is chosen. A new spare counts only when it is stored.
+        for node in change.nodes where !node.isSpare {
+            nodes.update(node.id) { $0.record.isSpare = false }
+        }
         change.write(into: &transaction)
         if change.record.isFinished {
             for old in operations.removeOldest(cluster: cluster, wallClock: wallClock(now)) {
@@ -139,5 +143,16 @@ extension Controller {
             operations.update(change.record.parent) { $0.sendAgainAt = .origin }
             pump(change.record.parent, now: now, into: &effects)
         }
+    }
+
+    /// Adopts stored shards, and publishes them in the map.
+    mutating func take(_ changed: [Shard], removed: [Shard], now: Instant) {
+        loads.follow(changed, in: shards, now: now)
+        shards.change(changed, removed: removed)
+        for shard in removed {
+            loads.forget(shard.id)
+            outbox.publish(.shardRemoved(shard.id, shard.table))
+        }
+        for shard in changed { outbox.publish(.shard(shard)) }
     }
 }

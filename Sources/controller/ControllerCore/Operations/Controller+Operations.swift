@@ -50,10 +50,6 @@ extension Controller {
             return run(id, now: now, into: &effects) { $0.advance($1, in: $2, now: now) }
         }
         switch status.record.kind {
-        case .replaceReplica, .addReplica:
-            guard !status.isProposed else { break }
-            pumpReplacement(status, now: now, into: &effects)
-        case .replaceNode, .drain: pumpNode(status, now: now, into: &effects)
         case .rebalance: pumpRebalance(status, now: now, into: &effects)
         case .backup, .verifyBackup, .backupData, .verifyData:
             pumpBackup(status, now: now, into: &effects)
@@ -62,23 +58,7 @@ extension Controller {
         case .reconcile: pumpReconciliation(status, now: now, into: &effects)
         case .swapTables: pumpSwap(status, now: now, into: &effects)
         case .verifyTables: pumpVerification(status, now: now, into: &effects)
-        case .restore: break
-        case .transfer: pumpTransfer(status, now: now, into: &effects)
-        case .split, .move, .merge: pumpShards(status, now: now, into: &effects)
-        }
-    }
-
-    /// Sends a step's command; repeated until the step is seen to be done.
-    mutating func send(
-        _ id: OperationID, to node: NodeID, _ action: NodeCommand.Action, now: Instant
-    ) {
-        guard nodes[node]?.isLive == true else { return }
-        let sent = outbox.command(node, action, .operation(id))
-        operations.update(id) { status in
-            outbox.forget(status.command)
-            status.command = sent
-            status.mayHaveSent = true
-            status.sendAgainAt = now + settings.commandTimeout
+        default: break
         }
     }
 
@@ -92,25 +72,30 @@ extension Controller {
             return operations.update(id) { $0.verification?.observe(outcome) }
         }
         if status.record.work != nil {
-            return shardsOutcome(status, outcome, now: now, into: &effects)
+            return shardCommandEnded(status, outcome, now: now, into: &effects)
         }
-        guard status.command == outcome.id else { return }
-        let error = outcome.error
-        operations.update(id) { status in
-            status.command = 0
-            if let error {
-                status.note = error.message
-                status.sendAgainAt = now + settings.commandRetryDelay * 4
-            } else {
-                status.isConfirmed = true
-                status.note = ""
-            }
+        nodeCommandEnded(status, outcome, now: now, into: &effects)
+    }
+
+    /// Stores the newest of the waiting requests to pause or resume.
+    mutating func storePause(
+        _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
+    ) {
+        let id = status.record.id
+        guard let isPaused = status.pauses.last?.isPaused else { return }
+        operations.update(id) { $0.pauses = [] }
+        guard isPaused != status.record.isPaused else {
+            for (request, _) in status.pauses { outbox.answer(request, .success(id)) }
+            return pump(id, now: now, into: &effects)
         }
-        if let error, status.record.step == .creating, error.code != .unavailable {
-            return retarget(
-                status.record, "\(name(status.record.new.node)) refused: \(error.message)",
-                now: now, into: &effects)
-        }
-        pump(id, now: now, into: &effects)
+        operations.update(id) { $0.requests += status.pauses.map(\.request) }
+        var record = status.record
+        record.isPaused = isPaused
+        decide(
+            "operation \(id) is \(isPaused ? "paused" : "resumed") while \(record.step.words) by the "
+                + "operator", event: .plain(isPaused ? .operationPaused : .operationResumed),
+            group: record.group, operation: id, shard: record.work?.shard ?? .none, now: now,
+            into: &effects)
+        save(OperationChange(record: record), now: now, into: &effects)
     }
 }

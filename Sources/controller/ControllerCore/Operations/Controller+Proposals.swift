@@ -1,17 +1,12 @@
-// Proposals of rules: what they would do, and their end when their grounds are gone.
+// Proposals are operations that a rule has stored for an operator to apply. They end when they become obsolete.
 
 import KVBase
 import ShardCore
 
 extension Controller {
-    /// The request whose plan says what applying a proposal would do now.
+    /// Returns the request whose plan shows what applying a proposal would do now.
     public func proposed(_ id: OperationID) throws(DatabaseError) -> OperationRequest {
-        let record = try find(id).record
-        guard record.step == .proposed else {
-            throw DatabaseError(
-                .refused,
-                "operation \(id) is \(record.step.words), not proposed: there is nothing to apply")
-        }
+        let record = try find(proposal: id).record
         if record.kind == .transfer { return .transfer(record.group, node: name(record.new.node)) }
         guard let work = record.work else {
             return record.kind == .addReplica
@@ -20,7 +15,9 @@ extension Controller {
                     node: name(record.old.node), group: record.group, with: name(record.new.node),
                     isNamed: false)
         }
-        if let change = whatMoved(since: work) { throw worldMoved(change) }
+        if let change = ShardAdmission.outdatedAssumption(of: work, in: self) {
+            throw .outdatedPlan(change)
+        }
         let target = formations.target(of: record)
         switch record.kind {
         case .split:
@@ -34,6 +31,61 @@ extension Controller {
         }
     }
 
+    private func find(proposal id: OperationID) throws(DatabaseError) -> OperationStatus {
+        let status = try find(id)
+        guard status.isProposed else {
+            throw DatabaseError(
+                .refused,
+                "operation \(id) is \(status.record.step.words), not proposed: there is nothing to apply"
+            )
+        }
+        return status
+    }
+
+    mutating func apply(
+        _ id: OperationID, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        let status = try find(proposal: id)
+        let record = status.record
+        guard !status.isStoring else {
+            throw DatabaseError(.unavailable, "operation \(id) is being stored; retry")
+        }
+        let actions: [OperationAction]
+        if let work = record.work {
+            if let change = ShardAdmission.outdatedAssumption(of: work, in: self) {
+                let error = DatabaseError.outdatedPlan(change)
+                perform(
+                    [.end(record, as: .failed, error.message)], of: id, now: now, into: &effects)
+                throw error
+            }
+            actions = try ShardAdmission.apply(record, work, in: self, now: now)
+        } else if record.kind == .transfer {
+            actions = try LeaderTransfer.apply(record, in: self)
+        } else {
+            actions = try ReplacementAdmission.apply(record, in: self, now: now)
+        }
+        operations.update(id) { $0.requests.append(request) }
+        perform(actions, of: id, now: now, into: &effects)
+    }
+
+    mutating func proposeTransfer(
+        of id: GroupID, to node: NodeID, by rule: RuleName, because reason: String,
+        into effects: inout ControllerEffects
+    ) {
+        guard
+            let new = LeaderTransfer.propose(of: id, to: node, by: rule, because: reason, in: self),
+            stopped(rule, now: now, where: { $0.kind == .transfer && $0.group == id }) == nil
+        else { return }
+        // An older controller would carry out a proposed transfer at once.
+        guard level >= .proposedTransfers else {
+            return sayOnce(
+                rule, .group(id),
+                "\(rule.rawValue) suggests moving the leader of group \(id) to \(name(node)): \(reason)",
+                nodes: [new.change.record.old.node, node], now: now, into: &effects)
+        }
+        begin(new, request: nil, now: now, into: &effects)
+    }
+
     mutating func withdrawProposals(now: Instant, into effects: inout ControllerEffects) {
         for status in operations.open where status.isProposed && !status.isStoring {
             guard let rule = status.record.rule,
@@ -45,7 +97,7 @@ extension Controller {
         }
     }
 
-    /// Why a proposal has no grounds any more, or nil.
+    /// Returns why a proposal is obsolete, or nil.
     private func objection(
         to record: OperationRecord, of rule: RuleName, now: Instant
     ) -> String? {
@@ -68,10 +120,14 @@ extension Controller {
                 return "operation \(running.record.id) is in progress on shard \(work.shard)"
             }
         }
-        if record.kind.bringsReplica, let reason = objection(toReplacement: record) {
+        if record.kind.bringsReplica,
+            let reason = ReplacementAdmission.objection(to: record, in: self)
+        {
             return reason
         }
-        if record.kind == .transfer, let reason = objection(toTransfer: record) { return reason }
+        if record.kind == .transfer, let reason = LeaderTransfer.objection(to: record, in: self) {
+            return reason
+        }
         if rule == .rebalance, wallClock(now) >= record.startedAt + 3_600_000 {
             return "the proposal expired after an hour and will be re-evaluated"
         }

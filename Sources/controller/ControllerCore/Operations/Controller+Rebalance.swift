@@ -156,7 +156,7 @@ extension Controller {
         guard plan.moves else { return 0 }
         moving.group = plan.work.target
         if let leader = plan.formsOn.first {
-            var group = newGroup(on: plan.formsOn, engine: plan.table.engine)
+            var group = ids.newGroup(on: plan.formsOn, engine: plan.table.engine)
             group.state = .active
             groups.insert(GroupRecord(group: group), on: &nodes)
             groups.lead(group.id, from: leader.node, on: &nodes)

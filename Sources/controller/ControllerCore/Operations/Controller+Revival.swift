@@ -111,7 +111,10 @@ extension Controller {
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
         guard try find(group: id).record.isLed else {
-            return try goOnWithoutOwners(of: id, from: wanted, request, now: now, into: &effects)
+            let new = try OwnerRecovery.start(
+                OwnerRecovery.plan(of: id, from: wanted, in: self), in: self)
+            try giveUpRestores(in: id, now: now, into: &effects)
+            return begin(new, request: request, now: now, into: &effects)
         }
         let plan = try planQuorumRecovery(of: id, from: wanted, now: now)
         let end = plan.replicas.first { $0.place == plan.chosen }?.end
@@ -123,8 +126,9 @@ extension Controller {
             }
             let reason = "group \(id) is being recovered from quorum loss"
             if status.record.kind.bringsReplica, !status.isProposed {
-                endReplacement(
-                    status.record, as: .failed, reason, keptBeyond: end, now: now, &effects)
+                let actions = ReplacementChanges(status.record).end(
+                    as: .failed, reason, keptBeyond: end, in: self)
+                perform(actions, of: status.record.id, now: now, into: &effects)
             } else {
                 finish(
                     OperationChange(record: status.record), as: .failed, reason, now: now,
@@ -153,7 +157,8 @@ extension Controller {
         let record = status.record
         guard let group = groups[record.group], !group.isStoring else { return }
         guard group.record.isLed else {
-            return pumpOwnerLoss(record, group, now: now, into: &effects)
+            let actions = OwnerRecovery.advance(record, group, in: self)
+            return perform(actions, of: record.id, now: now, into: &effects)
         }
         let places = group.record.placements
         if group.hasLeader, group.isServing,
@@ -231,7 +236,7 @@ extension Controller {
             let id = status.record.id
             if let work = status.record.work, work.source == group || work.target == group {
                 discardCommands(of: id)
-                operations.update(id) { $0.move?.forgetConfirmations() }
+                operations.update(id, as: ShardMove.self) { $0.forgetConfirmations() }
             } else if status.record.restore != nil, status.record.step == .copying {
                 for command in status.restore?.commands ?? [] { outbox.forget(command) }
                 operations.update(id) { $0.restore = nil }

@@ -1,32 +1,51 @@
-// Telling groups what a step of an operation on shards asks for, and what their answers mean.
+// Sends the command of an operation's step, repeats it, and delivers its outcome to the machine.
 
 import KVBase
 import ShardCore
 
 extension Controller {
-    /// The live leader of a group, when it serves.
-    func serving(_ group: GroupID) -> NodeID? {
-        guard let status = groups[group], status.hasLeader, status.isServing,
-            nodes[status.leader.node]?.isLive == true
-        else { return nil }
-        return status.leader.node
+    // MARK: Commands to a node
+
+    /// Only the newest command of a step counts.
+    mutating func send(
+        _ id: OperationID, to node: NodeID, _ action: NodeCommand.Action, now: Instant
+    ) {
+        guard nodes[node]?.isLive == true else { return }
+        let sent = outbox.command(node, action, .operation(id))
+        operations.update(id) { status in
+            outbox.forget(status.command)
+            status.command = sent
+            status.mayHaveSent = true
+            status.sendAgainAt = now + settings.commandTimeout
+        }
     }
 
-    /// Whether the group can change its replicas: it has a serving leader, or most of its owners where none is wanted.
-    public func serves(_ group: GroupStatus) -> Bool {
-        guard !group.record.isLed else { return group.hasLeader && group.isServing }
-        let places = group.record.placements
-        return places.indices.count { index in
-            group.createdMask & (1 << index) != 0 && nodes[places[index].node]?.isLive == true
-        } > places.count / 2
+    mutating func nodeCommandEnded(
+        _ status: OperationStatus, _ outcome: CommandOutcome, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        let id = status.record.id
+        guard status.command == outcome.id else { return }
+        operations.update(id) { status in
+            status.command = 0
+            status.note = outcome.error?.message ?? ""
+            if outcome.error == nil {
+                status.isConfirmed = true
+            } else {
+                status.sendAgainAt = now + settings.commandRetryDelay * 4
+            }
+        }
+        if let error = outcome.error {
+            run(id, now: now, into: &effects) {
+                $0.commandRefused(error, $1.record, in: $2, now: now)
+            }
+        }
+        pump(id, now: now, into: &effects)
     }
 
-    public func lackOfService(_ group: GroupStatus) -> String {
-        "group \(group.record.id) has "
-            + (group.record.isLed ? "no serving leader" : "too few live replicas")
-    }
+    // MARK: Commands to a group's log
 
-    /// Sends the command of a step when it is due. `isUrgent`: clients wait.
+    /// Sends the command to the group's leader if it is due. Clients are waiting for an urgent one.
     mutating func tell(
         _ status: OperationStatus, _ group: GroupID, _ shardCommand: ShardCommand,
         isUrgent: Bool = false, now: Instant
@@ -47,7 +66,7 @@ extension Controller {
             status.sendAgainAt = again
             status.mayHaveSent = true
             status.shardCommands.append(sent)
-            // A few of the same kind may be under way; any success counts.
+            // A few repetitions may be in flight, and the success of any of them counts.
             if status.shardCommands.count > 8 {
                 outbox.forget(status.shardCommands.removeFirst())
             }
@@ -66,7 +85,7 @@ extension Controller {
         }
     }
 
-    mutating func shardsOutcome(
+    mutating func shardCommandEnded(
         _ status: OperationStatus, _ outcome: CommandOutcome, now: Instant,
         into effects: inout ControllerEffects
     ) {
@@ -74,49 +93,36 @@ extension Controller {
         guard status.shardCommands.contains(outcome.id) else { return }
         guard let error = outcome.error else {
             operations.update(id) { status in
-                if status.move == nil { status.isConfirmed = true }
-                status.move?.commandSucceeded(outcome)
+                status.isConfirmed = true
+                status.machine?.commandSucceeded(outcome)
                 status.note = ""
             }
             return pump(id, now: now, into: &effects)
         }
-        // What an older one met with says nothing about the newest.
+        // The failure of an older repetition says nothing about the newest.
         guard status.command == outcome.id else { return }
-        let delay =
-            isPassing(error) ? settings.commandRetryDelay : settings.commandRetryDelay * 4
+        // After any other error the log has not decided, and the same command may succeed a moment later.
+        let isRefused = [.refused, .fenced, .tooLarge].contains(error.code)
         operations.update(id) { status in
             status.command = 0
             status.note = error.message
-            status.sendAgainAt = now + delay
+            status.sendAgainAt = now + settings.commandRetryDelay * (isRefused ? 4 : 1)
         }
-        guard !status.isStoring, !isPassing(error) else { return }
-        refused(status, error, now: now, into: &effects)
+        guard isRefused, !status.isStoring else { return }
+        run(id, now: now, into: &effects) { $0.commandRefused(error, $1.record, in: $2, now: now) }
     }
 
-    /// The command was not decided on: the same one may succeed a moment later.
-    private func isPassing(_ error: DatabaseError) -> Bool {
-        error.code != .refused && error.code != .fenced && error.code != .tooLarge
-    }
-
-    /// A group's log refused the command of a step.
-    private mutating func refused(
-        _ status: OperationStatus, _ error: DatabaseError, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        let record = status.record
-        guard record.step == .splitting else {
-            return moveRefused(status, error, now: now, into: &effects)
+    /// Pauses the leader's copy of the shard, and cancels the digests of all live replicas.
+    mutating func holdOnAllReplicas(_ shard: ShardID, of group: GroupID) {
+        for placement in groups[group]?.record.placements ?? [] where isLive(node: placement.node) {
+            _ = outbox.command(placement.node, .holdCopy(group, shard), .hold)
         }
-        guard error.code != .fenced else { return }
-        finish(
-            OperationChange(record: record), as: record.isCancelled ? .cancelled : .failed,
-            "the split was refused: \(error.message)", now: now, into: &effects)
     }
 
-    /// A group has another leader, or it began to serve: operations that wait for it go on at once.
+    /// Lets the operations that wait for a group continue at once, because its leader has changed or begun to serve.
     mutating func touchMoves(of group: GroupID) {
         for status in operations.open {
-            // A new leader knows of no pause.
+            // A new leader does not know that a copy is paused.
             operations.update(status.record.id) { $0.holdAgainAt = .origin }
             guard let work = status.record.work,
                 work.source == group || work.target == group
@@ -126,24 +132,4 @@ extension Controller {
             operations.wake(status.record.id)
         }
     }
-
-    // MARK: Shards
-
-    /// Takes stored shards into what is known, and shows them.
-    mutating func take(_ changed: [Shard], removed: [Shard], now: Instant) {
-        loads.follow(changed, in: shards, now: now)
-        shards.change(changed, removed: removed)
-        for shard in removed {
-            loads.forget(shard.id)
-            outbox.publish(.shardRemoved(shard.id, shard.table))
-        }
-        for shard in changed { outbox.publish(.shard(shard)) }
-    }
-}
-
-extension Placement {
-    /// For operations that replace no replica.
-    static let nowhere = Placement(replica: .none, node: .none, disk: 0)
-
-    func sharesDisk(with other: Placement) -> Bool { node == other.node && disk == other.disk }
 }

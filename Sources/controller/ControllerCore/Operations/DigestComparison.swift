@@ -9,29 +9,22 @@ enum DigestComparison {
     case waits(String)
 }
 
-extension Controller {
-    /// The leader holds the copy, and every replica cancels its digest.
-    mutating func holdOnAllReplicas(_ shard: ShardID, of group: GroupID) {
-        for place in groups[group]?.record.placements ?? [] where nodes[place.node]?.isLive == true
-        {
-            _ = outbox.command(place.node, .holdCopy(group, shard), .hold)
-        }
-    }
-
-    /// The first wait for digests. To ask again ends those under way, so it grows with the shard.
+extension ClusterState {
+    /// Returns the first wait for digests. A new request cancels the running ones, so the wait grows with the shard.
     /// Client latency slows a verification to 8 MiB/s in `CopyCost`, and `copy.rate` may slow it further.
     func digestPatience(for shard: Shard) -> Nanoseconds {
         let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
         let records = max(
             shards.reports[shard.id]?.records ?? 0, shards.copies[shard.id]?.records ?? 0)
+        let rateLimit = level >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
         let seconds = max(
-            CopyCost.of(bytes: bytes, records: records) / (8 << 20), bytes / (copyRateLimit ?? .max)
+            CopyCost.of(bytes: bytes, records: records) / (8 << 20), bytes / (rateLimit ?? .max)
         )
         return settings.digestPatience + .seconds(min(14_400, seconds))
     }
 
-    /// What is known of the digests that replicas of the group made of the shard, in its present
-    /// epoch, above an index of the group's log.
+    /// Compares the digests that the group's replicas computed of the shard, in its current
+    /// epoch and above an index of the group's log.
     func compare(_ shard: Shard, in id: GroupID, above: LogIndex) -> DigestComparison {
         guard let group = groups[id] else { return .waits("there is no group \(id)") }
         let places = group.record.placements
@@ -43,14 +36,14 @@ extension Controller {
             guard
                 own.contains(where: { $0.index == digest.index && !$0.hasSameRecords(as: digest) })
             else { continue }
-            let told = own.filter { $0.index == digest.index }.map { digest in
+            let listed = own.filter { $0.index == digest.index }.map { digest in
                 let node = places.first { $0.replica == digest.replica }?.node ?? .none
                 return "replica \(digest.replica) on \(name(node)): \(digest.records) records, "
                     + "digest \(hex(digest.digest))"
             }
             return .differ(
                 "replicas of group \(id) hold different records of shard \(shard.id) at "
-                    + "entry \(digest.index): " + told.joined(separator: "; "))
+                    + "entry \(digest.index): " + listed.joined(separator: "; "))
         }
         let live = places.enumerated().filter { index, place in
             nodes[place.node]?.isLive == true && group.reports[index]?.state == .active
@@ -70,7 +63,7 @@ extension Controller {
         return .agree(replicas: agreeing.count, first)
     }
 
-    /// How far the leader of a group had applied when it reported last.
+    /// Returns the last applied index that the group's leader reported.
     func leaderApplied(of id: GroupID) -> LogIndex {
         guard let group = groups[id], let index = group.placementIndex(node: group.leader.node)
         else { return .none }

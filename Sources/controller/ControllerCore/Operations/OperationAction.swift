@@ -42,6 +42,8 @@ enum OperationAction {
         case copyInterrupted
         case copyThrottled
         case copyAdvanced(CopyReport)
+        /// A new replica has received this much.
+        case copyReached(bytes: UInt64)
         case verified(bytes: UInt64, in: Nanoseconds)
     }
 
@@ -71,11 +73,17 @@ enum OperationAction {
     case holdCopy(ShardID, in: GroupID, leader: NodeID)
     /// Pauses the copy, and cancels the digests of all live replicas.
     case holdAllReplicas(ShardID, in: GroupID)
+    /// Pauses the copy to a new replica, on the nodes that may drive it.
+    case holdSnapshot(ReplicaID, in: GroupID, on: [NodeID])
     /// Runs the operation again at once. Pending pauses and cancellations take precedence.
     case runAgain
 
     // MARK: Metadata
 
+    /// Stores a new operation.
+    case begin(NewOperation)
+    /// Starts a replacement as a part of this operation.
+    case startReplacement(Replacement, origin: String, reason: String)
     case store(OperationChange)
     /// Stores the change, and logs that the operation continues with the step of its record.
     case advance(OperationChange)
@@ -85,6 +93,15 @@ enum OperationAction {
     /// Adopts the cluster's ID counters, after the step has taken IDs from a copy of them. The change that
     /// uses those IDs must set `usesIDs`.
     case allocate(IDAllocators)
+
+    // MARK: The controller's memory
+
+    /// Makes other plans count a group that is about to be stored.
+    case planGroup(GroupRecord)
+    /// Forgets the last report of a new replica that will not join its group.
+    case forgetReport(of: ReplicaID)
+    /// Remembers where the log of a retired replica ends, which decides whether it may be deleted.
+    case rememberLogEnd(LogEnd, of: ReplicaID)
 
     // MARK: Reports
 

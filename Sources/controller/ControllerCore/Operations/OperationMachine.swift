@@ -15,6 +15,14 @@ protocol OperationMachine: Sendable {
     mutating func advance(_ operation: OperationSnapshot, in cluster: Controller, now: Instant)
         -> [OperationAction]
 
+    /// Receives the success of a command that was returned as `send`. The next `advance` acts on it.
+    mutating func commandSucceeded(_ outcome: CommandOutcome)
+
+    /// Handles the refusal of the step's command. If it returns no action, the command is repeated.
+    mutating func commandRefused(
+        _ error: DatabaseError, _ record: OperationRecord, in cluster: Controller, now: Instant
+    ) -> [OperationAction]
+
     /// Returns why the operation cannot be cancelled any more, or nil if it can.
     func obstacleToCancel(_ operation: OperationSnapshot, in cluster: Controller) -> DatabaseError?
 
@@ -24,15 +32,26 @@ protocol OperationMachine: Sendable {
 
     /// The commands that the machine tracks itself. Their outcomes are ignored once the step ends.
     var commands: [UInt64] { get }
+
+    /// Returns the machine for the next stored step if that inherits state from this one, and otherwise nil.
+    func successor(at stored: OperationRecord.Step) -> (any OperationMachine)?
 }
 
 extension OperationMachine {
+    func commandSucceeded(_ outcome: CommandOutcome) {}
+
+    func commandRefused(
+        _ error: DatabaseError, _ record: OperationRecord, in cluster: Controller, now: Instant
+    ) -> [OperationAction] { [] }
+
     func obstacleToCancel(_ operation: OperationSnapshot, in cluster: Controller) -> DatabaseError?
     {
         nil
     }
 
     var commands: [UInt64] { [] }
+
+    func successor(at stored: OperationRecord.Step) -> (any OperationMachine)? { nil }
 }
 
 /// An operation that has passed its checks and can be stored. The runner gives its record an ID.
@@ -46,10 +65,10 @@ extension OperationRecord {
     /// Creates the machine for the stored step. A new kind of operation is added here.
     func makeMachine() -> (any OperationMachine)? {
         switch kind {
-        case .split, .move, .merge: nil
-        case .replaceReplica, .addReplica: nil
-        case .replaceNode, .drain: nil
-        case .transfer: nil
+        case .split, .move, .merge: ShardOperation.machine(at: step)
+        case .replaceReplica, .addReplica: ReplicaReplacement(at: step)
+        case .replaceNode, .drain: NodeDrain()
+        case .transfer: LeaderTransfer()
         // A metadata restore is recorded when it has already ended.
         case .restore: nil
         case .rebalance: nil

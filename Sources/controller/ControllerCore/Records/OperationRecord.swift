@@ -85,6 +85,15 @@ public struct OperationRecord: Hashable, Sendable {
         /// Whether it brings one new replica into a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }
 
+        var canPause: Bool {
+            switch self {
+            case .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive, .reconcile,
+                .swapTables:
+                false
+            default: true
+            }
+        }
+
         /// Whether it works on a hidden table.
         var restoresTable: Bool { self == .restoreTable || self == .drill }
     }

@@ -21,7 +21,9 @@ extension Controller {
     }
 
     private func createdExtras(on node: NodeID) -> [ReplicaID] {
-        let newcomers = operations.open.filter { $0.record.kind.bringsReplica && isCreated(by: $0) }
+        let newcomers = operations.open.filter {
+            $0.record.kind.bringsReplica && isCreated(by: $0.record, isConfirmed: $0.isConfirmed)
+        }
         let places = newcomers.map(\.record.new) + groups.elements.flatMap(\.createdOthers)
         return places.filter { $0.node == node }.map(\.replica)
     }

@@ -47,23 +47,12 @@ extension Controller {
                         "a group of \(replicas) replicas needs \(needed) live nodes that are not "
                             + "spares, found \(chosen.count)"))
             }
-            var group = newGroup(on: chosen, engine: kind.engine)
+            var group = ids.newGroup(on: chosen, engine: kind.engine)
             group.isLed = kind.isLed
             records.append(GroupRecord(group: group, wanted: replicas))
         }
         for record in records { groups.plan(record) }
         return .success(records)
-    }
-
-    /// Takes the ids of a group and its replicas.
-    mutating func newGroup(on places: [Placement], engine: EngineKind) -> Group {
-        Group(
-            id: IDAllocators.take(&ids.group), engine: engine,
-            placements: places.map { place in
-                var placement = place
-                placement.replica = IDAllocators.take(&ids.replica)
-                return placement
-            }, state: .creating)
     }
 
     mutating func formed(_ records: [GroupRecord], now: Instant) {
@@ -153,5 +142,18 @@ extension Controller {
         }
         groups.replace(record, on: &nodes, now: now)
         outbox.publish(.group(record.shown))
+    }
+}
+
+extension IDAllocators {
+    /// Allocates the IDs of a new group and its replicas.
+    mutating func newGroup(on places: [Placement], engine: EngineKind) -> Group {
+        Group(
+            id: IDAllocators.take(&group), engine: engine,
+            placements: places.map { place in
+                var placement = place
+                placement.replica = IDAllocators.take(&replica)
+                return placement
+            }, state: .creating)
     }
 }

@@ -31,9 +31,6 @@ public struct OperationStatus: Sendable {
     public fileprivate(set) var copied = CopyProgress()
     /// Outlasts the step: the durations of later steps follow from it.
     fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopySpeed?)?
-    var newReplica = NewReplicaWatch()
-    /// When the new replica is next told its sources.
-    var nameSourcesAt = Instant.origin
     /// Who waits until the record is stored.
     var requests: [RequestID] = []
     /// Cancellations that wait until nothing is on its way to the store.
@@ -46,8 +43,6 @@ public struct OperationStatus: Sendable {
     var holdAgainAt: Instant = .origin
     /// The state of the stored step. It is nil until that step first runs.
     var machine: (any OperationMachine)?
-    /// This is nil until a step of a shard move is taken up.
-    var move: ShardMove?
     /// Of the shards of a table that is being restored; nil until this step is taken up.
     var restore: RestoreProgress?
     /// Of a backup of the data: how far it must reach, by group; nil until it is taken up.
@@ -189,6 +184,60 @@ struct Operations: RecordOwner, Sendable {
             && records[record.parent]?.record.isCancelled == true
     }
 
+    // MARK: Requests of operators
+
+    func find(_ id: OperationID) throws(DatabaseError) -> OperationStatus {
+        guard let status = records[id] else {
+            throw DatabaseError(.refused, "there is no operation \(id); see: kvctl ops list")
+        }
+        return status
+    }
+
+    private func find(open id: OperationID) throws(DatabaseError) -> OperationStatus {
+        let status = try find(id)
+        guard !status.record.isFinished else {
+            throw DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
+        }
+        return status
+    }
+
+    /// Queues a cancellation. The runner takes it up once no record of the operation is being stored.
+    mutating func requestCancellation(of id: OperationID, by request: RequestID)
+        throws(DatabaseError)
+    {
+        guard try find(open: id).cancellations.count < 16 else {
+            throw DatabaseError(
+                .overloaded, "too many cancellations of operation \(id) are pending")
+        }
+        update(id) { $0.cancellations.append(request) }
+        wake(id)
+    }
+
+    /// Queues a request to pause or resume, in the same way.
+    mutating func requestPause(_ isPaused: Bool, of id: OperationID, by request: RequestID)
+        throws(DatabaseError)
+    {
+        let record = try find(open: id).record
+        if isPaused {
+            guard record.step != .proposed else {
+                throw DatabaseError(
+                    .refused,
+                    "operation \(id) is only proposed: start it with kvctl ops apply \(id), or "
+                        + "withdraw it with kvctl ops cancel \(id)")
+            }
+            guard record.kind.canPause else {
+                throw DatabaseError(
+                    .refused,
+                    "operation \(id) cannot be paused; stop it with: kvctl ops cancel \(id)")
+            }
+            guard !record.isCancelled else {
+                throw DatabaseError(.refused, "operation \(id) is being cancelled")
+            }
+        }
+        update(id) { $0.pauses.append((request, isPaused)) }
+        wake(id)
+    }
+
     // MARK: Steps
 
     mutating func takeID() -> OperationID { IDAllocators.take(&next) }
@@ -261,11 +310,9 @@ struct Operations: RecordOwner, Sendable {
             status.reached = 0
             status.reachedAt = now
             status.copied = CopyProgress(record.kind, began: now)
-            status.newReplica = NewReplicaWatch()
             status.shardCommands = []
             status.holdAgainAt = .origin
-            status.machine = nil
-            status.move = nil
+            status.machine = status.machine?.successor(at: record.step)
             status.restore = nil
             status.marks = nil
             status.reconciliation = nil
@@ -281,6 +328,17 @@ struct Operations: RecordOwner, Sendable {
     /// Changes what is known of its present step.
     mutating func update(_ id: OperationID, _ body: (inout OperationStatus) -> Void) {
         records.update(id, body)
+    }
+
+    /// Changes the operation's machine, if it is running and of this type.
+    mutating func update<Machine: OperationMachine>(
+        _ id: OperationID, as type: Machine.Type, _ body: (inout Machine) -> Void
+    ) {
+        update(id) { status in
+            guard var machine = status.machine as? Machine else { return }
+            body(&machine)
+            status.machine = machine
+        }
     }
 
     /// The finished repair no longer makes the node that it emptied a spare; see `SpareReturn`.

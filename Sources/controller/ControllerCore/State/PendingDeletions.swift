@@ -9,7 +9,7 @@ public struct PendingDeletions: Sendable {
     /// Where the logs of retired replicas end, as heard last.
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
     /// By the operation that moved the shard.
-    public private(set) var former = SortedRecords<OperationID, FormerShardStatus>()
+    public private(set) var former = SortedRecords<OperationID, FormerShardRelease>()
     /// The next look at either.
     var retiredLookAt: Instant = .origin
     var formerLookAt: Instant = .origin
@@ -36,11 +36,11 @@ public struct PendingDeletions: Sendable {
     mutating func hear(_ end: LogEnd, of replica: ReplicaID) { ends.set(end, for: replica) }
 
     mutating func keep(_ shard: FormerShard) {
-        former.set(FormerShardStatus(record: shard), for: shard.operation)
+        former.set(FormerShardRelease(record: shard), for: shard.operation)
         if shard.departure == .handedOver { formerLookAt = .origin }
     }
 
-    mutating func update(_ id: OperationID, _ body: (inout FormerShardStatus) -> Void) {
+    mutating func update(_ id: OperationID, _ body: (inout FormerShardRelease) -> Void) {
         former.update(id, body)
     }
 

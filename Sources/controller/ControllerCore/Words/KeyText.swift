@@ -55,3 +55,41 @@ public enum KeyText {
         return [UInt8(range >> 8), UInt8(range & 0xFF)]
     }
 }
+
+extension Tables {
+    private static let printedKeyBytesMax = 1_024
+
+    /// Returns a routed key as operators write it: printable ASCII as it is, other bytes as \xNN; a virtual
+    /// range of a HASH table as `hash:N`.
+    func keyText(_ key: Bytes, of table: TableID) -> String {
+        if case .hash = self[table]?.partitioning, key.count == 2 {
+            return "hash:\(UInt16(key[0]) << 8 | UInt16(key[1]))"
+        }
+        return KeyText.text(key.prefix(64)) + (key.count > 64 ? "..." : "")
+    }
+
+    /// Returns the whole key, so that it can be used in a command. A very long key is shortened, because the
+    /// texts of operations are stored, and hundreds of them are listed.
+    func cutText(_ key: Bytes, of table: TableID) -> String {
+        guard key.count <= Self.printedKeyBytesMax else { return keyText(key, of: table) }
+        return self[table].map { KeyText.bound(key, of: $0.partitioning) } ?? KeyText.text(key)
+    }
+
+    func splitAdvice(_ key: Bytes, of table: TableID, flags: [String] = []) -> String {
+        Shell.kvctl(
+            "split", self[table]?.name ?? "", flags: ["--at", cutText(key, of: table)] + flags)
+    }
+
+    /// A command with a shortened key would split elsewhere, so a long key gets none.
+    func adviceToUndoMerge(at key: Bytes, of table: TableID) -> String {
+        key.count <= Self.printedKeyBytesMax
+            ? "to undo: " + splitAdvice(key, of: table, flags: ["--to", "none"])
+            : "to undo, split at the long key " + Shell.quote(keyText(key, of: table))
+    }
+}
+
+extension Controller {
+    public func cutText(_ key: Bytes, of table: TableID) -> String {
+        tables.cutText(key, of: table)
+    }
+}

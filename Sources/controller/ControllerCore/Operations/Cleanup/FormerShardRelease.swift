@@ -1,273 +1,258 @@
-// What a move leaves in the group that the shard came from, until it is deleted.
-//
-// The records stay for `release.after`, and go only when the groups that have their keys now prove
-// that they own them: a `verify` goes through the log of each, which is refused in any epoch but the
-// stored one, and all live replicas report the same digest. A shard that is to come back to the
-// group does not wait for the time, only for the proof.
-//
-// A handover leaves only the fenced shard, without records of its own, and that is released at once.
-
 import KVBase
 import ShardCore
 
-extension Controller {
-    /// When the time of a former shard has come, on the wall clock in milliseconds since 1970.
-    public func releaseTime(of record: FormerShard) -> UInt64 {
-        record.since + (record.departure == .handedOver ? 0 : runtime[.releaseAfter] / 1_000_000)
+protocol FormerShardCluster: ClusterState {
+    var leftovers: PendingDeletions { get }
+    /// Returns whether `time` has passed since `at`, which is in milliseconds since 1970.
+    func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool
+    /// Returns a running quorum recovery that may return the shard to the group which it has left.
+    func recovery(endangering former: FormerShard) -> OperationID?
+}
+
+/// Deletes the copy that a moved shard has left in its source group. Only the record is durable, so a new
+/// controller starts over.
+///
+/// The copy stays for `release.after`. It is deleted only once the groups that now have its keys have shown
+/// that they own them: a `verify`, which is refused in any epoch but the stored one, goes through the log of
+/// each, and all live replicas report the same digest. A handover leaves only a fenced shard without
+/// records of its own, and that is released at once.
+public struct FormerShardRelease: Sendable {
+    enum Action {
+        /// The caller reports the command's ID to `didSend`.
+        case send(ShardCommand, to: GroupID, leader: NodeID)
+        /// Logs that the replicas of a current shard differ, so that the copy is kept.
+        case logMismatch(String, shard: ShardID)
+        /// Logs the text and deletes the record, because the copy is gone.
+        case forget(String)
     }
 
-    /// What the target of a move still holds of the keys that come to it. Its group refuses them
-    /// before that is given up.
-    func formerShard(inTheWayOf work: ShardWork) -> FormerShard? {
-        guard work.moving != .none, let range = (shards[work.moving] ?? shards[work.shard])?.range
-        else { return nil }
-        return leftovers.former.elements.first { status in
-            status.record.group == work.target && status.record.table == work.table
-                && status.record.range.overlaps(range)
-        }?.record
-    }
+    /// A copy stays this many times `release.after` for a member that has missed the move.
+    private static let absenceFactor: UInt64 = 10
 
-    mutating func releaseFormerShards(now: Instant, into effects: inout ControllerEffects) {
-        guard now >= leftovers.formerLookAt, !leftovers.former.isEmpty else { return }
-        leftovers.formerLookAt = now + settings.commandRetryDelay * 4
-        let wanted = operations.open.compactMap { status -> OperationID? in
-            guard status.record.step == .forming, !operations.isHeldBack(status.record),
-                let work = status.record.work
-            else { return nil }
-            return formerShard(inTheWayOf: work)?.operation
+    public let record: FormerShard
+    /// Why the copy still exists although its time has come. It is empty before that time.
+    public private(set) var note = ""
+    /// Whether replicas of a current owner were found to differ.
+    public private(set) var isDisputed = false
+    /// The group that took the shard, and an index of its log that is not before the end of the move.
+    private var moveEnd: (group: GroupID, index: LogIndex)?
+    /// The shards that had the copy's keys when the verification began. They are verified in order.
+    private var owners: [Shard] = []
+    private var verifiedCount = 0
+    /// What the verifications found, for the event log.
+    private var findings: [String] = []
+    /// Whether the newest command is the release, rather than a `verify`.
+    private var isReleasing = false
+    /// The newest command, or 0 if none is in flight.
+    private var command: UInt64 = 0
+    private var sendAgainAt = Instant.origin
+    /// Whether `verify` has succeeded, so that digests will arrive.
+    private var isConfirmed = false
+    /// Only digests that were computed above this log index count.
+    private var verifiedAbove: LogIndex?
+    private var digestRequests: UInt64 = 0
+    private var requestAgainAt = Instant.origin
+
+    init(record: FormerShard) { self.record = record }
+
+    /// The shard whose replicas were asked for digests.
+    var provesOwner: ShardID? {
+        guard !isReleasing, isConfirmed || command != 0, verifiedCount < owners.count else {
+            return nil
         }
-        var underWay = 0
-        for status in leftovers.former.elements {
-            let id = status.record.operation
-            guard status.record.departure != .handedOver else {
-                pumpFormer(id, now: now, into: &effects)
-                continue
-            }
-            if status.moveEnd == nil { noteEnd(ofMove: id) }
-            if !wanted.contains(id) {
-                guard isPast(status.record.since, by: runtime.time(.releaseAfter), now: now),
-                    underWay < runtime[.movesMax], !keepsForMember(id, now: now)
-                else {
-                    // What nobody goes on with must not keep others from the same owner.
-                    if status.provesOwner != nil { leftovers.update(id) { $0.restart() } }
-                    continue
-                }
-                underWay += 1
-            }
-            pumpFormer(id, now: now, into: &effects)
-        }
+        return owners[verifiedCount].id
     }
 
-    private mutating func pumpFormer(
-        _ id: OperationID, now: Instant, into effects: inout ControllerEffects
-    ) {
-        guard let status = leftovers.former[id] else { return }
-        let record = status.record
-        guard groups[record.group] != nil else {
-            return forget(status, "was deleted with its group", now: now, into: &effects)
+    // MARK: Progress
+
+    /// Returns what to do in this sweep. `budget` counts how many more expired copies may be worked on. A copy
+    /// that `isInTheWay` of a move needs no budget and does not wait for its time, only for the verification.
+    mutating func sweep(
+        isInTheWay: Bool, budget: inout UInt64, in cluster: some FormerShardCluster, now: Instant
+    ) -> Action? {
+        guard record.departure != .handedOver else { return advance(in: cluster, now: now) }
+        if moveEnd == nil { moveEnd = findMoveEnd(in: cluster) }
+        if !isInTheWay {
+            guard cluster.isPast(record.since, by: cluster.runtime.time(.releaseAfter), now: now),
+                budget > 0, !isNeededByMember(in: cluster, now: now)
+            else {
+                // A suspended verification must not block others of the same shard.
+                if provesOwner != nil { restart() }
+                return nil
+            }
+            budget -= 1
+        }
+        return advance(in: cluster, now: now)
+    }
+
+    private mutating func advance(in cluster: some FormerShardCluster, now: Instant) -> Action? {
+        guard cluster.groups[record.group] != nil else {
+            return forget("was deleted with its group")
         }
         if record.departure == .handedOver {
-            if let recovery = recovery(endangering: record) {
-                return note("waits for the quorum recovery in operation \(recovery)", ofFormer: id)
+            if let recovery = cluster.recovery(endangering: record) {
+                return wait("waits for the quorum recovery in operation \(recovery)")
             }
-        } else if tables[record.table]?.state == .active, !prove(status, now: now, into: &effects) {
-            // Nobody needs the records of a table that is dropped, nor can anybody prove anything.
-            return
+        } else if cluster.tables[record.table]?.state == .active {
+            // The records of a dropped table are not needed, and could not be verified.
+            findOwners(in: cluster.shards)
+            while verifiedCount < owners.count {
+                let before = verifiedCount
+                let action = verify(owners[before], in: cluster, now: now)
+                guard verifiedCount > before else { return action }
+            }
         }
-        guard let leader = serving(record.group) else {
-            return note("group \(record.group) has no serving leader", ofFormer: id)
+        guard let leader = cluster.serving(record.group) else {
+            return wait("group \(record.group) has no serving leader")
         }
-        guard let status = leftovers.former[id], now >= status.sendAgainAt else { return }
-        let sent = outbox.command(leader, .shard(record.group, record.release), .former(id))
-        keep(sent, of: id, now: now)
-        leftovers.update(id) { $0.isReleasing = true }
+        guard now >= sendAgainAt else { return nil }
+        isReleasing = true
+        return .send(record.release, to: record.group, leader: leader)
+    }
+
+    private mutating func wait(_ reason: String) -> Action? {
+        note = reason
+        return nil
+    }
+
+    private func forget(_ fate: String) -> Action {
+        .forget(
+            record.departure == .handedOver
+                ? "group \(record.group) has released shard \(record.shard) after its handover"
+                : "the former copy of shard \(record.shard) in group \(record.group) \(fate)")
     }
 
     // MARK: Members that missed the move
 
-    /// In multiples of `release.after`: how long a copy stays for such a member.
-    private static let absenceFactor: UInt64 = 10
-
-    private mutating func noteEnd(ofMove id: OperationID) {
-        guard let target = operations[id]?.record.work?.target, let leader = serving(target),
-            let group = groups[target], let place = group.placementIndex(node: leader),
-            let index = group.reports[place]?.commit
-        else { return }
-        leftovers.update(id) { $0.moveEnd = (target, index) }
+    private func findMoveEnd(in cluster: some ClusterState) -> (GroupID, LogIndex)? {
+        guard let target = cluster.operations[record.operation]?.record.work?.target,
+            let leader = cluster.serving(target), let group = cluster.groups[target],
+            let index = group.placementIndex(node: leader),
+            let commit = group.reports[index]?.commit
+        else { return nil }
+        return (target, commit)
     }
 
-    /// From level 6 on the log does not carry the moved records. A member that was away pulls them from the former
-    /// copy, and without that needs a copy of its whole group.
-    private mutating func keepsForMember(_ id: OperationID, now: Instant) -> Bool {
-        guard level >= .bulkTransfers, let status = leftovers.former[id], let end = status.moveEnd,
-            let group = groups[end.group], tables.isActive(status.record.table),
-            !status.isDisputed, runtime[.releaseAfter] > 0
+    /// With bulk transfers, the log does not carry the moved records. A member that was away pulls them from
+    /// the former copy, and would otherwise need a snapshot of its whole group.
+    private mutating func isNeededByMember(in cluster: some FormerShardCluster, now: Instant)
+        -> Bool
+    {
+        guard cluster.level >= .bulkTransfers, let moveEnd,
+            let group = cluster.groups[moveEnd.group],
+            cluster.tables.isActive(record.table), !isDisputed, cluster.runtime[.releaseAfter] > 0
         else { return false }
-        let isOverdue = isPast(
-            status.record.since, by: runtime.time(.releaseAfter) * Self.absenceFactor, now: now)
-        for (place, report) in zip(group.record.placements, group.reports) {
-            guard report?.lastIndex ?? .none < end.index, let node = nodes[place.node],
+        let isOverdue = cluster.isPast(
+            record.since, by: cluster.runtime.time(.releaseAfter) * Self.absenceFactor, now: now)
+        for (placement, report) in zip(group.record.placements, group.reports) {
+            guard report?.lastIndex ?? .none < moveEnd.index,
+                let node = cluster.nodes[placement.node],
                 !node.wasWiped, !isOverdue || node.isInMaintenance
             else { continue }
-            note("\(node.record.name) missed the move, and needs it to catch up", ofFormer: id)
+            note = "\(node.record.name) missed the move, and needs it to catch up"
             return true
         }
         return false
     }
 
-    // MARK: The proof
+    // MARK: Verification
 
-    /// Whether all shards that have the keys now were proven to be with their owners.
-    private mutating func prove(
-        _ status: FormerShardStatus, now: Instant, into effects: inout ControllerEffects
-    ) -> Bool {
-        let record = status.record
-        let id = record.operation
-        var owners = status.owners ?? []
-        // Shards tile, so the others are the same while none of these has changed.
-        if owners.isEmpty || owners.contains(where: { shards[$0.id] != $0 }) {
-            owners = shards.elements.filter {
-                $0.table == record.table && $0.range.overlaps(record.range)
-            }
-            leftovers.update(id) { status in
-                status.restart()
-                status.owners = owners
-            }
+    /// Shards cover the keys without gaps, so the list is complete as long as none of them has changed.
+    private mutating func findOwners(in shards: Shards) {
+        guard owners.isEmpty || owners.contains(where: { shards[$0.id] != $0 }) else { return }
+        restart()
+        owners = shards.elements.filter {
+            $0.table == record.table && $0.range.overlaps(record.range)
         }
-        guard let status = leftovers.former[id], status.provenCount < owners.count else {
-            return true
+    }
+
+    /// Increments `verifiedCount` once the shard's replicas agree.
+    private mutating func verify(_ shard: Shard, in cluster: some FormerShardCluster, now: Instant)
+        -> Action?
+    {
+        if let running = cluster.operations.working(on: shard.id), running.hasBegun {
+            return wait("operation \(running.record.id) is in progress on shard \(shard.id)")
         }
-        let shard = owners[status.provenCount]
-        if let running = operations.working(on: shard.id), running.hasBegun {
-            note("operation \(running.record.id) is in progress on shard \(shard.id)", ofFormer: id)
-            return false
-        }
-        guard status.isConfirmed else {
-            guard let leader = serving(shard.group) else {
-                note("group \(shard.group) has no serving leader", ofFormer: id)
-                return false
-            }
-            guard now >= status.sendAgainAt else { return false }
-            // Digests of two places of one log are not comparable: one proof of a shard at a time.
-            let other = leftovers.former.elements.first {
-                $0.record.operation != id && $0.provesOwner == shard.id
-            }
-            if let other {
-                note(
-                    "shard \(shard.id) is being verified for operation \(other.record.operation) "
-                        + "first",
-                    ofFormer: id)
-                return false
-            }
-            let above = leaderApplied(of: shard.group)
-            let sent = outbox.command(
-                leader, .shard(shard.group, .verify(shard.id, shard.epoch)), .former(id))
-            leftovers.update(id) { $0.verifiedAbove = $0.verifiedAbove ?? above }
-            keep(sent, of: id, now: now)
-            return false
-        }
-        switch compare(shard, in: shard.group, above: status.verifiedAbove ?? .none) {
+        guard isConfirmed else { return requestDigests(of: shard, in: cluster, now: now) }
+        switch cluster.compare(shard, in: shard.group, above: verifiedAbove ?? .none) {
         case .agree(let replicas, let digest):
-            leftovers.update(id) { status in
-                status.next()
-                status.provenCount += 1
-                status.isDisputed = false
-                status.note = ""
-                status.findings.append(
-                    "\(replicas) replicas of group \(shard.group) agree on \(plural(Int(clamping: digest.records), "record")) of "
-                        + "shard \(shard.id)")
+            forgetRequest()
+            (verifiedCount, isDisputed, note) = (verifiedCount + 1, false, "")
+            findings.append(
+                "\(replicas) replicas of group \(shard.group) agree on "
+                    + "\(plural(Int(clamping: digest.records), "record")) of shard \(shard.id)")
+            return nil
+        case .differ(let mismatch):
+            let isNews = !isDisputed
+            forgetRequest()
+            (isDisputed, note, sendAgainAt) = (true, mismatch, now + .seconds(60))
+            let text =
+                "group \(record.group) keeps its former copy of shard \(record.shard): \(mismatch)"
+            return isNews ? .logMismatch(text, shard: shard.id) : nil
+        case .waits(let reason):
+            let requests = digestRequests
+            if requests == 0 || now >= requestAgainAt {
+                if requests > 0 { forgetRequest() }
+                digestRequests = requests + 1
+                requestAgainAt = now + cluster.digestPatience(for: shard) * (1 << min(requests, 8))
             }
-            guard let status = leftovers.former[id] else { return false }
-            return prove(status, now: now, into: &effects)
-        case .differ(let text):
-            if !status.isDisputed {
-                decide(
-                    "group \(record.group) keeps its former copy of shard \(record.shard): \(text)",
-                    event: .plain(.retainedCopy),
-                    group: record.group, operation: id, shard: shard.id, now: now, into: &effects)
-            }
-            let again = now + .seconds(60)
-            leftovers.update(id) { status in
-                status.next()
-                status.isDisputed = true
-                status.note = text
-                status.sendAgainAt = again
-            }
-        case .waits(let text):
-            note(text, ofFormer: id)
-            let asked = status.verifications
-            guard asked == 0 || now >= status.verifyAgainAt else { break }
-            let again = now + digestPatience(for: shard) * (1 << min(asked, 8))
-            leftovers.update(id) { status in
-                if asked > 0 { status.next() }
-                status.verifications = asked + 1
-                status.verifyAgainAt = again
-            }
+            return wait(reason)
         }
-        return false
     }
 
-    // MARK: Outcomes
+    private mutating func requestDigests(
+        of shard: Shard, in cluster: some FormerShardCluster, now: Instant
+    ) -> Action? {
+        guard let leader = cluster.serving(shard.group) else {
+            return wait("group \(shard.group) has no serving leader")
+        }
+        guard now >= sendAgainAt else { return nil }
+        // Digests at different log indexes are not comparable, so a shard has one verification at a time.
+        if let other = cluster.leftovers.former.elements.first(where: {
+            $0.record.operation != record.operation && $0.provesOwner == shard.id
+        }) {
+            return wait(
+                "shard \(shard.id) is being verified for operation \(other.record.operation) first")
+        }
+        verifiedAbove = verifiedAbove ?? cluster.leaderApplied(of: shard.group)
+        return .send(.verify(shard.id, shard.epoch), to: shard.group, leader: leader)
+    }
 
-    mutating func formerOutcome(
-        _ id: OperationID, _ outcome: CommandOutcome, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        guard let status = leftovers.former[id], status.command == outcome.id else { return }
+    /// Starts the verification again from the first shard.
+    mutating func restart() {
+        (owners, verifiedCount, findings) = ([], 0, [])
+        forgetRequest()
+    }
+
+    private mutating func forgetRequest() {
+        (command, sendAgainAt, isConfirmed, isReleasing) = (0, .origin, false, false)
+        (verifiedAbove, digestRequests) = (nil, 0)
+    }
+
+    // MARK: Commands
+
+    /// Returns the previous command, whose outcome no longer counts.
+    mutating func didSend(_ id: UInt64, repeatAt time: Instant) -> UInt64 {
+        defer { (command, sendAgainAt) = (id, time) }
+        return command
+    }
+
+    mutating func observe(
+        _ outcome: CommandOutcome, in cluster: some FormerShardCluster, now: Instant
+    )
+        -> Action?
+    {
+        guard command == outcome.id else { return nil }
+        command = 0
         if let error = outcome.error {
-            let again = now + settings.commandRetryDelay * 4
-            leftovers.update(id) { status in
-                status.command = 0
-                status.note = error.message
-                status.sendAgainAt = again
-            }
-            return
+            sendAgainAt = now + cluster.settings.commandRetryDelay * 4
+            return wait(error.message)
         }
-        guard status.isReleasing else {
-            leftovers.update(id) { status in
-                status.command = 0
-                status.isConfirmed = true
-            }
-            return pumpFormer(id, now: now, into: &effects)
+        if isReleasing {
+            return forget(
+                "is deleted" + (findings.isEmpty ? "" : ": " + findings.joined(separator: ", ")))
         }
-        let findings = status.findings.joined(separator: ", ")
-        forget(
-            status, "is deleted" + (findings.isEmpty ? "" : ": \(findings)"), now: now,
-            into: &effects)
-    }
-
-    private mutating func forget(
-        _ status: FormerShardStatus, _ what: String, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        let record = status.record
-        leftovers.remove(record.operation)
-        var transaction = MetadataTransaction()
-        transaction.changes.append(.delete(key: StoreKey.former(record.operation)))
-        decide(
-            record.departure == .handedOver
-                ? "group \(record.group) has released shard \(record.shard) after its handover"
-                : "the former copy of shard \(record.shard) in group \(record.group) \(what)",
-            event: .plain(.retainedCopy),
-            group: record.group, operation: record.operation, shard: record.shard, now: now,
-            into: &effects)
-        store(transaction, then: .nothing, into: &effects)
-        for operation in operations.open where [.forming, .merging].contains(operation.record.step)
-        {
-            operations.wake(operation.record.id)
-        }
-    }
-
-    private mutating func keep(_ sent: UInt64, of id: OperationID, now: Instant) {
-        let again = now + settings.commandTimeout
-        leftovers.update(id) { status in
-            outbox.forget(status.command)
-            status.command = sent
-            status.sendAgainAt = again
-        }
-    }
-
-    private mutating func note(_ text: String, ofFormer id: OperationID) {
-        leftovers.update(id) { $0.note = text }
+        isConfirmed = true
+        return advance(in: cluster, now: now)
     }
 }

@@ -1,20 +1,51 @@
-// Operations on all replicas of a node, and the rule that repairs groups after a node is gone.
-
 import KVBase
 import ShardCore
 
-extension Controller {
-    // MARK: Requests
+/// Checks that every replica of a node has somewhere to go, and starts a `NodeDrain` if so. The drain
+/// chooses each target again when its turn comes.
+struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
+    let cluster: Cluster
+    let now: Instant
 
-    /// What `replace NODE` would do to each group of the node, or why it is refused.
-    public func planReplacements(
-        of name: String, with wanted: String?, now: Instant
-    ) throws(DatabaseError) -> [Replacement] {
-        let node = try find(node: name)
+    func startDrain(of name: String) throws(DatabaseError) -> NewOperation {
+        _ = try planDrain(of: name)
+        let node = try cluster.nodes.find(name)
+        return start(.drain, of: node, to: .none, node.groups)
+    }
+
+    func startReplacement(of name: String, with wanted: String?) throws(DatabaseError)
+        -> NewOperation
+    {
+        let plans = try planReplacement(of: name, with: wanted)
+        let target = wanted.flatMap(cluster.nodes.named)?.record.id ?? .none
+        return start(.replaceNode, of: try cluster.nodes.find(name), to: target, plans.map(\.group))
+    }
+
+    private func start(
+        _ kind: OperationRecord.Kind, of node: NodeStatus, to target: NodeID, _ groups: [GroupID]
+    ) -> NewOperation {
+        let record = OperationRecord(
+            kind: kind, step: .moving,
+            old: Placement(replica: .none, node: node.record.id, disk: 0),
+            new: Placement(replica: .none, node: target, disk: 0))
+        let list = groups.map { "\($0)" }.joined(separator: ", ")
+        return NewOperation(
+            change: OperationChange(record: record, held: node.record.id),
+            description:
+                "\(kind == .drain ? "drains" : "replaces") \(node.record.name): groups \(list)")
+    }
+
+    // MARK: Plans
+
+    /// Returns what `replace NODE` would do to each group of the node, or throws why it is refused.
+    func planReplacement(of name: String, with wanted: String?) throws(DatabaseError)
+        -> [Replacement]
+    {
+        let node = try cluster.nodes.find(name)
         if let wanted {
-            let spare = try find(node: wanted)
+            let spare = try cluster.nodes.find(wanted)
             guard spare.record.isSpare || spare.groups.isEmpty else {
-                let free = nodes.elements.filter { $0.record.isSpare && $0.isLive }
+                let free = cluster.nodes.elements.filter { $0.record.isSpare && $0.isLive }
                 throw DatabaseError(
                     .refused,
                     "\(wanted) is in use: it holds \(plural(spare.groups.count, "replica")); "
@@ -24,51 +55,53 @@ extension Controller {
                                 + free.map(\.record.name).joined(separator: ", ")))
             }
         }
-        try checkUnoccupied(node)
+        try cluster.checkUnoccupied(node)
         guard !node.groups.isEmpty else {
-            if let arrival = arrival(at: node) { throw arrival }
+            if let arrival = cluster.arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,
-                hasSubstitute(node.record.id)
+                cluster.hasSubstitute(node.record.id)
                     ? "\(name) holds only hints, so there is nothing to replace; use: "
                         + Shell.kvctl("node drain", name)
                     : "\(name) holds no replica: there is nothing to replace")
         }
-        // Groups without a majority wait for it, the others need not.
+        // Groups without a majority are left for later, and do not delay the others.
         let able = node.groups.filter { id in
-            groups[id].map { (try? checkMajority(of: $0)) != nil } ?? false
+            cluster.groups[id].map { (try? cluster.checkMajority(of: $0)) != nil } ?? false
         }
-        if able.isEmpty { try checkMajority(of: find(group: node.groups[0])) }
+        if able.isEmpty { try cluster.checkMajority(of: cluster.find(group: node.groups[0])) }
         var plans: [Replacement] = []
-        var places = places(now: now)
+        var placer = cluster.places(now: now)
         for group in able {
-            let plan = try planReplacement(
-                of: name, in: group, with: wanted, after: plans.last, among: places)
+            let plan = try cluster.planReplacement(
+                of: name, in: group, with: wanted, isNamed: true, after: plans.last, among: placer)
             try checkLeaves(plan)
-            places.take(plan.new, bytes: plan.bytes)
+            placer.take(plan.new, bytes: plan.bytes)
             plans.append(plan)
         }
         try checkOthersCanEnd(without: node)
         return plans
     }
 
-    /// Each of several nodes may find places for its replicas, and yet too few be left for all of them.
+    /// Several drains may each be possible alone, and still leave too few nodes for all of them together.
     private func checkOthersCanEnd(without node: NodeStatus) throws(DatabaseError) {
         func stays(_ one: NodeStatus) -> Bool {
-            one.isLive && !one.isHeld && operations.emptying(one.record.id) == nil
+            one.isLive && !one.isHeld && cluster.operations.emptying(one.record.id) == nil
         }
-        // To replace what is lost goes before the others.
+        // Replacing a lost node takes precedence over the other drains.
         guard stays(node) else { return }
         let id = node.record.id
-        let left = nodes.elements.count { stays($0) && $0.weight > 0 && $0.record.id != id }
-        for other in nodes.elements {
-            guard let running = operations.emptying(other.record.id)?.record.id else { continue }
+        let left = cluster.nodes.elements.count { stays($0) && $0.weight > 0 && $0.record.id != id }
+        for other in cluster.nodes.elements {
+            guard let running = cluster.operations.emptying(other.record.id)?.record.id else {
+                continue
+            }
             for group in other.groups {
-                // Who has the weight 0 keeps what it holds.
+                // A node of weight 0 keeps the replicas that it has.
                 let wanted =
-                    groups[group]?.record.placements.count { place in
-                        nodes[place.node]?.weight != 0 || place.node == id
-                            || operations.emptying(place.node) != nil
+                    cluster.groups[group]?.record.placements.count { placement in
+                        cluster.nodes[placement.node]?.weight != 0 || placement.node == id
+                            || cluster.operations.emptying(placement.node) != nil
                     } ?? 0
                 guard wanted > left else { continue }
                 throw DatabaseError(
@@ -80,40 +113,22 @@ extension Controller {
         }
     }
 
-    /// A node that is to hold nothing cannot take its own replica again.
+    /// A node that is being emptied cannot rebuild its own replica.
     private func checkLeaves(_ plan: Replacement) throws(DatabaseError) {
         guard plan.node == plan.old.node else { return }
-        let name = name(plan.node)
+        let name = cluster.name(plan.node)
         throw DatabaseError(
             .refused,
             "no other node can take over group \(plan.group) from \(name); to make a new replica "
                 + "there: kvctl replace --group \(plan.group) --replica \(Shell.quote(name))")
     }
 
-    func checkUnoccupied(_ node: NodeStatus) throws(DatabaseError) {
-        guard let running = operations.emptying(node.record.id) else { return }
-        throw DatabaseError(
-            .refused,
-            "operation \(running.record.id) moves the replicas of \(node.record.name); stop it "
-                + "with: kvctl ops cancel \(running.record.id)")
-    }
-
-    mutating func replaceNode(
-        _ name: String, with wanted: String?, _ request: RequestID, now: Instant,
-        into effects: inout ControllerEffects
-    ) throws(DatabaseError) {
-        let plans = try planReplacements(of: name, with: wanted, now: now)
-        let node = try find(node: name)
-        let target = wanted.flatMap { try? find(node: $0).record.id } ?? .none
-        beginNode(.replaceNode, node.record.id, with: target, request, plans.map(\.group), &effects)
-    }
-
-    /// What `drain NODE` would do to each group of the node, or why it is refused.
-    public func planDrain(of name: String, now: Instant) throws(DatabaseError) -> [Replacement] {
-        let node = try find(node: name)
-        try checkUnoccupied(node)
-        guard !node.groups.isEmpty || hasSubstitute(node.record.id) else {
-            if let arrival = arrival(at: node) { throw arrival }
+    /// Returns what `drain NODE` would do to each group of the node, or throws why it is refused.
+    func planDrain(of name: String) throws(DatabaseError) -> [Replacement] {
+        let node = try cluster.nodes.find(name)
+        try cluster.checkUnoccupied(node)
+        guard !node.groups.isEmpty || cluster.hasSubstitute(node.record.id) else {
+            if let arrival = cluster.arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,
                 "\(name) holds no replica: there is nothing to drain; to keep replicas off it: "
@@ -122,162 +137,24 @@ extension Controller {
             )
         }
         for group in node.groups {
-            try checkFree(group)
-            try checkMajority(of: find(group: group))
+            try cluster.checkFree(group)
+            try cluster.checkMajority(of: cluster.find(group: group))
         }
         var plans: [Replacement] = []
-        var places = places(now: now)
+        var placer = cluster.places(now: now)
         for group in node.groups {
-            guard let status = groups[group],
+            guard let status = cluster.groups[group],
                 let index = status.placementIndex(node: node.record.id)
             else { continue }
-            let plan = try choose(
-                group, replacing: status.record.placements[index], .share, in: places
+            let plan = try cluster.replacement(
+                of: status.record.placements[index], in: group, .share, with: .none, .beyondReserve,
+                among: placer
             ).get()
             try checkLeaves(plan)
-            places.take(plan.new, bytes: plan.bytes)
+            placer.take(plan.new, bytes: plan.bytes)
             plans.append(plan)
         }
         try checkOthersCanEnd(without: node)
         return plans
-    }
-
-    mutating func drain(
-        _ name: String, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
-    ) throws(DatabaseError) {
-        _ = try planDrain(of: name, now: now)
-        let node = try find(node: name)
-        beginNode(.drain, node.record.id, with: .none, request, node.groups, &effects)
-    }
-
-    private mutating func beginNode(
-        _ kind: OperationRecord.Kind, _ node: NodeID, with target: NodeID, _ request: RequestID,
-        _ groups: [GroupID], _ effects: inout ControllerEffects
-    ) {
-        let record = OperationRecord(
-            id: operations.takeID(), kind: kind, step: .moving, group: .none,
-            old: Placement(replica: .none, node: node, disk: 0),
-            new: Placement(replica: .none, node: target, disk: 0))
-        let list = groups.map { "\($0)" }.joined(separator: ", ")
-        begin(
-            OperationChange(record: record, held: node, usesIDs: true), request: request,
-            (kind == .drain ? "drains " : "replaces ") + name(node) + ": groups \(list)",
-            now: stepTime, into: &effects)
-    }
-
-    mutating func endDrain(
-        _ name: String, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
-    ) throws(DatabaseError) {
-        let node = try find(node: name)
-        try checkUnoccupied(node)
-        guard node.isHeld else {
-            throw DatabaseError(.refused, "\(name) is not drained: it already accepts replicas")
-        }
-        let id = node.record.id
-        let last = operations.elements.last {
-            ($0.record.kind == .drain || $0.record.kind == .replaceNode)
-                && $0.record.old.node == id
-        }
-        var transaction = MetadataTransaction()
-        transaction.changes.append(.delete(key: StoreKey.held(id)))
-        decide(
-            "\(name) may hold replicas again: \(OperationRecord.operatorReason)",
-            event: .plain(.nodeUndrained), nodes: [id],
-            now: now,
-            into: &effects)
-        store(
-            transaction,
-            then: .released(id, request, last?.record.id ?? .none), into: &effects)
-    }
-
-    // MARK: Driving
-
-    /// Starts parts, and ends when the node holds nothing.
-    mutating func pumpNode(
-        _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
-    ) {
-        let record = status.record
-        let parts = operations.open.filter { $0.record.parent == record.id }
-        guard let node = nodes[record.old.node] else { return }
-        guard parts.isEmpty else {
-            guard !record.isCancelled, !record.isPaused else { return }
-            return startParts(of: status, node, beside: parts, now: now, into: &effects)
-        }
-        if record.isCancelled {
-            return finish(
-                OperationChange(record: record), as: .cancelled,
-                "stopped by the operator with \(plural(node.groups.count, "replica")) left",
-                now: now,
-                into: &effects)
-        }
-        guard !record.isPaused else { return }
-        guard !node.groups.isEmpty else {
-            if let arrival = arrival(at: node) {
-                return operations.note(arrival.message, of: record.id)
-            }
-            if hasSubstitute(node.record.id) {
-                return operations.note(
-                    "waiting for its hints to be delivered", of: record.id)
-            }
-            return finish(
-                OperationChange(record: record), as: .done,
-                "\(node.record.name) holds no replica any more", now: now, into: &effects)
-        }
-        startParts(of: status, node, beside: [], now: now, into: &effects)
-    }
-
-    /// One part for each target disk, in the order of the plan.
-    private mutating func startParts(
-        of status: OperationStatus, _ node: NodeStatus, beside parts: [OperationStatus],
-        now: Instant, into effects: inout ControllerEffects
-    ) {
-        let record = status.record
-        guard now >= status.sendAgainAt else { return }
-        operations.update(record.id) { $0.sendAgainAt = now + settings.commandTimeout }
-        var obstacle = ""
-        var places = places(now: now)
-        var busy = parts.map(\.record.new)
-        // Disks that become free go to repairs first.
-        let isRepairing = rules.repair.claims.contains { $0.node != record.old.node }
-        let partsMax = isRepairing ? 1 : Int(runtime[.replacementsMax])
-        search: for group in node.groups where busy.count < partsMax {
-            guard operations.working(on: group) == nil, let known = groups[group],
-                let index = known.placementIndex(node: record.old.node)
-            else {
-                obstacle = "another operation is in progress on group \(group)"
-                continue
-            }
-            guard
-                !rules.repair.claims.contains(where: {
-                    $0.group == group && $0.node != record.old.node
-                })
-            else {
-                obstacle = "group \(group) must be repaired first"
-                continue
-            }
-            guard serves(known) else {
-                obstacle = lackOfService(known)
-                continue
-            }
-            switch choose(
-                group, replacing: known.record.placements[index], preference(of: record),
-                with: record.new.node, record.new.node == .none ? .beyondReserve : .enough,
-                in: places)
-            {
-            case .failure(let error): obstacle = error.message
-            case .success(let plan):
-                if busy.contains(where: plan.new.sharesDisk) { break search }
-                guard !rules.repair.awaitedDisks.contains(where: plan.new.sharesDisk) else {
-                    obstacle = "a repair needs the target disk of group \(group) first"
-                    break search
-                }
-                busy.append(plan.new)
-                places.take(plan.new, bytes: plan.bytes, isReceiving: true)
-                start(
-                    plan, origin: record.origin, reason: "part of operation \(record.id)",
-                    parent: record.id, now: now, into: &effects)
-            }
-        }
-        operations.note(busy.isEmpty ? obstacle : "", of: record.id)
     }
 }

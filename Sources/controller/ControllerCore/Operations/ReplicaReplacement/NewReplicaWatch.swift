@@ -1,10 +1,8 @@
-// How long a replacement waits for its new replica: to come back, and to catch up.
-
 import KVBase
 
-/// Kept for one step, and lost with the controller.
+/// Decides how long a replacement waits for its new replica to come back, and when that has caught up.
 struct NewReplicaWatch: Sendable {
-    /// Enough for a reboot.
+    /// This is long enough for a reboot.
     private static let lastResortPatience = Nanoseconds.seconds(60)
     static let patienceMax = Nanoseconds.seconds(86_400)
     private static let goalAgeMax = Nanoseconds.seconds(2)

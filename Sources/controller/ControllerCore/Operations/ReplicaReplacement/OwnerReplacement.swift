@@ -1,124 +1,110 @@
-// Replacing an owner in a group without a leader: create an empty replica elsewhere -> it gets every write, and is filled
-// -> reads ask it in the place of the old one -> the old one is left out and deleted. All shards of the group take
-// each step together; what it means for reads and writes is in `QuorumPlacement`.
-//
-// Until reads ask the new replica it can be taken out again. From then on there is only the way forward.
-
 import KVBase
 import QuorumCore
 import ShardCore
 
-extension Controller {
-    mutating func pumpOwnerChange(
-        _ status: OperationStatus, _ group: GroupStatus, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        let record = status.record
-        if record.step != .retracting, record.step != .swapping {
-            if operations.isHeldBack(record) {
-                // Any member may become the keeper of a shard.
-                let live = group.stored.places.map(\.node).filter { nodes[$0]?.isLive == true }
-                return hold(status, at: live, now: now)
+/// The steps of a `ReplicaReplacement` in a group of quorum tables, once the new replica exists. The
+/// controller changes the owners itself, for all shards of the group together. `QuorumPlacement` defines
+/// what each step means for reads and writes.
+///
+/// The new replica can be removed until reads use it. From then on the operation can only go forward.
+struct OwnerReplacement {
+    private let record: OperationRecord
+    private let filledBefore: UInt64
+    private let group: GroupStatus
+    private let shards: [OwnerStatus]
+
+    init(_ operation: OperationSnapshot, _ group: GroupStatus, in cluster: some QuorumGroupState) {
+        (record, filledBefore) = (operation.record, operation.reportedBytes)
+        self.group = group
+        shards = cluster.owners.of(group.record.id)
+    }
+
+    func advance(_ step: ReplicaReplacement.Step, in cluster: some ReplacementCluster, now: Instant)
+        -> [OperationAction]
+    {
+        // The steps store the group's record, so they wait for other changes of it.
+        guard !group.isStoring else { return [] }
+        switch step {
+        case .createReplica: return []
+        case .addLearner: return beginWrites(in: cluster)
+        case .catchUp: return beginReads(in: cluster)
+        case .swapVoters: return dropOldOwner(in: cluster)
+        case .removeLearner:
+            guard group.place(of: record.new.replica) != nil else {
+                return ReplacementChanges(record).afterRemoval(in: cluster, now: now)
             }
-            if record.origin == RuleName.repair.rawValue,
-                let reason = needlessness(of: record, in: group)
-            {
-                return abandon(record, reason, now: now, &effects)
-            }
-            if let reason = failure(of: record.new) {
-                return retarget(record, reason, now: now, into: &effects)
-            }
+            let others = group.current.others.filter { $0.replica != record.new.replica }
+            return [proceed(to: .retracting, others: others) { $0.withdrawn() }]
         }
-        // A step is stored with the group's record.
-        guard record.step == .creating || !group.isStoring else { return }
-        let shards = owners.of(record.group)
-        switch record.step {
-        case .creating: pumpCreation(status, group, now: now, into: &effects)
-        case .adding:
-            if let table = tables.creating(in: record.group) {
-                return operations.note(
-                    "waiting for table \(table.name) to be created", of: record.id)
-            }
-            var next = group.current
-            next.place(next.group.placements, others: next.others + [record.new])
-            step(record, to: .catchingUp, next, shards, now: now, into: &effects) {
+    }
+
+    /// Makes the new replica receive every write, and a copy of the older records.
+    private func beginWrites(in cluster: some ClusterState) -> [OperationAction] {
+        if let table = cluster.tables.creating(in: record.group) {
+            return [.note("waiting for table \(table.name) to be created")]
+        }
+        return [
+            proceed(to: .catchingUp, others: group.current.others + [record.new]) {
                 $0.filling(record.new.replica, for: record.old.replica)
             }
-        case .catchingUp:
-            // Who is not heard cannot take its word back, nor tell of a loss.
-            let heard = group.stored.places.filter { place in
-                nodes[place.node].map { $0.isLive && $0.hasReported } == true
-            }.map(\.replica)
-            let filled = shards.count { $0.fillers.contains(where: heard.contains) }
-            if filled > status.reached {
-                operations.update(record.id) { status in
-                    status.reached = UInt64(filled)
-                    status.reachedAt = now
-                }
-            }
-            guard filled == shards.count, heard.contains(record.new.replica) else {
-                return operations.note(obstacleToFill(group), of: record.id)
-            }
-            step(record, to: .swapping, nil, shards, now: now, into: &effects) { $0.switched() }
-        case .swapping:
-            guard !shards.contains(where: \.placement.isSettled) else {
-                return finish(
-                    OperationChange(record: record), as: .failed,
-                    "group \(record.group) has since undergone unsafe quorum recovery", now: now,
-                    into: &effects)
-            }
-            // With READ 1, every former owner would have to respond, including the dead one that is being
-            // replaced. Weak tables allow stale reads, so they do not wait for lost owners.
-            let lost = group.stored.places.filter { isLost($0, of: group) }.map(\.replica)
-            let isOver = shards.allSatisfy { status in
-                guard let shard = self.shards[status.shard],
-                    let terms = tables[shard.table]?.quorum
-                else { return true }
-                let excused: [ReplicaID] =
-                    terms.isWeak && 2 * terms.reads <= terms.copies ? lost : []
-                return status.placement.mayFinish(stored: status.settled + excused, terms)
-            }
-            guard isOver else { return }
-            settle(
-                record, group, owners: shards.map { $0.record.with($0.placement.finished()) },
-                now: now, into: &effects)
-        case .retracting:
-            guard group.place(of: record.new.replica) != nil else {
-                return retracted(record, now: now, into: &effects)
-            }
-            var next = group.current
-            next.place(
-                next.group.placements,
-                others: next.others.filter { $0.replica != record.new.replica })
-            step(record, to: .retracting, next, shards, now: now, into: &effects) {
-                $0.withdrawn()
-            }
-        default: break
+        ]
+    }
+
+    /// Makes reads use the new replica instead of the old one, once every shard is copied.
+    private func beginReads(in cluster: some QuorumGroupState) -> [OperationAction] {
+        // A silent node could neither revoke its report nor announce a loss, so its report does not count.
+        let reporting = group.stored.places.filter { placement in
+            cluster.nodes[placement.node].map { $0.isLive && $0.hasReported } == true
+        }.map(\.replica)
+        let filled = shards.count { $0.fillers.contains(where: reporting.contains) }
+        let progress: [OperationAction] =
+            filled > filledBefore ? [.measure(.reached(UInt64(filled)))] : []
+        guard filled == shards.count, reporting.contains(record.new.replica) else {
+            return progress + [.note(obstacleToCopy(in: cluster))]
         }
+        return progress + [proceed(to: .swapping, others: nil) { $0.switched() }]
     }
 
-    /// Stores a step of all shards of the group.
-    private mutating func step(
-        _ record: OperationRecord, to step: OperationRecord.Step, _ group: GroupRecord?,
-        _ shards: [OwnerStatus], now: Instant, into effects: inout ControllerEffects,
-        _ change: (QuorumPlacement) -> QuorumPlacement
-    ) {
-        var record = record
-        record.step = step
-        effects.append(.decided("operation \(record.id) continues: \(step.words)"))
-        save(
-            OperationChange(
-                record: record, group: group,
-                owners: shards.map { $0.record.with(change($0.placement)) }), now: now,
-            into: &effects)
+    /// Ends the operation once enough replicas have stored that reads use the new one.
+    private func dropOldOwner(in cluster: some ReplacementCluster) -> [OperationAction] {
+        guard !shards.contains(where: \.placement.isSettled) else {
+            let outcome = "group \(record.group) has since undergone unsafe quorum recovery"
+            return [.end(record, as: .failed, outcome)]
+        }
+        // With READ 1, every former owner would have to respond, including the dead one that is being
+        // replaced. Weak tables allow stale reads, so they do not wait for lost owners.
+        let lost = group.stored.places.filter { cluster.isLost($0, of: group) }.map(\.replica)
+        let mayFinish = shards.allSatisfy { status in
+            guard let terms = cluster.table(of: status)?.quorum else { return true }
+            let excused: [ReplicaID] = terms.isWeak && 2 * terms.reads <= terms.copies ? lost : []
+            return status.placement.mayFinish(stored: status.settled + excused, terms)
+        }
+        guard mayFinish else { return [] }
+        let owners = shards.map { $0.record.with($0.placement.finished()) }
+        return ReplacementChanges(record).complete(group, owners: owners, in: cluster)
     }
 
-    /// Why the new replica cannot get everything now; empty when it can.
-    private func obstacleToFill(_ group: GroupStatus) -> String {
-        guard !canBeRead(group) else { return "" }
-        let lost = group.record.placements.filter { nodes[$0.node]?.isLive != true }
-        return "too few replicas are left to copy from: start "
-            + lost.map { name($0.node) }.joined(separator: ", ")
+    /// Stores a step of all shards. `others` are the group's replicas that are not owners, if they change.
+    private func proceed(
+        to step: OperationRecord.Step, others: [Placement]?,
+        _ transform: (QuorumPlacement) -> QuorumPlacement
+    ) -> OperationAction {
+        var change = OperationChange(
+            record: record, owners: shards.map { $0.record.with(transform($0.placement)) })
+        change.record.step = step
+        if let others {
+            var next = group.current
+            next.place(next.group.placements, others: others)
+            change.group = next
+        }
+        return .advance(change)
+    }
+
+    /// Returns why the new replica cannot receive everything now. The text is empty if it can.
+    private func obstacleToCopy(in cluster: some QuorumGroupState) -> String {
+        guard !cluster.hasReadQuorum(group) else { return "" }
+        let lost = group.record.placements.filter { !cluster.isLive(node: $0.node) }
+        return "too few replicas are left to copy from: start " + cluster.names(of: lost)
             + "; if their disks are permanently lost: kvctl group unsafe-recover \(group.record.id)"
     }
 }

@@ -1,84 +1,95 @@
-// Replacements that a rule proposes: nothing is taken from the spare pool before they are applied.
-
 import KVBase
 import ShardCore
 
-extension Controller {
-    mutating func propose(
-        _ plan: Replacement, origin: String, reason: String, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        // Those for shards and leaders count apart: they must not hide a repair.
-        let waiting = operations.open.count { $0.isProposed && $0.record.kind.bringsReplica }
-        guard waiting < settings.proposalsMax else { return }
-        let record = OperationRecord(
-            id: operations.takeID(),
-            kind: plan.isAddition ? .addReplica : .replaceReplica, step: .proposed,
-            origin: origin, reason: reason, group: plan.group, old: plan.old,
-            new: Placement(replica: .none, node: plan.node, disk: plan.disk))
-        begin(
-            OperationChange(record: record, usesIDs: true), request: nil,
-            "proposes: it " + describe(plan), now: now, into: &effects)
+/// Turns a planned replacement into a `ReplicaReplacement`, at once or as a proposal that an operator
+/// applies later. A proposal takes no spare and no replica ID.
+enum ReplacementAdmission {
+    static func start(
+        _ plan: Replacement, origin: String = OperationRecord.operatorOrigin,
+        reason: String = OperationRecord.operatorReason, parent: OperationID = .none,
+        in cluster: some ReplacementCluster
+    ) -> [OperationAction] {
+        guard cluster.nodes[plan.node] != nil else { return [] }
+        var record = proposal(of: plan, origin: origin, reason: reason)
+        record.parent = parent
+        let (change, ids) = ReplacementChanges(record).creation(of: plan, in: cluster)
+        return [
+            .allocate(ids),
+            .begin(NewOperation(change: change, description: cluster.describe(plan))),
+        ]
     }
 
-    /// Starts a proposed replacement; another node takes over when the proposed one cannot any more.
-    mutating func applyReplacement(
-        _ status: OperationStatus, _ request: RequestID, now: Instant,
-        into effects: inout ControllerEffects
-    ) throws(DatabaseError) {
-        var record = status.record
-        let id = record.id
-        guard !status.isStoring else {
-            throw DatabaseError(.unavailable, "operation \(id) is being stored; retry")
+    // MARK: Proposals
+
+    static func propose(
+        _ plan: Replacement, origin: String, reason: String, in cluster: some ReplacementCluster
+    ) -> [OperationAction] {
+        // Proposals about shards and leaders have limits of their own, so that they cannot hide a repair.
+        let waiting = cluster.operations.open.count {
+            $0.isProposed && $0.record.kind.bringsReplica
         }
-        try checkFree(record.group)
-        guard let group = groups[record.group],
-            isGrounded(record, in: group)
-        else { throw worldMoved(lackOfGrounds(record)) }
-        try checkServes(group)
-        let preference = preference(of: record)
-        let places = places(now: now)
-        var choice = choose(
-            record.group, replacing: record.old, preference, with: record.new.node, in: places)
-        if case .failure = choice {
-            choice = choose(record.group, replacing: record.old, preference, in: places)
-        }
-        let plan = try choice.get()
-        record.step = .creating
-        record.wasSpare = isStandIn(plan)
-        record.new = Placement(
-            replica: IDAllocators.take(&ids.replica), node: plan.node, disk: plan.disk)
-        operations.update(id) { $0.requests.append(request) }
-        decide(
-            "operation \(id) was applied by the operator: \(describe(plan))",
-            event: .plain(.operationStarted),
-            nodes: [plan.old.node, plan.node].filter { $0 != .none }, group: plan.group,
-            operation: id, now: now, into: &effects)
-        save(
-            OperationChange(record: record, nodes: [takeFromPool(plan.node)], usesIDs: true),
-            now: now, into: &effects)
+        guard waiting < cluster.settings.proposalsMax else { return [] }
+        let change = OperationChange(record: proposal(of: plan, origin: origin, reason: reason))
+        let description = "proposes: it " + cluster.describe(plan)
+        return [.begin(NewOperation(change: change, description: description))]
     }
 
-    /// Why a proposed replacement has no grounds any more, or nil.
-    func objection(toReplacement record: OperationRecord) -> String? {
-        guard let group = groups[record.group], isGrounded(record, in: group) else {
-            return lackOfGrounds(record)
-        }
-        if let running = operations.working(on: record.group) {
-            return "operation \(running.record.id) is in progress on group \(record.group)"
-        }
-        return nil
+    private static func proposal(of plan: Replacement, origin: String, reason: String)
+        -> OperationRecord
+    {
+        OperationRecord(
+            kind: plan.isAddition ? .addReplica : .replaceReplica, step: .proposed, origin: origin,
+            reason: reason, group: plan.group, old: plan.old, new: plan.new)
     }
 
-    /// Whether there still is a replica to replace, or one that lacks.
-    private func isGrounded(_ record: OperationRecord, in group: GroupStatus) -> Bool {
+    /// Starts a proposed replacement. If the proposed node cannot take the replica now, another one does.
+    static func apply(_ record: OperationRecord, in cluster: some ReplacementCluster, now: Instant)
+        throws(DatabaseError) -> [OperationAction]
+    {
+        try cluster.checkFree(record.group)
+        guard let group = cluster.groups[record.group], isNeeded(record, in: group) else {
+            throw .outdatedPlan(obsolescence(of: record, in: cluster))
+        }
+        try cluster.checkServes(group)
+        func choose(only node: NodeID) throws(DatabaseError) -> Replacement {
+            try cluster.chooseNode(
+                for: record, only: node, avoiding: [], allowsDegraded: true, now: now
+            ).get()
+        }
+        let plan: Replacement
+        do { plan = try choose(only: record.new.node) } catch { plan = try choose(only: .none) }
+        let (change, ids) = ReplacementChanges(record).creation(of: plan, in: cluster)
+        return [
+            .allocate(ids),
+            .log(
+                "operation \(record.id) was applied by the operator: \(cluster.describe(plan))",
+                .plain(.operationStarted),
+                nodes: [plan.old.node, plan.node].filter { $0 != .none },
+                group: plan.group),
+            .store(change),
+        ]
+    }
+
+    /// Returns why a proposal is obsolete, or nil.
+    static func objection(to record: OperationRecord, in cluster: some ClusterState) -> String? {
+        guard let group = cluster.groups[record.group], isNeeded(record, in: group) else {
+            return obsolescence(of: record, in: cluster)
+        }
+        return cluster.operations.working(on: record.group).map {
+            "operation \($0.record.id) is in progress on group \(record.group)"
+        }
+    }
+
+    private static func isNeeded(_ record: OperationRecord, in group: GroupStatus) -> Bool {
         record.kind == .addReplica
             ? group.lacking > 0 : group.placementIndex(replica: record.old.replica) != nil
     }
 
-    private func lackOfGrounds(_ record: OperationRecord) -> String {
+    private static func obsolescence(of record: OperationRecord, in cluster: some ClusterState)
+        -> String
+    {
         record.kind == .addReplica
             ? "group \(record.group) is no longer under-replicated"
-            : "group \(record.group) has no replica on \(name(record.old.node)) any more"
+            : "group \(record.group) has no replica on \(cluster.name(record.old.node)) any more"
     }
 }

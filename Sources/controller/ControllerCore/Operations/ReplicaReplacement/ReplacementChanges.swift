@@ -1,157 +1,179 @@
-// How a replacement ends: the group has the new replica, or the new one is taken out again and perhaps
-// another node is tried.
-
 import KVBase
 import ShardCore
 
-extension Controller {
-    /// The group has the new replica as voter, or as owner: the cluster map follows, the old one is retired.
-    mutating func settle(
-        _ record: OperationRecord, _ group: GroupStatus, owners: [OwnerRecord] = [], now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        guard !group.isStoring else { return }
+/// Builds the metadata changes that end a `ReplicaReplacement`, or send it to another node, together with
+/// their entries in the event log.
+struct ReplacementChanges {
+    private let record: OperationRecord
+
+    init(_ record: OperationRecord) { self.record = record }
+
+    /// Publishes the new replica as a voter or owner, and retires the old one.
+    func complete(
+        _ group: GroupStatus, owners: [OwnerRecord] = [], in cluster: some ReplacementCluster
+    ) -> [OperationAction] {
+        guard !group.isStoring else { return [] }
         var next = group.current
         next.place(
-            voters(of: group, after: record).sorted { $0.replica < $1.replica },
+            record.voters(afterChanging: group).sorted { $0.replica < $1.replica },
             others: next.others.filter { $0.replica != record.new.replica })
-        let isAdded = record.kind == .addReplica
+        let (isAddition, newNode) = (record.kind == .addReplica, cluster.name(record.new.node))
         let event: ClusterEvent =
-            isAdded
-            ? .replicaAdded(group: record.group, node: name(record.new.node))
+            isAddition
+            ? .replicaAdded(group: record.group, node: newNode)
             : .replicaReplaced(
-                group: record.group, from: name(record.old.node), to: name(record.new.node))
+                group: record.group, from: cluster.name(record.old.node), to: newNode)
         let outcome =
-            event.text(at: level)
-            + (isAdded ? ", \(next.group.placements.count) of \(group.wanted)" : "")
+            event.text(at: cluster.level)
+            + (isAddition ? ", \(next.group.placements.count) of \(group.wanted)" : "")
             + (record.isCancelled ? "; the cancellation came too late" : "")
-        finish(
-            OperationChange(
-                record: record, group: next, owners: owners,
-                nodes: [takeFromPool(record.new.node)],
-                // One that an operator gave up meanwhile may have what nobody else has.
-                retired: record.old == .nowhere || leftovers.retired[record.old.replica] != nil
-                    ? []
-                    : [
-                        RetiredReplica(
-                            group: record.group, replica: record.old.replica,
-                            node: record.old.node,
-                            reason: "operation \(record.id): \(outcome) (\(record.reason))")
-                    ]), as: .done, outcome, event: event, now: now, into: &effects)
-    }
-
-    /// Stops before the swap.
-    mutating func abandon(
-        _ record: OperationRecord, _ reason: String, now: Instant,
-        _ effects: inout ControllerEffects
-    ) {
-        var record = record
-        record.isCancelled = true
-        record.isPaused = false
-        record.outcome = reason
-        if record.step == .creating {
-            return endReplacement(record, as: .cancelled, reason, now: now, &effects)
+        var change = OperationChange(
+            record: record, group: next, owners: owners,
+            nodes: [cluster.nodes.recordInUse(record.new.node)])
+        // A replica that a quorum recovery has retired meanwhile stays protected: it may hold unique writes.
+        if record.old != .nowhere, cluster.leftovers.retired[record.old.replica] == nil {
+            change.retired = [retire(record.old, "\(outcome) (\(record.reason))")]
         }
-        record.step = .retracting
-        decide(
-            "operation \(record.id) is aborting: \(reason)", event: .plain(.operationAborting),
-            nodes: [record.old.node].filter { $0 != .none },
-            group: record.group, operation: record.id, now: now, into: &effects)
-        save(OperationChange(record: record), now: now, into: &effects)
+        return [.finish(change, as: .done, outcome: outcome, event: event)]
     }
 
-    /// The new replica's node failed: take the replica out, then try another node.
-    mutating func retarget(
-        _ record: OperationRecord, _ reason: String, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        var record = record
-        record.outcome = reason
-        record.avoided.append(record.new.node)
-        if record.step == .creating { return retracted(record, now: now, into: &effects) }
-        record.step = .retracting
-        decide(
-            "operation \(record.id) is looking for another node: \(reason)",
-            event: .plain(.operationProgress), nodes: [record.new.node],
-            group: record.group, operation: record.id, now: now, into: &effects)
-        save(OperationChange(record: record), now: now, into: &effects)
+    // MARK: Stopping before the swap
+
+    /// The record is already marked as cancelled.
+    func cancel(in cluster: some ClusterState) -> [OperationAction] {
+        switch record.step {
+        case .proposed: return [.end(record, as: .cancelled, "the proposal was withdrawn")]
+        case .creating: return end(as: .cancelled, "stopped before it began", in: cluster)
+        default:
+            return retract(
+                "is being cancelled: removing \(cluster.name(record.new.node)) from group \(record.group)",
+                .operationAborting, about: record.new.node)
+        }
     }
 
-    /// The new replica is not in the group (any more).
-    mutating func retracted(
-        _ record: OperationRecord, now: Instant, into effects: inout ControllerEffects
-    ) {
+    /// Cancels an operation that the controller no longer needs.
+    func abandon(_ reason: String, in cluster: some ClusterState) -> [OperationAction] {
+        var next = record
+        (next.isCancelled, next.isPaused, next.outcome) = (true, false, reason)
+        return record.step == .creating
+            ? Self(next).end(as: .cancelled, reason, in: cluster)
+            : Self(next).retract(
+                "is aborting: \(reason)", .operationAborting, about: record.old.node)
+    }
+
+    /// Gives up on the new replica's node. Another node is chosen once the replica has left the group.
+    func retarget(_ reason: String, in cluster: some ReplacementCluster, now: Instant)
+        -> [OperationAction]
+    {
+        var next = record
+        next.outcome = reason
+        next.avoided.append(record.new.node)
+        return record.step == .creating
+            ? Self(next).afterRemoval(in: cluster, now: now)
+            : Self(next).retract(
+                "is looking for another node: \(reason)", .operationProgress, about: record.new.node
+            )
+    }
+
+    private func retract(_ text: String, _ event: ClusterEvent.Plain, about node: NodeID)
+        -> [OperationAction]
+    {
+        var change = OperationChange(record: record)
+        change.record.step = .retracting
+        return [
+            .log(
+                "operation \(record.id) \(text)", .plain(event), nodes: node == .none ? [] : [node],
+                group: record.group),
+            .store(change),
+        ]
+    }
+
+    /// Ends the operation or starts it again on another node, now that the new replica is not in the group.
+    func afterRemoval(in cluster: some ReplacementCluster, now: Instant) -> [OperationAction] {
         if record.isCancelled {
             let outcome = record.outcome.isEmpty ? "stopped by the operator" : record.outcome
-            return endReplacement(record, as: .cancelled, outcome, now: now, &effects)
+            return end(as: .cancelled, outcome, in: cluster)
         }
-        if record.origin != OperationRecord.operatorOrigin, let group = groups[record.group],
-            let index = group.placementIndex(replica: record.old.replica), isGood(index, in: group)
+        if record.origin != OperationRecord.operatorOrigin,
+            let group = cluster.groups[record.group],
+            let index = group.placementIndex(replica: record.old.replica),
+            cluster.isGood(index, in: group)
         {
-            // The old replica is as good as ever: no other node is needed.
-            return endReplacement(record, as: .failed, record.outcome, now: now, &effects)
+            // The old replica is healthy, so no other node is needed.
+            return end(as: .failed, record.outcome, in: cluster)
         }
         // A rule decides in its next pass whether a degraded node will do.
-        let places = record.rule == nil ? places(now: now) : places(now: now).withoutDegraded()
-        let plan = choose(
-            record.group, replacing: record.old, preference(of: record),
-            avoiding: record.avoided, in: places)
-        switch plan {
+        switch cluster.chooseNode(
+            for: record, only: .none, avoiding: record.avoided, allowsDegraded: record.rule == nil,
+            now: now)
+        {
         case .failure(let error):
-            endReplacement(
-                record, as: .failed, "\(record.outcome); \(error.message)", now: now, &effects)
+            return end(as: .failed, "\(record.outcome); \(error.message)", in: cluster)
         case .success(let plan):
-            let (retired, restored) = release(record, "its node failed: \(record.outcome)")
-            var next = record
-            next.step = .creating
-            next.wasSpare = isStandIn(plan, avoiding: record.avoided)
-            next.new = Placement(
-                replica: IDAllocators.take(&ids.replica), node: plan.node, disk: plan.disk)
-            groups.forget(newcomer: record.new.replica)
-            decide(
-                "operation \(record.id): \(record.outcome); \(describe(plan))",
-                event: .plain(.operationProgress),
-                nodes: [record.new.node, plan.node], group: record.group, operation: record.id,
-                now: now, into: &effects)
-            save(
-                OperationChange(
-                    record: next, nodes: restored + [takeFromPool(plan.node)], retired: [retired],
-                    usesIDs: true), now: now, into: &effects)
+            var (change, ids) = creation(of: plan, avoiding: record.avoided, in: cluster)
+            change.nodes = returnedSpare(in: cluster) + change.nodes
+            change.retired = [retire(record.new, "its node failed: \(record.outcome)")]
+            return [
+                .allocate(ids), .forgetReport(of: record.new.replica),
+                .log(
+                    "operation \(record.id): \(record.outcome); \(cluster.describe(plan))",
+                    .plain(.operationProgress), nodes: [record.new.node, plan.node],
+                    group: record.group),
+                .store(change),
+            ]
         }
     }
 
-    /// Ends without a swap: the new replica is retired, its node goes back to the pool. `end`: of the log with which a revived
-    /// group goes on; the new replica may be the only one that has more.
-    mutating func endReplacement(
-        _ record: OperationRecord, as step: OperationRecord.Step, _ outcome: String,
-        keptBeyond end: LogEnd? = nil, now: Instant,
-        _ effects: inout ControllerEffects
-    ) {
-        var (retired, restored) = release(record, outcome)
-        retired.end = end
-        if end != nil, let report = groups.newcomers[retired.replica] {
-            leftovers.hear(
-                LogEnd(term: report.lastTerm, index: report.lastIndex), of: retired.replica)
-        }
-        groups.forget(newcomer: record.new.replica)
-        finish(
-            OperationChange(record: record, nodes: restored, retired: [retired]), as: step,
-            outcome, now: now, into: &effects)
+    /// Returns the change that begins to create the planned replica, and the ID counters after it.
+    func creation(
+        of plan: Replacement, avoiding avoided: [NodeID] = [], in cluster: some ReplacementCluster
+    ) -> (OperationChange, IDAllocators) {
+        var (next, ids) = (record, cluster.ids)
+        next.step = .creating
+        next.wasSpare = cluster.isStandIn(plan, avoiding: avoided)
+        next.new = Placement(
+            replica: IDAllocators.take(&ids.replica), node: plan.node, disk: plan.disk)
+        let node = cluster.nodes.recordInUse(plan.node)
+        return (OperationChange(record: next, nodes: [node], usesIDs: true), ids)
     }
 
-    private func release(_ record: OperationRecord, _ reason: String) -> (RetiredReplica, [Node]) {
-        let retired = RetiredReplica(
-            group: record.group, replica: record.new.replica, node: record.new.node,
+    /// Ends the operation without a swap, and retires the new replica. After a quorum recovery, `logEnd` is
+    /// where the recovered log ends. The new replica is kept if it has more than that.
+    func end(
+        as step: OperationRecord.Step, _ outcome: String, keptBeyond logEnd: LogEnd? = nil,
+        in cluster: some ClusterState
+    ) -> [OperationAction] {
+        var retired = retire(record.new, outcome)
+        retired.end = logEnd
+        var actions: [OperationAction] = []
+        if logEnd != nil, let report = cluster.groups.newcomers[retired.replica] {
+            let last = LogEnd(term: report.lastTerm, index: report.lastIndex)
+            actions.append(.rememberLogEnd(last, of: retired.replica))
+        }
+        let change = OperationChange(
+            record: record, nodes: returnedSpare(in: cluster), retired: [retired])
+        return actions + [
+            .forgetReport(of: retired.replica), .finish(change, as: step, outcome: outcome),
+        ]
+    }
+
+    private func retire(_ placement: Placement, _ reason: String) -> RetiredReplica {
+        RetiredReplica(
+            group: record.group, replica: placement.replica, node: placement.node,
             reason: "operation \(record.id): \(reason)")
-        let isUsed = operations.open.contains {
-            $0.record.id != record.id && $0.record.kind.bringsReplica
-                && !$0.isProposed
+    }
+
+    /// The new replica's node becomes a spare again, unless it holds or expects other replicas.
+    private func returnedSpare(in cluster: some ClusterState) -> [Node] {
+        let isUsed = cluster.operations.open.contains {
+            $0.record.id != record.id && $0.record.kind.bringsReplica && !$0.isProposed
                 && $0.destination?.node == record.new.node
         }
-        guard record.wasSpare, !isUsed, let node = nodes[record.new.node], node.groups.isEmpty
-        else { return (retired, []) }
+        guard record.wasSpare, !isUsed, let node = cluster.nodes[record.new.node],
+            node.groups.isEmpty
+        else { return [] }
         var spare = node.record
         spare.isSpare = true
-        return (retired, [spare])
+        return [spare]
     }
 }

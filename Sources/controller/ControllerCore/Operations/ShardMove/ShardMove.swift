@@ -15,7 +15,7 @@ import ShardCore
 /// This type decides which command comes next. `ShardMoveChanges` and `ShardMoveRollback` build what is
 /// stored. A value lives for one stored step, and none of its state is durable. Every command is
 /// idempotent, so a new controller creates a new value and repeats the stored step from its first command.
-struct ShardMove: Sendable {
+struct ShardMove: OperationMachine {
     enum Step: Hashable, Sendable {
         /// The source stops serving the shard, and returns its sequencer floor. Clients wait from here
         /// until the new owner is stored.
@@ -174,7 +174,8 @@ struct ShardMove: Sendable {
 
     /// Handles a refusal by a group's log. If it returns no action, the command is repeated.
     mutating func commandRefused(
-        _ error: DatabaseError, _ record: OperationRecord, in cluster: some ShardMoveCluster
+        _ error: DatabaseError, _ record: OperationRecord, in cluster: some ShardMoveCluster,
+        now: Instant
     ) -> [OperationAction] {
         guard let changes = ShardMoveChanges(record, in: cluster) else { return [] }
         let isReversal = changes.work.isTurned
@@ -219,17 +220,17 @@ struct ShardMove: Sendable {
 
     // MARK: Cancellation
 
-    /// `record` is marked as cancelled and not stored yet. `mayHaveSent` is as in `OperationSnapshot`.
-    func cancel(_ record: OperationRecord, mayHaveSent: Bool, in cluster: some ShardMoveCluster)
+    func cancel(_ operation: OperationSnapshot, in cluster: some ShardLookup, now: Instant)
         -> [OperationAction]
     {
+        let record = operation.record
         guard let work = record.work else { return [] }
         let rollback = ShardMoveRollback(record, work)
         switch step {
         case _ where work.isHandover && firstStep == .declineTarget:
             return rollback.cancelAbandonedHandover()
         case .fenceSource, .activateTarget, .checkDisks, .takeOver, .confirmOriginalFinish:
-            return mayHaveSent || work.isTurned
+            return operation.mayHaveSent || work.isTurned
                 ? rollback.abortOnRequest() : rollback.cancelUnstarted(in: cluster)
         case .copy, .verify, .finishTarget: return rollback.reverse()
         case .declineTarget, .settleFence, .reactivateSource: return []

@@ -71,7 +71,7 @@ struct ShardMoveChanges {
     }
 
     /// Makes the target the sole owner. The operation does not wait for the source's former copy, which
-    /// is released later (Controller+FormerShards.swift).
+    /// is released later by a `FormerShardRelease`.
     func complete(isPaused: Bool, in cluster: some ShardMoveCluster, now: Instant)
         -> [OperationAction]
     {

@@ -3,8 +3,15 @@
 import KVBase
 import ShardCore
 
+/// The part of the view that suffices to cancel a move.
+protocol ShardLookup {
+    func shard(_ id: ShardID) -> Shard?
+    /// Returns whether the group exists and has no shards.
+    func isEmpty(_ group: GroupID) -> Bool
+}
+
 /// A move receives this view as an argument, and never keeps it.
-protocol ShardMoveCluster {
+protocol ShardMoveCluster: ShardLookup {
     var settings: ControllerSettings { get }
     var level: FormatVersion { get }
     /// How long the source keeps its records after a move.
@@ -21,12 +28,9 @@ protocol ShardMoveCluster {
     func isLive(node: NodeID) -> Bool
     /// Returns the last applied index that the group's leader reported.
     func leaderApplied(of group: GroupID) -> LogIndex
-    /// Returns whether the group exists and has no shards.
-    func isEmpty(_ group: GroupID) -> Bool
 
     // MARK: Shards
 
-    func shard(_ id: ShardID) -> Shard?
     func partitioning(of table: TableID) -> Partitioning?
     /// Returns the shard's last counted or estimated size in bytes.
     func size(of shard: ShardID) -> UInt64?
@@ -36,4 +40,26 @@ protocol ShardMoveCluster {
     func compare(_ shard: Shard, in group: GroupID, above: LogIndex) -> DigestComparison
     /// Returns how long to wait for the digests of the first request.
     func digestPatience(for shard: Shard) -> Nanoseconds
+}
+
+extension Controller: ShardMoveCluster {
+    var formerCopyRetention: Nanoseconds { runtime.time(.releaseAfter) }
+
+    func voters(of group: GroupID) -> [NodeID] {
+        groups[group]?.record.placements.map(\.node) ?? []
+    }
+
+    func partitioning(of table: TableID) -> Partitioning? { tables[table]?.partitioning }
+
+    func size(of shard: ShardID) -> UInt64? { shards.size(of: shard)?.bytes }
+
+    func copyReport(of shard: ShardID) -> CopyReport? { shards.copies[shard] }
+
+    /// Delivers a node's response to `checkHandover`.
+    mutating func diskChecked(on node: NodeID, for id: OperationID, _ outcome: CommandOutcome) {
+        guard operations[id]?.shardCommands.contains(outcome.id) == true else { return }
+        operations.update(id, as: ShardMove.self) { $0.diskChecked(on: node, outcome.error) }
+        // After an error, the node is asked again at the next tick, which avoids a busy loop.
+        if outcome.error == nil { operations.wake(id) }
+    }
 }

@@ -12,7 +12,7 @@ struct ShardMoveRollback {
     // MARK: Before the activation
 
     /// Ends an operation that has no command in flight.
-    func cancelUnstarted(in cluster: some ShardMoveCluster) -> [OperationAction] {
+    func cancelUnstarted(in cluster: some ShardLookup) -> [OperationAction] {
         var outcome = "stopped by the operator before anything moved" + remainingSplit(in: cluster)
         if work.moving != .none, cluster.isEmpty(work.target) {
             outcome += "; group \(work.target) has no shards and stays"
@@ -33,7 +33,7 @@ struct ShardMoveRollback {
     }
 
     /// Ends an aborted move, once the source serves `shard` again.
-    func endAbort(storing shard: Shard, in cluster: some ShardMoveCluster) -> [OperationAction] {
+    func endAbort(storing shard: Shard, in cluster: some ShardLookup) -> [OperationAction] {
         let reason = record.outcome.isEmpty ? "stopped by the operator" : record.outcome
         let outcome =
             "\(reason); shard \(shard.id) stays in group \(work.source)"
@@ -96,7 +96,7 @@ struct ShardMoveRollback {
     // MARK: Texts
 
     /// A cancellation does not undo the split that preceded the move, and its outcome says so.
-    func remainingSplit(in cluster: some ShardMoveCluster) -> String {
+    func remainingSplit(in cluster: some ShardLookup) -> String {
         work.cut != nil && cluster.shard(work.upper) != nil
             ? "; the split remains: shard \(work.upper) has the upper keys" : ""
     }

@@ -1,0 +1,110 @@
+import KVBase
+import ShardCore
+
+/// Moves all replicas off a node: to wherever there is space (`drain`), or to one spare (`replaceNode`).
+/// It has one stored step, in which it starts a `ReplicaReplacement` for each group as a *part* of itself.
+/// It ends when the node holds nothing. The node receives no replicas until an operator ends the drain.
+struct NodeDrain: OperationMachine {
+    /// One pass over the node's groups, which starts at most one part per target disk.
+    private struct Pass {
+        var groups: ArraySlice<GroupID>
+        var placer: ReplicaPlacer
+        var busyDisks: [Placement]
+        let partsMax: Int
+        var obstacle = ""
+    }
+
+    /// A pass yields after each part that it starts, because the choice of the next node depends on that
+    /// part. It resumes within the same event.
+    private var pass: Pass?
+
+    mutating func advance(
+        _ operation: OperationSnapshot, in cluster: some NodeDrainCluster, now: Instant
+    ) -> [OperationAction] {
+        let record = operation.record
+        if let resumed = pass.take() { return startNextPart(resumed, of: record, in: cluster) }
+        guard let node = cluster.nodes[record.old.node] else { return [] }
+        let parts = cluster.operations.open.filter { $0.record.parent == record.id }
+        if record.isCancelled, parts.isEmpty {
+            let outcome =
+                "stopped by the operator with \(plural(node.groups.count, "replica")) left"
+            return [.end(record, as: .cancelled, outcome)]
+        }
+        guard !record.isCancelled, !record.isPaused else { return [] }
+        if parts.isEmpty, node.groups.isEmpty { return [Self.complete(record, node, in: cluster)] }
+        guard operation.isDue else { return [] }
+        // Disks that become free go to repairs first.
+        let isRepairing = cluster.pendingRepairs.contains { $0.node != record.old.node }
+        let first = Pass(
+            groups: node.groups[...], placer: cluster.places(now: now),
+            busyDisks: parts.map(\.record.new),
+            partsMax: isRepairing ? 1 : Int(cluster.runtime[.replacementsMax]))
+        return [.wait(until: now + cluster.settings.commandTimeout)]
+            + startNextPart(first, of: record, in: cluster)
+    }
+
+    /// The parts notice the stored cancellation, and cancel themselves.
+    func cancel(_ operation: OperationSnapshot, in cluster: some ClusterState, now: Instant)
+        -> [OperationAction]
+    {
+        [.store(OperationChange(record: operation.record, released: operation.record.old.node))]
+    }
+
+    private static func complete(
+        _ record: OperationRecord, _ node: NodeStatus, in cluster: some NodeDrainCluster
+    ) -> OperationAction {
+        if let arrival = cluster.arrival(at: node) { return .note(arrival.message) }
+        if cluster.hasSubstitute(node.record.id) {
+            return .note("waiting for its hints to be delivered")
+        }
+        return .end(record, as: .done, "\(node.record.name) holds no replica any more")
+    }
+
+    private mutating func startNextPart(
+        _ resumed: Pass, of record: OperationRecord, in cluster: some NodeDrainCluster
+    ) -> [OperationAction] {
+        var pass = resumed
+        while pass.busyDisks.count < pass.partsMax, let group = pass.groups.popFirst() {
+            let plan: Replacement
+            do throws(DatabaseError) {
+                plan = try Self.planPart(in: group, of: record, among: pass.placer, cluster)
+            } catch {
+                pass.obstacle = error.message
+                continue
+            }
+            if pass.busyDisks.contains(where: plan.new.sharesDisk) { break }
+            if cluster.disksAwaitedByRepairs.contains(where: plan.new.sharesDisk) {
+                pass.obstacle = "a repair needs the target disk of group \(group) first"
+                break
+            }
+            pass.busyDisks.append(plan.new)
+            pass.placer.take(plan.new, bytes: plan.bytes, isReceiving: true)
+            self.pass = pass
+            let reason = "part of operation \(record.id)"
+            return [.startReplacement(plan, origin: record.origin, reason: reason), .runAgain]
+        }
+        return [.note(pass.busyDisks.isEmpty ? pass.obstacle : "")]
+    }
+
+    /// Chooses a node for the replica of one group, or throws why that group has to wait.
+    private static func planPart(
+        in id: GroupID, of record: OperationRecord, among placer: ReplicaPlacer,
+        _ cluster: some NodeDrainCluster
+    ) throws(DatabaseError) -> Replacement {
+        guard cluster.operations.working(on: id) == nil, let group = cluster.groups[id],
+            let index = group.placementIndex(node: record.old.node)
+        else { throw DatabaseError(.refused, "another operation is in progress on group \(id)") }
+        if cluster.pendingRepairs.contains(where: { $0.group == id && $0.node != record.old.node })
+        {
+            throw DatabaseError(.refused, "group \(id) must be repaired first")
+        }
+        guard cluster.serves(group) else {
+            throw DatabaseError(.refused, cluster.lackOfService(group))
+        }
+        return try cluster.replacement(
+            of: group.record.placements[index], in: id, record.kind == .drain ? .share : .standIn,
+            with: record.new.node, record.new.node == .none ? .beyondReserve : .enough,
+            among: placer
+        ).get()
+    }
+}

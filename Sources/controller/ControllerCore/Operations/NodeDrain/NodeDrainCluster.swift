@@ -1,0 +1,75 @@
+// What a node drain can read of the cluster, and the controller's requests about drains.
+
+import KVBase
+import ShardCore
+
+protocol NodeDrainCluster: ClusterState {
+    /// The damaged replicas that repairs are about to replace. Repairs go before drains.
+    var pendingRepairs: [(group: GroupID, node: NodeID)] { get }
+    /// The disks on which repairs start as soon as another copy has ended.
+    var disksAwaitedByRepairs: [Placement] { get }
+    /// Returns an error that describes a replica on its way to the node, or nil if there is none.
+    func arrival(at node: NodeStatus) -> DatabaseError?
+    /// Returns whether the node stores hints for the owners of a quorum table.
+    func hasSubstitute(_ node: NodeID) -> Bool
+    func serves(_ group: GroupStatus) -> Bool
+    func lackOfService(_ group: GroupStatus) -> String
+    func checkMajority(of group: GroupStatus) throws(DatabaseError)
+
+    // MARK: Placement
+
+    func places(now: Instant) -> ReplicaPlacer
+    func replacement(
+        of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
+        with only: NodeID, _ freeSpace: ReplicaPlacer.Room, among placer: ReplicaPlacer
+    ) -> Result<Replacement, DatabaseError>
+    func planReplacement(
+        of name: String, in id: GroupID, with wanted: String?, isNamed: Bool,
+        after last: Replacement?, among placer: ReplicaPlacer
+    ) throws(DatabaseError) -> Replacement
+}
+
+extension Controller: NodeDrainCluster {
+    var pendingRepairs: [(group: GroupID, node: NodeID)] { rules.repair.claims }
+    var disksAwaitedByRepairs: [Placement] { rules.repair.awaitedDisks }
+
+    func replacement(
+        of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
+        with only: NodeID, _ freeSpace: ReplicaPlacer.Room, among placer: ReplicaPlacer
+    ) -> Result<Replacement, DatabaseError> {
+        choose(group, replacing: old, preference, with: only, freeSpace, in: placer)
+    }
+
+    public func planReplacements(of name: String, with wanted: String?, now: Instant)
+        throws(DatabaseError) -> [Replacement]
+    {
+        try NodeDrainPlanner(cluster: self, now: now).planReplacement(of: name, with: wanted)
+    }
+
+    public func planDrain(of name: String, now: Instant) throws(DatabaseError) -> [Replacement] {
+        try NodeDrainPlanner(cluster: self, now: now).planDrain(of: name)
+    }
+
+    /// Lets a drained node receive replicas again.
+    mutating func endDrain(
+        _ name: String, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        let node = try find(node: name)
+        try checkUnoccupied(node)
+        guard node.isHeld else {
+            throw DatabaseError(.refused, "\(name) is not drained: it already accepts replicas")
+        }
+        let id = node.record.id
+        let last = operations.elements.last { $0.empties(id) }
+        var transaction = MetadataTransaction()
+        transaction.changes.append(.delete(key: StoreKey.held(id)))
+        decide(
+            "\(name) may hold replicas again: \(OperationRecord.operatorReason)",
+            event: .plain(.nodeUndrained), nodes: [id],
+            now: now,
+            into: &effects)
+        store(
+            transaction,
+            then: .released(id, request, last?.record.id ?? .none), into: &effects)
+    }
+}

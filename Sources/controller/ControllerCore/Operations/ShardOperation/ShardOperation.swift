@@ -1,0 +1,46 @@
+import KVBase
+import ShardCore
+
+/// A split, move or merge (docs/internals/migration.md). Its `ShardWork` asks for a split, a move and a
+/// merge, each optional and in this order. Each phase is a machine of its own, and the stored step says
+/// which one runs. `ShardAdmission` starts the operation.
+enum ShardOperation {
+    static func machine(at step: OperationRecord.Step) -> (any OperationMachine)? {
+        switch step {
+        case .proposed, .forming: ShardPreparation()
+        case .splitting: ShardSplit()
+        case .merging: ShardMerge()
+        default: ShardMove(at: step)
+        }
+    }
+}
+
+/// What the phases before and after a move can read of the cluster.
+protocol ShardOperationCluster: ClusterState, ShardLookup {
+    var leftovers: PendingDeletions { get }
+    /// Returns what the operation has to wait for before it begins, such as a leader or a concurrency limit.
+    func obstacle(to record: OperationRecord, _ work: ShardWork) -> String?
+    /// Returns why a planned handover cannot begin now. It is nil for any other work.
+    func objection(toHandover work: ShardWork) -> String?
+    /// Returns why a handover that has failed may not be repeated as a copy, or nil.
+    func objection(toFallbackCopy record: OperationRecord, _ work: ShardWork, now: Instant)
+        -> String?
+}
+
+extension Controller: ShardOperationCluster {
+    func objection(toHandover work: ShardWork) -> String? {
+        work.isHandover ? HandoverPolicy(self, from: work.source).objection(to: work.target) : nil
+    }
+
+    /// A handover was admitted because it copies nothing, so its fallback must pass the checks of a planned copy.
+    func objection(toFallbackCopy record: OperationRecord, _ work: ShardWork, now: Instant)
+        -> String?
+    {
+        let isOptional = record.rule == .rebalance || record.rule == .coldShards
+        if isOptional, !record.isCancelled, let safeguard = rules.repair.brake {
+            return "optional copies wait while \(safeguard)"
+        }
+        return lackOfRoom(toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now)
+            .map { "there is no room for a copy: \($0)" }
+    }
+}
