@@ -50,7 +50,7 @@ import Testing
     }
 
     @Test func ordersWaitForSecretsAndReturnReadErrors() throws {
-        var work = TableRestore(
+        var work = RestoreRecord(
             records: Self.request("t").records, source: "t", table: TableID(1), bytes: 0)
         (work.location, work.needsSecrets) = ("/backup", true)
         var (sources, outbox) = (RestoreSources(), Outbox())
@@ -75,7 +75,7 @@ import Testing
             var record = OperationRecord(
                 id: OperationID(id), kind: .restoreTable, step: .done, group: .none, old: .nowhere,
                 new: .nowhere)
-            record.restore = TableRestore(
+            record.restore = RestoreRecord(
                 records: Self.request("t").records, source: "t", table: TableID(id), bytes: 0)
             return record
         }

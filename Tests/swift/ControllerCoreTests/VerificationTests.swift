@@ -58,7 +58,7 @@ private struct DescribedCluster: VerifiedCluster {
 
 private struct Run {
     var cluster = DescribedCluster()
-    var verification = Verification(
+    var verification = TableVerification(
         VerificationRecord(tables: TableID(0)...TableID(9), named: nil), now: .origin)
     var now = Instant.origin
     private var commands: UInt64 = 0
@@ -108,7 +108,7 @@ private struct Run {
         #expect(run.advance() == [2] && run.verification.percent == 33)
 
         // A new controller repeats only what the record lacks.
-        run.verification = Verification(run.verification.record, now: run.now)
+        run.verification = TableVerification(run.verification.record, now: run.now)
         #expect(run.advance() == [2, 1])
         run.cluster.report(2)
         run.cluster.report(1, at: 21)
@@ -119,7 +119,7 @@ private struct Run {
     @Test func theUpperHalfOfASplitIsNotSkipped() {
         var run = Run.ofOneShard()
         run.cluster.set(5, table: 2, "", nil, group: 1)
-        run.verification = Verification(run.verification.record, now: run.now)
+        run.verification = TableVerification(run.verification.record, now: run.now)
         #expect(run.advance() == [1])
         run.cluster.set(1, "", "m", group: 1)
         run.cluster.set(2, "m", nil, group: 1)

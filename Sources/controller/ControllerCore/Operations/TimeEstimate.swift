@@ -66,7 +66,7 @@ extension Controller {
         }
     }
 
-    private func timeEstimate(of status: OperationStatus, _ work: TableRestore, now: Instant)
+    private func timeEstimate(of status: OperationStatus, _ work: RestoreRecord, now: Instant)
         -> TimeEstimate
     {
         let (rates, last) = (operations.rates, status.lastCopy)

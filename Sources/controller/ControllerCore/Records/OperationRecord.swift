@@ -172,9 +172,9 @@ public struct OperationRecord: Hashable, Sendable {
     /// Of a revival: the log with which the group goes on.
     var end: LogEnd?
     /// Of `restoreTable` and `drill`.
-    public internal(set) var restore: TableRestore?
+    public internal(set) var restore: RestoreRecord?
     /// Of `swapTables`.
-    public internal(set) var swap: TableSwap?
+    public internal(set) var swap: SwapRecord?
     /// Of `verifyTables`.
     public internal(set) var verification: VerificationRecord?
 
@@ -266,9 +266,9 @@ public struct OperationRecord: Hashable, Sendable {
             let method = try MoveMethod(from: &reader)
             work?.method = method
         } else if kind.restoresTable {
-            restore = try TableRestore(from: &reader)
+            restore = try RestoreRecord(from: &reader)
         } else if kind == .swapTables {
-            swap = try TableSwap(from: &reader)
+            swap = try SwapRecord(from: &reader)
         } else if kind == .verifyTables {
             verification = try VerificationRecord(from: &reader)
         } else {

@@ -71,7 +71,7 @@ public struct RestoreSources: Sendable {
 
     /// Repeats the order when it is due. Returns why the shard cannot be read: `storageFailed` is permanent.
     mutating func order(
-        _ node: NodeID, toRead shard: ShardID, _ work: TableRestore, of id: OperationID,
+        _ node: NodeID, toRead shard: ShardID, _ work: RestoreRecord, of id: OperationID,
         _ outbox: inout Outbox, now: Instant
     ) -> DatabaseError? {
         guard !work.needsSecrets || secrets[id] != nil else {

@@ -55,7 +55,7 @@ public struct OperationStatus: Sendable {
     /// Of a table swap; nil until the step has stored its shards.
     var swap: SwapProgress?
     /// Of a verification of tables; nil until it is taken up.
-    var verification: Verification?
+    var verification: TableVerification?
 
     public var verifiedPercent: Int { verification?.percent ?? 0 }
 

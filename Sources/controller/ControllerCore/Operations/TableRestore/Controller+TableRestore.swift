@@ -71,7 +71,7 @@ extension Controller {
             id: operations.takeID(), kind: .restoreTable, step: .copying, group: .none,
             old: .nowhere, new: .nowhere)
         var change = OperationChange(record: record, usesIDs: true)
-        change.record.restore = TableRestore(
+        change.record.restore = RestoreRecord(
             records: wanted.records, source: wanted.source.name, table: table.id,
             bytes: wanted.tableBytes)
         change.record.restore?.proofs = wanted.moments.map { ShardRestorePoint(floor: $0) }
@@ -259,7 +259,7 @@ extension Controller {
     }
 
     private mutating func pumpParts(
-        _ status: OperationStatus, _ work: TableRestore, now: Instant,
+        _ status: OperationStatus, _ work: RestoreRecord, now: Instant,
         into effects: inout ControllerEffects
     ) {
         let id = status.record.id
@@ -320,7 +320,7 @@ extension Controller {
         save(change, now: now, into: &effects)
     }
 
-    private func drillOutcome(_ work: TableRestore) -> String {
+    private func drillOutcome(_ work: RestoreRecord) -> String {
         "the backup has all \(work.proofs.reduce(0) { $0 + $1.records }) records of table "
             + "\(work.source) and matches the live table" + work.damageRemark
     }
@@ -365,7 +365,7 @@ extension Controller {
 
     private mutating func pump(
         _ part: RestoreProgress.Part, _ shard: Shard, _ table: Table, _ record: OperationRecord,
-        _ work: TableRestore, now: Instant
+        _ work: RestoreRecord, now: Instant
     ) -> PartState {
         guard table.quorum == nil else { return refill(part, shard, table, record, work, now: now) }
         let id = record.id
@@ -411,7 +411,7 @@ extension Controller {
     /// Without a leader one owner reads the records, and stores them on all that are there.
     private mutating func refill(
         _ part: RestoreProgress.Part, _ shard: Shard, _ table: Table, _ record: OperationRecord,
-        _ work: TableRestore, now: Instant
+        _ work: RestoreRecord, now: Instant
     ) -> PartState {
         let id = record.id
         if let report = shards.copies[shard.id] {
@@ -459,19 +459,19 @@ extension Controller {
 
     /// See `RestoreSources.order`.
     private mutating func order(
-        _ node: NodeID, toRead shard: Shard, _ work: TableRestore, of id: OperationID, now: Instant
+        _ node: NodeID, toRead shard: Shard, _ work: RestoreRecord, of id: OperationID, now: Instant
     ) -> DatabaseError? {
         guard level >= .backupDestinations else { return nil }
         return restoreSources.order(node, toRead: shard.id, work, of: id, &outbox, now: now)
     }
 
     /// Of a RANGE table only some keys are restored, and this shard has none of them.
-    private func hasNothing(_ shard: Shard, _ table: Table, _ work: TableRestore) -> Bool {
+    private func hasNothing(_ shard: Shard, _ table: Table, _ work: RestoreRecord) -> Bool {
         table.partitioning == .range && !shard.range.overlaps(work.records.keys)
     }
 
     private func take(
-        _ shard: Shard, _ table: Table, _ work: TableRestore, _ proof: ShardRestorePoint?
+        _ shard: Shard, _ table: Table, _ work: RestoreRecord, _ proof: ShardRestorePoint?
     ) -> NodeCommand.Action {
         guard !hasNothing(shard, table, work) else {
             return .createShard(shard, table.partitioning)
@@ -483,7 +483,7 @@ extension Controller {
     }
 
     private mutating func compare(
-        _ part: RestoreProgress.Part, _ shard: Shard, _ work: TableRestore, isDrill: Bool,
+        _ part: RestoreProgress.Part, _ shard: Shard, _ work: RestoreRecord, isDrill: Bool,
         of id: OperationID, now: Instant
     ) -> PartState {
         switch compare(shard, in: shard.group, above: part.verified?.above ?? .none) {
@@ -643,7 +643,7 @@ extension Controller {
 
     /// The table gets its name as a new one does, and appears with it.
     private mutating func pumpNaming(
-        _ status: OperationStatus, _ work: TableRestore, now: Instant,
+        _ status: OperationStatus, _ work: RestoreRecord, now: Instant,
         into effects: inout ControllerEffects
     ) {
         let record = status.record
@@ -679,7 +679,7 @@ extension Controller {
 
     /// Imported records are no changes: until there are pages of them the backup lacks the new table.
     private mutating func pumpPages(
-        _ status: OperationStatus, _ work: TableRestore, now: Instant,
+        _ status: OperationStatus, _ work: RestoreRecord, now: Instant,
         into effects: inout ControllerEffects
     ) {
         let record = status.record
@@ -782,7 +782,7 @@ extension Controller {
     }
 
     private mutating func pumpGivingUp(
-        _ status: OperationStatus, _ work: TableRestore, now: Instant,
+        _ status: OperationStatus, _ work: RestoreRecord, now: Instant,
         into effects: inout ControllerEffects
     ) {
         let id = status.record.id
@@ -828,7 +828,7 @@ extension Controller {
     }
 }
 
-extension TableRestore {
+extension RestoreRecord {
     /// How an operation ends that has restored all records. Its table stays even if it fails for damaged collections.
     fileprivate var lastStep: OperationRecord.Step { damage.findings.isEmpty ? .done : .failed }
 

@@ -45,7 +45,7 @@ extension Controller {
             id: operations.takeID(), kind: .drill, step: .reading, origin: origin, reason: reason,
             group: .none, old: .nowhere, new: .nowhere)
         var change = OperationChange(record: record, usesIDs: true)
-        change.record.restore = TableRestore(
+        change.record.restore = RestoreRecord(
             records: ArchivedRecords(cluster: cluster, table: table.id, moment: .zero),
             source: table.name, table: .none,
             bytes: shards.elements.filter { $0.table == table.id }
@@ -57,7 +57,7 @@ extension Controller {
 
     /// Digests what the live shards hold. One that is cut, joined or moved meanwhile is asked again.
     mutating func pumpLiveTable(
-        _ status: OperationStatus, _ work: TableRestore, now: Instant,
+        _ status: OperationStatus, _ work: RestoreRecord, now: Instant,
         into effects: inout ControllerEffects
     ) {
         let id = status.record.id

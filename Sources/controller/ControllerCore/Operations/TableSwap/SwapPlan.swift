@@ -5,7 +5,7 @@ import QuorumCore
 import ShardCore
 
 public struct SwapPlan: Sendable {
-    public let swap: TableSwap
+    public let swap: SwapRecord
     /// Of both tables, in order of ID.
     public let shards: [Shard]
     /// Of each table, as last counted; nil if a shard has not been counted yet.
@@ -47,7 +47,7 @@ public struct SwapPlan: Sendable {
             return counts.contains(nil) ? nil : counts.compactMap { $0 }.reduce(0, +)
         }
         let highest = shards.map(\.epoch).max() ?? Epoch.none
-        swap = TableSwap(first: first, second: second, epoch: highest.next())
+        swap = SwapRecord(first: first, second: second, epoch: highest.next())
         for shard in shards + [name, other].compactMap(cluster.home) {
             try Self.checkAvailable(shard, in: cluster)
         }

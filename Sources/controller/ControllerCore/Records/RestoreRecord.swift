@@ -84,7 +84,7 @@ struct ShardRestorePoint: Hashable, Sendable {
 
 /// The work of an operation that takes a table out of the backup. The table is hidden until all its records are there:
 /// no map shows it. A shard of it is `active` once it is whole, and `creating` before.
-public struct TableRestore: Hashable, Sendable {
+public struct RestoreRecord: Hashable, Sendable {
     /// If shards have restore points, each uses its own point in time.
     public var records: ArchivedRecords
     /// How the table was called that has them.

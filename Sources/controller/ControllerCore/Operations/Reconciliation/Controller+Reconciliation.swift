@@ -1,4 +1,4 @@
-// The operation behind revivals: asks all groups what they hold, carries out what `Reconciliation` makes of that, and
+// The operation behind revivals: asks all groups what they hold, carries out what `ReconciliationPlan` makes of that, and
 // asks again until nothing is left. One serves all revivals, since a shard that one group lacks may be in another.
 
 import KVBase
@@ -101,7 +101,7 @@ extension Controller {
         defer { operations.update(record.id) { $0.reconciliation = progress } }
         guard let told = askGroups(&progress, for: record.id, now: now), now >= progress.planAgainAt
         else { return }
-        let plan = Reconciliation(self, told, firstNewTable: progress.firstNewTable)
+        let plan = ReconciliationPlan(self, told, firstNewTable: progress.firstNewTable)
         progress.settled = Set(told.map(\.id)).subtracting(plan.unsettled)
         progress.sound = plan.sound
         let named = record.outcome
@@ -252,7 +252,7 @@ extension Controller {
     }
 
     private mutating func store(
-        _ change: Reconciliation.Change, of record: OperationRecord, now: Instant,
+        _ change: ReconciliationPlan.Change, of record: OperationRecord, now: Instant,
         into effects: inout ControllerEffects
     ) {
         switch change {

@@ -1,4 +1,4 @@
-// Connects a `Verification` to the controller: its view of the cluster, its commands and its record.
+// Connects a `TableVerification` to the controller: its view of the cluster, its commands and its record.
 
 import KVBase
 import ShardCore
@@ -81,7 +81,7 @@ extension Controller {
     ) {
         var record = status.record
         guard let stored = record.verification else { return }
-        var verification = status.verification ?? Verification(stored, now: now)
+        var verification = status.verification ?? TableVerification(stored, now: now)
         let actions =
             record.isPaused
             ? verification.suspend(in: self) : verification.advance(in: self, now: now)
@@ -116,7 +116,8 @@ extension Controller {
     }
 
     private mutating func perform(
-        _ actions: [Verification.Action], for verification: inout Verification, _ id: OperationID
+        _ actions: [TableVerification.Action], for verification: inout TableVerification,
+        _ id: OperationID
     ) {
         for action in actions {
             switch action {

@@ -8,7 +8,7 @@
 import KVBase
 import ShardCore
 
-struct Reconciliation {
+struct ReconciliationPlan {
     /// Keys of a shard, and the group that has the best records of them.
     struct Piece {
         var range: KeyRange

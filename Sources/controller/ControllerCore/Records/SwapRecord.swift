@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-public struct TableSwap: Hashable, Sendable {
+public struct SwapRecord: Hashable, Sendable {
     /// The two tables as they were before the swap.
     public let first: Table
     public let second: Table
@@ -45,7 +45,7 @@ public struct TableSwap: Hashable, Sendable {
     }
 }
 
-extension TableSwap {
+extension SwapRecord {
     func encode(into writer: inout ByteWriter) {
         first.encode(into: &writer)
         second.encode(into: &writer)

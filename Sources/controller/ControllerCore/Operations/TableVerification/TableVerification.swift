@@ -44,7 +44,7 @@ protocol VerifiedCluster {
 }
 
 /// Only `record` is durable. A new controller starts from it, and repeats the shards that were in progress.
-struct Verification: Sendable {
+struct TableVerification: Sendable {
     enum Action: Hashable, Sendable {
         /// The caller sends the command, and passes its ID to `didSend`.
         case inspect(Shard, leader: NodeID)

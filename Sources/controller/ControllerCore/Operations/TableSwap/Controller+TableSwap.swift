@@ -123,7 +123,7 @@ extension Controller {
     }
 
     /// Shards with their new epoch, at most as many as the transaction that creates a table may hold.
-    private func unpublishedShards(of swap: TableSwap) -> [Shard] {
+    private func unpublishedShards(of swap: SwapRecord) -> [Shard] {
         guard swap.first.quorum == nil else { return [] }
         var batch: [Shard] = []
         var bytes = 0
@@ -137,7 +137,7 @@ extension Controller {
         return batch
     }
 
-    private func tasks(of swap: TableSwap, in step: OperationRecord.Step) -> SwapProgress {
+    private func tasks(of swap: SwapRecord, in step: OperationRecord.Step) -> SwapProgress {
         guard step != .naming else { return SwapProgress(swap.ids.map { .claimName($0) }) }
         let own = shards.elements.filter { swap.includes($0.table) }
         guard swap.first.quorum != nil else {
@@ -148,7 +148,7 @@ extension Controller {
     }
 
     private mutating func send(
-        _ progress: inout SwapProgress, of swap: TableSwap, _ id: OperationID, now: Instant
+        _ progress: inout SwapProgress, of swap: SwapRecord, _ id: OperationID, now: Instant
     ) {
         for task in progress.due(at: now) where tables.isActive(task.table) {
             var sent: UInt64?
@@ -178,7 +178,7 @@ extension Controller {
     }
 
     /// What the step still waits for.
-    private func obstacle(to progress: SwapProgress, of swap: TableSwap) -> String? {
+    private func obstacle(to progress: SwapProgress, of swap: SwapRecord) -> String? {
         for task in progress.pending where tables.isActive(task.table) {
             switch task {
             case .raiseEpoch(_, let group) where groups[group] != nil:
